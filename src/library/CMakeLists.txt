@@ -1,7 +1,7 @@
 # The lock service for programs: libplumeria-lock. What it needs of the layers below is compiled once
 # more, for a shared library whose symbols are its own: the product itself does not pay for that.
-set(sources c_api.cc client.cc monitor.cc ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
-  ../os/real_world.cc ../os/tls.cc)
+set(sources c_api.cc client.cc ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
+  ../os/guest_threads.cc ../os/monitor.cc ../os/real_world.cc ../os/this_process.cc ../os/tls.cc)
 foreach(layer base clerk lock net)
   get_target_property(layer_sources ${layer} SOURCES)
   list(TRANSFORM layer_sources PREPEND ../${layer}/)

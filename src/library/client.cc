@@ -2,11 +2,8 @@
 
 #include <absl/strings/str_cat.h>
 #include <plumeria/lock.h>
-#include <pthread.h>
-#include <signal.h>
 
 #include <cerrno>
-#include <future>
 #include <utility>
 
 #include "base/check.h"
@@ -17,6 +14,7 @@ namespace plumeria::library {
 using clerk::Pin;
 using lock::LockName;
 using lock::Mode;
+using os::Monitor;
 
 namespace {
 
@@ -33,17 +31,6 @@ clerk::ClerkOptions clerk_options(const std::string& label) {
   // A program that is asked for its lock is told at once.
   options.linger_idle = options.linger_max = Duration::zero();
   return options;
-}
-
-// Signals are the program's business.
-template <class Run>
-std::thread thread_without_signals(Run run) {
-  sigset_t all, before;
-  sigfillset(&all);
-  CHECK(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);
-  std::thread thread(std::move(run));
-  CHECK(pthread_sigmask(SIG_SETMASK, &before, nullptr) == 0);
-  return thread;
 }
 
 }  // namespace
@@ -89,40 +76,8 @@ Client::~Client() {
 }
 
 void Client::end_threads() {
-  if (loop_thread_.joinable()) {
-    loop_.stop();
-    loop_thread_.join();
-  }
-  if (callback_thread_.joinable()) {
-    {
-      const std::lock_guard lock(callbacks_mutex_);
-      no_more_callbacks_ = true;
-    }
-    callbacks_changed_.notify_one();
-    callback_thread_.join();
-  }
-}
-
-void Client::call_back(std::function<void()> callback) {
-  {
-    const std::lock_guard lock(callbacks_mutex_);
-    callbacks_.push_back(std::move(callback));
-  }
-  callbacks_changed_.notify_one();
-}
-
-void Client::run_callbacks() {
-  std::unique_lock lock(callbacks_mutex_);
-  for (;;) {
-    callbacks_changed_.wait(lock, [this] { return !callbacks_.empty() || no_more_callbacks_; });
-    if (callbacks_.empty()) return;
-    std::function<void()> callback = std::move(callbacks_.front());
-    callbacks_.pop_front();
-    lock.unlock();
-    callback();
-    callback = nullptr;  // What it owned may call us.
-    lock.lock();
-  }
+  monitor_.stop();
+  callbacks_.stop();
 }
 
 // ---- Leases ----
@@ -138,15 +93,11 @@ Client::Term::Term(Client& client, std::uint64_t term)
 }
 
 int Client::open() {
-  callback_thread_ = thread_without_signals([this] { run_callbacks(); });
-  loop_thread_ = thread_without_signals([this] { monitor_.run_loop(); });
+  callbacks_.start();
+  monitor_.start();
   int error = 0;
-  std::promise<void> answered;
-  {
-    const Monitor::Guard guard(monitor_);
-    monitor_.post([&] { scope_.spawn(begin(&error, [&answered] { answered.set_value(); })); });
-  }
-  answered.get_future().wait();
+  monitor_.run_and_wait(
+      [&](Monitor::Done done) { monitor_.post([&, done] { scope_.spawn(begin(&error, done)); }); });
   if (error != 0) end_threads();
   return error;
 }
@@ -193,18 +144,15 @@ Task<void> Client::begin_again(std::unique_ptr<Term> lost) {
 }
 
 int Client::close() {
-  if (std::this_thread::get_id() == callback_thread_.get_id()) return EDEADLK;
-  std::promise<void> answered;
-  {
-    const Monitor::Guard guard(monitor_);
+  if (callbacks_.is_this_thread()) return EDEADLK;
+  monitor_.run_and_wait([&](Monitor::Done done) {
     is_closing_ = true;
     for (const auto& [number, call] : std::exchange(calls_, {})) {
       calls_.emplace(number, call);
       cancel_under_monitor(*call, ECANCELED);
     }
-    monitor_.post([&] { scope_.spawn(end([&answered] { answered.set_value(); })); });
-  }
-  answered.get_future().wait();
+    monitor_.post([&, done] { scope_.spawn(end(done)); });
+  });
   end_threads();
   return 0;
 }

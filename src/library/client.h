@@ -1,9 +1,9 @@
 // A program's part in the lock service: what lies behind include/plumeria/lock.h.
 //
-// One clerk under a monitor (monitor.h), so that a lock that this program has already is acquired
-// and released on the caller's own thread. What has to wait is a *call*, served by a coroutine on
-// the loop's thread; a second thread runs the program's callbacks, so that they can take their time
-// while the lease is renewed.
+// One clerk under a monitor (os/monitor.h), so that a lock that this program has already is
+// acquired and released on the caller's own thread. What has to wait is a *call*, served by a
+// coroutine on the loop's thread; a second thread runs the program's callbacks, so that they can
+// take their time while the lease is renewed.
 //
 // When the lease is lost its clerk, with its connection, is replaced by a new one (a new *term*):
 // what was held is lost, what waits asks again.
@@ -16,18 +16,16 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <atomic>
-#include <condition_variable>
-#include <deque>
 #include <functional>
 #include <memory>
 #include <string>
-#include <thread>
 
 #include "base/async.h"
 #include "clerk/clerk.h"
-#include "library/monitor.h"
 #include "lock/program_name.h"
 #include "os/asio_transport.h"
+#include "os/guest_threads.h"
+#include "os/monitor.h"
 #include "os/real_world.h"
 
 namespace plumeria::library {
@@ -91,7 +89,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   // The answer comes soon: `error`, or a lock that was quicker.
   void cancel(std::uint64_t call, int error);
   // Runs this on the thread for callbacks, after all that was given before.
-  void call_back(std::function<void()> callback);
+  void call_back(std::function<void()> callback) { callbacks_.post(std::move(callback)); }
 
  private:
   friend class Held;
@@ -100,7 +98,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     Term(Client& client, std::uint64_t number);
     const std::uint64_t number;
     os::AsioTransport transport;
-    GuardedTransport guarded;
+    os::GuardedTransport guarded;
     clerk::Clerk clerk;
     int users = 0;  // coroutines that wait in it
   };
@@ -126,7 +124,6 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   bool is_of_now(std::uint64_t term) const {
     return term_ != nullptr && term_->number == term && !is_closing_;
   }
-  void run_callbacks();
   void end_threads();
 
   void revoke_begins(lock::LockName name, lock::Mode keep) override;
@@ -142,7 +139,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   const Options options_;
   os::RealExecutor loop_;
   os::RealRandom random_;
-  Monitor monitor_{loop_};
+  os::Monitor monitor_{loop_};
   // Under the monitor:
   std::unique_ptr<Term> term_;  // null before the first lease, and between two
   std::uint64_t last_term_ = 0, last_call_ = 0;
@@ -153,11 +150,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   absl::flat_hash_map<lock::LockName, lock::Mode> wanted_;  // being revoked: what may be kept
   TaskScope scope_;
 
-  std::thread loop_thread_, callback_thread_;
-  std::mutex callbacks_mutex_;
-  std::condition_variable callbacks_changed_;
-  std::deque<std::function<void()>> callbacks_;
-  bool no_more_callbacks_ = false;
+  os::CallbackThread callbacks_;
 };
 
 }  // namespace plumeria::library

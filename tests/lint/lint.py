@@ -34,7 +34,7 @@ WORLDLY = {"os", "fuse", "library", "cli", "tests"}
 
 # Lines of code in folders of programs that call the operating system by themselves instead of
 # through `os`. It may only become less: who moves some there lowers the number.
-OWN_CALLS_MAX = {"cli": 147, "library": 23}
+OWN_CALLS_MAX = {"cli": 147, "library": 0}
 
 # What the others may include from outside: headers that only compute, or have constants that they
 # need. Some of them can do more: SEAMS has what.

@@ -1,8 +1,11 @@
-#include "library/monitor.h"
+#include "os/monitor.h"
 
+#include <future>
 #include <utility>
 
-namespace plumeria::library {
+#include "os/guest_threads.h"
+
+namespace plumeria::os {
 
 Monitor::Guard::~Guard() {
   if (monitor_.is_loop_thread()) {
@@ -13,6 +16,25 @@ Monitor::Guard::~Guard() {
     monitor_.ask_loop();
   }
   monitor_.mutex_.unlock();
+}
+
+void Monitor::start() {
+  thread_ = thread_without_signals([this] { run_loop(); });
+}
+
+void Monitor::stop() {
+  if (!thread_.joinable()) return;
+  loop_.stop();
+  thread_.join();
+}
+
+void Monitor::run_and_wait(const std::function<void(Done done)>& begin) {
+  std::promise<void> answered;
+  {
+    const Guard guard(*this);
+    begin([&answered] { answered.set_value(); });
+  }
+  answered.get_future().wait();
 }
 
 void Monitor::run_loop() {
@@ -97,4 +119,4 @@ void GuardedTransport::on_connection(net::Channel channel, ConnectionHandler han
       });
 }
 
-}  // namespace plumeria::library
+}  // namespace plumeria::os

@@ -5,12 +5,14 @@
 // call does not wait. What was posted runs on the loop's thread, which also has the sockets and
 // timers.
 //
-// Threads     Everything but the constructor requires a Guard.
-// Ownership   Borrows the loop, whose thread has ended before the monitor is destroyed.
+// Threads     The calls of Executor require a Guard; the others are made without one, and not
+//             on the loop's thread.
+// Ownership   Borrows the loop. stop() comes before the end of anything that its callbacks use.
 #pragma once
 
 #include <absl/container/btree_map.h>
 
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <thread>
@@ -20,11 +22,11 @@
 #include "net/transport.h"
 #include "os/real_world.h"
 
-namespace plumeria::library {
+namespace plumeria::os {
 
 class Monitor final : public Executor {
  public:
-  explicit Monitor(os::RealExecutor& loop) : loop_(loop) {}
+  explicit Monitor(RealExecutor& loop) : loop_(loop) {}
 
   // Holds the mutex. On the loop's thread everything that was posted has run when it lets go.
   class Guard {
@@ -38,9 +40,13 @@ class Monitor final : public Executor {
     Monitor& monitor_;
   };
 
-  // The caller becomes the loop's thread, until the loop is stopped.
-  void run_loop();
-  bool is_loop_thread() const { return std::this_thread::get_id() == loop_thread_; }
+  // Runs the loop on a thread of its own, which takes no signals.
+  void start();
+  // Returns when that thread has ended, if there is one.
+  void stop();
+  // Calls `begin` at once under a Guard, and then waits without one until `done` has been called.
+  using Done = std::function<void()>;
+  void run_and_wait(const std::function<void(Done done)>& begin);
 
   void post(Callback callback) override;
   void resume(std::coroutine_handle<> coroutine) override;
@@ -48,13 +54,16 @@ class Monitor final : public Executor {
   void cancel(TimerId timer) override;
 
  private:
+  void run_loop();
+  bool is_loop_thread() const { return std::this_thread::get_id() == loop_thread_; }
   void run_ready();
   bool run_due_timer();
   void ask_loop();
 
-  os::RealExecutor& loop_;
+  RealExecutor& loop_;
   std::mutex mutex_;
-  std::thread::id loop_thread_;
+  std::thread thread_;
+  std::thread::id loop_thread_;  // its id, under the mutex
   std::vector<Callback> ready_;
   absl::btree_map<std::pair<TimePoint, TimerId>, Callback> timers_;
   absl::btree_map<TimerId, TimePoint> timer_times_;
@@ -87,4 +96,4 @@ class GuardedTransport final : public net::Transport {
   net::Transport& inner_;
 };
 
-}  // namespace plumeria::library
+}  // namespace plumeria::os
