@@ -3,16 +3,10 @@
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <sys/prctl.h>
-#include <sys/socket.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <memory>
 #include <nlohmann/json.hpp>
 
@@ -24,6 +18,8 @@
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "os/asio_transport.h"
+#include "os/bench/partner.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -72,70 +68,16 @@ class Times {
   std::vector<Duration> all_;
 };
 
-// A process that dies with this one, whatever it dies of.
-class Helper {
- public:
-  template <class Run>
-  explicit Helper(Run run) {
-    const pid_t parent = ::getpid();
-    pid_ = ::fork();
-    if (pid_ != 0) return;
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (::getppid() == parent) run();
-    ::_exit(0);
-  }
-  ~Helper() {
-    if (pid_ <= 0) return;
-    ::kill(pid_, SIGKILL);
-    ::waitpid(pid_, nullptr, 0);
-  }
-  Helper(const Helper&) = delete;
-  Helper& operator=(const Helper&) = delete;
-
- private:
-  pid_t pid_ = -1;
-};
-
-void set_no_delay(int socket) {
-  const int on = 1;
-  (void)::setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-}
-
-// What any message costs here: 64 bytes to another process and back, over TCP on loopback.
+// What any message costs here.
 Result<Part> bare_round_trips(const Clock& clock, std::uint64_t count) {
-  const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t size = sizeof address;
-  auto* const any = reinterpret_cast<sockaddr*>(&address);
-  if (::bind(listener, any, size) != 0 || ::listen(listener, 1) != 0 ||
-      ::getsockname(listener, any, &size) != 0) {
-    ::close(listener);
-    return fail(Errc::io, "loopback");
-  }
-  char message[64] = {};
-  const Helper echo([&] {
-    const int peer = ::accept(listener, nullptr, nullptr);
-    set_no_delay(peer);
-    char buffer[sizeof message];
-    for (ssize_t got = 0; (got = ::recv(peer, buffer, sizeof buffer, 0)) > 0;) {
-      if (::send(peer, buffer, static_cast<std::size_t>(got), MSG_NOSIGNAL) != got) break;
-    }
-  });
-  ::close(listener);
-  const int socket = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  set_no_delay(socket);
-  bool works = ::connect(socket, any, size) == 0;
+  os::LoopbackEcho echo;
+  TRY_STATUS(echo.start());
   Times times(clock);
-  for (std::uint64_t i = 0; works && i < count; ++i) {
+  for (std::uint64_t i = 0; i < count; ++i) {
     times.begin();
-    works = ::send(socket, message, sizeof message, MSG_NOSIGNAL) == sizeof message &&
-            ::recv(socket, message, sizeof message, MSG_WAITALL) == sizeof message;
+    TRY_STATUS(echo.round_trip());
     times.end();
   }
-  ::close(socket);
-  if (!works) return fail(Errc::io, "loopback");
   return times.part("bare TCP round trip");
 }
 
@@ -161,7 +103,7 @@ class Client final : public clerk::RevokeHandler {
  private:
   static clerk::ClerkOptions options() {
     clerk::ClerkOptions options;
-    options.label = absl::StrCat("bench:", ::getpid());
+    options.label = absl::StrCat("bench:", os::process_id());
     options.has_log = false;
     options.linger_idle = options.linger_max = Duration::zero();
     return options;
@@ -193,9 +135,9 @@ class Bench {
   Bench(const Arguments& arguments, std::string address)
       : count_(arguments.count),
         address_(std::move(address)),
-        run_(absl::StrCat(::getpid(), "-", raw(runtime_.executor.wall()), "-")),
+        run_(absl::StrCat(os::process_id(), "-", raw(runtime_.executor.wall()), "-")),
         client_(runtime_, address_) {
-    runtime_.on_signal([](int signal) { ::_exit(128 + signal); });
+    runtime_.on_signal([](int signal) { std::_Exit(128 + signal); });
   }
 
   Task<Status> run(std::vector<Part>& parts) {
@@ -288,11 +230,9 @@ class Bench {
 
   Task<Result<Part>> handed_over() {
     const std::string name = run_ + "contended";
-    const Helper other([&] {
-      const std::string program = absl::StrCat("/proc/", ::getppid(), "/exe");
-      ::execl(program.c_str(), "plumeria", "bench", "lock", address_.c_str(), "--contend",
-              name.c_str(), nullptr);
-    });
+    const std::vector<std::string> words = {"plumeria", "bench",     "lock",
+                                            address_,   "--contend", name};
+    const os::Partner other(words);
     const lock::LockName lock = client_.lock(name);
     // The first ones are counted by nobody: the other process has to come.
     const std::uint64_t first = 10, all = first + count_ / 4;

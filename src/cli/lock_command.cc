@@ -1,6 +1,5 @@
 // plumeria lock exclusive|shared NAME -- CMD [ARG...]
 #include <absl/strings/str_cat.h>
-#include <unistd.h>
 
 #include <csignal>
 #include <cstdlib>
@@ -11,14 +10,15 @@
 #include "base/log.h"
 #include "base/number.h"
 #include "clerk/clerk.h"
-#include "cli/child_command.h"
 #include "cli/command.h"
 #include "cli/contact.h"
 #include "cli/lock_store.h"
-#include "cli/process_tree.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "os/asio_transport.h"
+#include "os/child_command.h"
+#include "os/process_tree.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -82,9 +82,7 @@ class Holder final : public clerk::RevokeHandler {
  private:
   static clerk::ClerkOptions options(const Arguments& arguments) {
     clerk::ClerkOptions options;
-    char host[256] = "localhost";
-    ::gethostname(host, sizeof host - 1);
-    options.label = absl::StrCat(host, ":", ::getpid(), " ", arguments.command[0]);
+    options.label = os::process_label(arguments.command[0]);
     options.has_log = false;
     return options;
   }
@@ -153,7 +151,7 @@ class Holder final : public clerk::RevokeHandler {
     while (child_.runs()) co_await changed_.next();
     if (!is_lost_) co_return child_.exit_code();
     // Others have the lock: nothing that the command has started goes on.
-    while (!descendants().empty()) {
+    while (!os::descendants().empty()) {
       Task<void> sleeping = sleep_for(world_, end_look_again);
       co_await sleeping;
     }
@@ -163,11 +161,11 @@ class Holder final : public clerk::RevokeHandler {
 
   void signalled(int signal) {
     // At a terminal the command has got its own ^C, and decides itself.
-    if (child_.runs() && (signal != SIGINT || ::isatty(STDIN_FILENO) == 0)) {
-      signal_descendants(signal);
+    if (child_.runs() && (signal != SIGINT || !os::is_terminal(stdin))) {
+      os::signal_descendants(signal);
     }
     if (child_.runs()) return;
-    if (!is_joined_) ::_exit(128 + signal);  // There is nothing to give back.
+    if (!is_joined_) std::_Exit(128 + signal);  // There is nothing to give back.
     signal_ = signal;
     changed_.notify_all();
   }
@@ -181,12 +179,12 @@ class Holder final : public clerk::RevokeHandler {
   // The lease may be over soon, and others have the lock: nothing is done under it until we know.
   Task<void> suspended(TimePoint) override {
     is_suspended_ = true;
-    signal_descendants(SIGSTOP);
+    os::signal_descendants(SIGSTOP);
     co_return;
   }
   void resumed() override {
     is_suspended_ = false;
-    signal_descendants(SIGCONT);
+    os::signal_descendants(SIGCONT);
     changed_.notify_all();
   }
   void lost(std::string_view reason) override {
@@ -195,11 +193,11 @@ class Holder final : public clerk::RevokeHandler {
     if (!child_.runs()) return;
     complain(absl::StrCat("the lock ", arguments_.table, "/", arguments_.name, " is lost: ",
                           std::string(reason), "; ", arguments_.command[0], " is ended"));
-    signal_descendants(SIGTERM);
-    signal_descendants(SIGCONT);
+    os::signal_descendants(SIGTERM);
+    os::signal_descendants(SIGCONT);
     kill_timer_ = world_.executor.at(world_.clock.now() + end_patience, [this] {
       kill_timer_ = TimerId::none;
-      signal_descendants(SIGKILL);
+      os::signal_descendants(SIGKILL);
     });
   }
 
@@ -209,7 +207,7 @@ class Holder final : public clerk::RevokeHandler {
   os::AsioTransport transport_;
   const net::PeerId server_;
   clerk::Clerk clerk_;
-  ChildCommand child_;
+  os::ChildCommand child_;
   Event changed_;
   std::optional<Result<clerk::Pin>> answer_;
   std::uint64_t fence_ = 0;
@@ -230,7 +228,7 @@ void run(const Arguments& arguments, int& code) {
     code = static_cast<int>(Exit::usage);
     return;
   }
-  adopt_orphans();
+  os::adopt_orphans();
   Runtime runtime;
   Holder holder(runtime, arguments, *address);
   code = runtime.executor.run_until_done(holder.run());

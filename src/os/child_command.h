@@ -12,11 +12,11 @@
 #include "base/result.h"
 #include "os/real_world.h"
 
-namespace plumeria::cli {
+namespace plumeria::os {
 
 class ChildCommand {
  public:
-  explicit ChildCommand(os::RealExecutor& executor) : executor_(executor) {}
+  explicit ChildCommand(RealExecutor& executor) : executor_(executor) {}
   ~ChildCommand();
   ChildCommand(const ChildCommand&) = delete;
   ChildCommand& operator=(const ChildCommand&) = delete;
@@ -33,11 +33,11 @@ class ChildCommand {
  private:
   void reap();
 
-  os::RealExecutor& executor_;
+  RealExecutor& executor_;
   std::function<void()> ended_;
   pid_t pid_ = -1;
   int descriptor_ = -1;
   int exit_code_ = -1;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::os

@@ -1,4 +1,4 @@
-#include "cli/child_command.h"
+#include "os/child_command.h"
 
 #include <absl/strings/str_cat.h>
 #include <sys/epoll.h>
@@ -13,7 +13,7 @@
 #include <cstring>
 #include <string_view>
 
-namespace plumeria::cli {
+namespace plumeria::os {
 namespace {
 
 // Pointers to texts that outlive them, as execvpe() wants them.
@@ -96,4 +96,4 @@ void ChildCommand::reap() {
   ended_();
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::os

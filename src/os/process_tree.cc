@@ -1,4 +1,4 @@
-#include "cli/process_tree.h"
+#include "os/process_tree.h"
 
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -13,7 +13,7 @@
 #include <sstream>
 #include <string>
 
-namespace plumeria::cli {
+namespace plumeria::os {
 
 void adopt_orphans() { ::prctl(PR_SET_CHILD_SUBREAPER, 1); }
 
@@ -56,4 +56,4 @@ void signal_descendants(int number) {
   }
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::os

@@ -9,7 +9,7 @@
 
 #include <vector>
 
-namespace plumeria::cli {
+namespace plumeria::os {
 
 // From now on processes whose parents end become children of this one, and not of init.
 void adopt_orphans();
@@ -18,4 +18,4 @@ std::vector<pid_t> descendants();
 // Sends it to all of them, those included that are started meanwhile.
 void signal_descendants(int number);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::os
