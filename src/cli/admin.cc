@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "cli/contact.h"
 #include "cli/security.h"
+#include "fuse/mount_table.h"
 
 namespace plumeria::cli {
 namespace {
@@ -73,7 +74,7 @@ std::string admin_address(std::string_view path) {
 }
 
 std::string admin_address_of_mount(const std::string& path) {
-  const auto mount = find_mount(path);
+  const auto mount = fuse::find_mount(path);
   return admin_address(absl::StrCat(path, " ", mount ? mount->device : ""));
 }
 

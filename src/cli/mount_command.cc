@@ -5,7 +5,6 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
-#include <sys/mount.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -18,15 +17,16 @@
 #include "cli/admin.h"
 #include "cli/command.h"
 #include "cli/contact.h"
-#include "cli/guardian.h"
 #include "cli/launch.h"
-#include "cli/mount_flags.h"
 #include "cli/mount_source.h"
 #include "cli/report.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "cli/snapshot_place.h"
 #include "cli/snapshot_report.h"
+#include "fuse/guardian.h"
+#include "fuse/mount_flags.h"
+#include "fuse/mount_table.h"
 #include "fuse/session.h"
 #include "mount/mount.h"
 #include "os/asio_transport.h"
@@ -59,7 +59,7 @@ struct Wanted {
 
 // The options of mount(8) that have a meaning here; an empty text, or what is wrong.
 std::string apply_option(std::string_view option, Wanted& wanted) {
-  if (apply_flag(option, wanted.point.flags)) return {};
+  if (fuse::apply_flag(option, wanted.point.flags)) return {};
   if (option == "remount") {
     wanted.remount = true;
   } else if (option.starts_with("snapshot=")) {
@@ -89,7 +89,7 @@ std::string host_name() {
 
 // Everything that runs while the file system is mounted, in the order in which it is built.
 struct Mounted {
-  Mounted(Runtime& r, Guardian& g, Target t, SnapshotPlace place, std::string name,
+  Mounted(Runtime& r, fuse::Guardian& g, Target t, SnapshotPlace place, std::string name,
           fuse::MountPoint p)
       : runtime(r),
         guardian(g),
@@ -115,7 +115,7 @@ struct Mounted {
   }
 
   Runtime& runtime;
-  Guardian& guardian;
+  fuse::Guardian& guardian;
   const Target target;
   const SnapshotPlace snapshot_place;
   const std::string snapshot;  // its name; empty: the store itself
@@ -224,13 +224,13 @@ Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, La
 
 // Nothing may be mounted there but what a daemon has left that died.
 Status check_mount_point(const std::string& directory, bool over_files) {
-  if (is_mounted(directory)) {
+  if (fuse::is_mounted(directory)) {
     // First the daemon itself is asked: what touches the mount may wait for a server that is away.
     if (ask(admin_address_of_mount(directory), "status", patience_for_status) ||
-        !is_dead_mount(directory)) {
+        !fuse::is_dead_mount(directory)) {
       return fail(Errc::busy, absl::StrCat(directory, ": something is mounted here already"));
     }
-    if (::umount2(directory.c_str(), MNT_DETACH) != 0) {
+    if (fuse::unmount(directory, /*lazily=*/true) != 0) {
       return fail(Errc::busy,
                   absl::StrCat(directory, ": the mount of a daemon that died is still here"));
     }
@@ -260,7 +260,7 @@ Result<Target> check(const Arguments& arguments, Wanted& wanted) {
 
 Status remount_at(const Arguments& arguments) {
   TRY(const std::string directory, directory_path(arguments.directory));
-  return remount(directory, absl::StrJoin(arguments.options, ","));
+  return fuse::remount(directory, absl::StrJoin(arguments.options, ","));
 }
 
 Exit run(const Arguments& arguments) {
@@ -285,7 +285,7 @@ Exit run(const Arguments& arguments) {
     target->is_address = place->kind == SnapshotPlace::Kind::server;
     target->text = place->text;
     point.source = absl::StrCat(place->text, "@", wanted.snapshot);
-    point.flags |= MS_RDONLY;
+    fuse::apply_flag("ro", point.flags);
   }
   LaunchOptions launch_options = arguments.launch;
   launch_options.name = absl::StrCat("mount ", point.directory);
@@ -296,7 +296,7 @@ Exit run(const Arguments& arguments) {
   options.cache_size = arguments.cache_size;
   options.join_timeout =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
-  auto guardian = Guardian::start();
+  auto guardian = fuse::Guardian::start();
   if (!guardian) return launch.failed(guardian.error());
   Runtime runtime;
   Mounted mounted(runtime, *guardian, std::move(*target), *std::move(place),

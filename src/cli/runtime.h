@@ -49,22 +49,6 @@ constexpr double lease_seconds_min = 1, lease_seconds_max = 3600;
 // Absolute, without symbolic links. Errc::no_entry, not_directory. Does not touch a mount point of
 // ours, whose daemon may not answer.
 Result<std::string> directory_path(const std::string& path);
-// The Plumeria file system that is mounted at this absolute path, the uppermost if there are
-// several, as /proc/self/mountinfo tells (proc(5)). Nothing: there is none.
-struct MountEntry {
-  std::string device;   // major:minor
-  std::string options;  // of the mount, separated by commas
-  std::string source;
-};
-std::optional<MountEntry> find_mount(const std::string& path);
-// Where a snapshot is mounted that is read through this mount, because it holds the store; else
-// empty.
-std::string find_snapshot_of(const MountEntry& mount);
-inline bool is_mounted(const std::string& path) { return find_mount(path).has_value(); }
-// The nearest mount point of ours that this absolute path is below, or is; empty if there is none.
-std::string mount_point_above(std::string path);
-// Whether the daemon of the mount there has died. False also if that cannot be found out in time.
-bool is_dead_mount(const std::string& path);
 // An address that is the name of nothing may have been meant as a directory.
 Error with_hint(Error error, const Target& target);
 

@@ -4,6 +4,7 @@
 
 #include "cli/admin.h"
 #include "cli/runtime.h"
+#include "fuse/mount_table.h"
 
 namespace plumeria::cli {
 
@@ -34,7 +35,7 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
 Result<SnapshotPlace> find_snapshot_place(const std::string& text) {
   TRY(const Target target, resolve(text));
   if (target.is_address) return server_at(target.text);
-  if (is_mounted(target.text)) return of_mount(target.text);
+  if (fuse::is_mounted(target.text)) return of_mount(target.text);
   const std::string address = admin_address(target.text);
   const auto status = ask(address, "status", patience);
   if (status && status->contains("mount")) {
@@ -42,7 +43,7 @@ Result<SnapshotPlace> find_snapshot_place(const std::string& text) {
   }
   if (status) return SnapshotPlace{Kind::server, target.text, address};
   if (status.error().code != Errc::unavailable) return fail(status.error());
-  const std::string above = mount_point_above(target.text);
+  const std::string above = fuse::mount_point_above(target.text);
   if (!above.empty()) {
     return fail(Errc::invalid,
                 absl::StrCat(target.text, " is a part of what is mounted at ", above));

@@ -9,6 +9,7 @@
 #include "cli/report.h"
 #include "cli/runtime.h"
 #include "cli/store.h"
+#include "fuse/mount_table.h"
 
 namespace plumeria::cli {
 namespace {
@@ -35,12 +36,12 @@ Result<nlohmann::json> find_out(const std::string& text) {
     if (!answer) return fail(with_hint(answer.error(), target));
     return answer;
   }
-  const bool is_mount = is_mounted(target.text);
+  const bool is_mount = fuse::is_mounted(target.text);
   auto answer = ask(is_mount ? admin_address_of_mount(target.text) : admin_address(target.text),
                     "status", patience);
   if (answer || answer.error().code != Errc::unavailable) return answer;
   if (!is_mount) {
-    const std::string above = mount_point_above(target.text);
+    const std::string above = fuse::mount_point_above(target.text);
     if (!above.empty()) {
       return fail(Errc::invalid,
                   absl::StrCat(target.text, " is a part of what is mounted at ", above));
@@ -48,7 +49,7 @@ Result<nlohmann::json> find_out(const std::string& text) {
   } else {
     return fail(Errc::unavailable,
                 absl::StrCat(target.text, ": its daemon ",
-                             is_dead_mount(target.text) ? "has died" : "does not answer"));
+                             fuse::is_dead_mount(target.text) ? "has died" : "does not answer"));
   }
   return look_at_store(target.text);
 }

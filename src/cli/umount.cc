@@ -1,6 +1,5 @@
 // plumeria umount DIR
 #include <absl/strings/str_cat.h>
-#include <sys/mount.h>
 
 #include <cerrno>
 #include <cstring>
@@ -10,6 +9,7 @@
 #include "cli/admin.h"
 #include "cli/command.h"
 #include "cli/runtime.h"
+#include "fuse/mount_table.h"
 
 namespace plumeria::cli {
 namespace {
@@ -23,13 +23,13 @@ struct Arguments {
 Exit run(const Arguments& arguments) {
   auto path = directory_path(arguments.directory);
   if (!path) return complain(path.error());
-  const std::optional<MountEntry> mount = find_mount(*path);
+  const std::optional<fuse::MountEntry> mount = fuse::find_mount(*path);
   if (!mount) {
     complain(absl::StrCat(*path, ": no Plumeria file system is mounted here"));
     return Exit::failed;
   }
-  const std::string snapshot = find_snapshot_of(*mount);
-  if (!snapshot.empty() && !is_dead_mount(*path)) {
+  const std::string snapshot = fuse::find_snapshot_of(*mount);
+  if (!snapshot.empty() && !fuse::is_dead_mount(*path)) {
     complain(absl::StrCat(*path, ": the snapshot at ", snapshot,
                           " is read through this mount; unmount it first"));
     return Exit::in_use;
@@ -40,9 +40,7 @@ Exit run(const Arguments& arguments) {
   // The daemon is asked first, so that its end cannot be missed; if it does not answer there is
   // nothing to wait for.
   int error = -1;  // errno of the unmount, 0 for success
-  const auto unmount = [&] {
-    error = ::umount2(path->c_str(), arguments.lazy ? MNT_DETACH : 0) == 0 ? 0 : errno;
-  };
+  const auto unmount = [&] { error = fuse::unmount(*path, arguments.lazy); };
   const auto ended =
       ask(admin_address_of_mount(*path), "end", patience, [&](const nlohmann::json& answer) {
         if (!answer.contains("waiting")) return false;
@@ -50,7 +48,7 @@ Exit run(const Arguments& arguments) {
         return error == 0 && !arguments.lazy;
       });
   if (error == -1) {
-    was_dead = is_dead_mount(*path);
+    was_dead = fuse::is_dead_mount(*path);
     unmount();
   }
   if (error != 0) {

@@ -6,7 +6,7 @@
 
 #include "base/result.h"
 
-namespace plumeria::cli {
+namespace plumeria::fuse {
 
 // Flags of mount(2) after one more option; false: it is none of these.
 bool apply_flag(std::string_view option, unsigned long& flags);
@@ -15,4 +15,4 @@ bool apply_flag(std::string_view option, unsigned long& flags);
 // has. Errc::busy: files are open for writing, and it is to become read-only.
 Status remount(const std::string& directory, std::string_view options);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::fuse

@@ -15,7 +15,7 @@
 
 #include "base/result.h"
 
-namespace plumeria::cli {
+namespace plumeria::fuse {
 
 class Guardian {
  public:
@@ -33,4 +33,4 @@ class Guardian {
   int to_child_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::fuse

@@ -1,4 +1,4 @@
-#include "cli/mount_flags.h"
+#include "fuse/mount_flags.h"
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
@@ -10,9 +10,9 @@
 #include <optional>
 #include <vector>
 
-#include "cli/runtime.h"
+#include "fuse/mount_table.h"
 
-namespace plumeria::cli {
+namespace plumeria::fuse {
 namespace {
 
 struct Flag {
@@ -73,4 +73,4 @@ Status remount(const std::string& directory, std::string_view options) {
                            error == EBUSY ? " (files of it are open for writing)" : ""));
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::fuse

@@ -1,4 +1,4 @@
-#include "cli/guardian.h"
+#include "fuse/guardian.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -16,7 +16,7 @@
 
 #include "fuse/device.h"
 
-namespace plumeria::cli {
+namespace plumeria::fuse {
 namespace {
 
 constexpr int look_every_ms = 500;
@@ -50,12 +50,12 @@ bool is_stuck(const std::string& status_path) {
       std::uint32_t number = 0;
       if (::read(from_daemon, &number, sizeof number) != sizeof number) std::_Exit(0);
       // Opened now, as the kernel gives the numbers of connections that have ended to new ones.
-      const Result<int> handle = fuse::open_abort(number);
+      const Result<int> handle = open_abort(number);
       if (!handle) std::_Exit(0);
       connection = *handle;
     }
     if (connection >= 0 && is_stuck(status_path)) {
-      (void)fuse::abort_connection(connection);
+      (void)abort_connection(connection);
       std::_Exit(0);  // Whatever still comes ends by itself now.
     }
   }
@@ -115,4 +115,4 @@ void Guardian::watch(std::uint32_t connection) {
     std::perror("guardian");
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::fuse

@@ -1,0 +1,106 @@
+#include "fuse/mount_table.h"
+
+#include <absl/strings/match.h>
+#include <absl/strings/str_format.h>
+#include <absl/strings/str_split.h>
+#include <sys/mount.h>
+#include <sys/vfs.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <fstream>
+#include <vector>
+
+namespace plumeria::fuse {
+namespace {
+
+// Blanks and backslashes as octal numbers.
+std::string escaped_as_in_proc(const std::string& path) {
+  std::string out;
+  for (const char c : path) {
+    if (c == ' ' || c == '\t' || c == '\n' || c == '\\') {
+      absl::StrAppendFormat(&out, "\\%03o", static_cast<unsigned char>(c));
+    } else {
+      out += c;
+    }
+  }
+  return out;
+}
+
+struct MountLine {
+  std::string point;  // escaped
+  bool is_ours = false;
+  MountEntry entry;
+};
+
+// In the order of mounting.
+std::vector<MountLine> mount_table() {
+  std::ifstream table("/proc/self/mountinfo");
+  std::vector<MountLine> all;
+  for (std::string line; std::getline(table, line);) {
+    // Number, parent, device, root, mount point, options, …, "-", type, source, ….
+    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
+    if (fields.size() < 10) continue;
+    all.push_back({fields[4],
+                   absl::StrContains(line, " - fuse.plumeria "),
+                   {fields[2], fields[5], fields[fields.size() - 2]}});
+  }
+  return all;
+}
+
+}  // namespace
+
+std::optional<MountEntry> find_mount(const std::string& path) {
+  std::optional<MountEntry> found;
+  for (MountLine& line : mount_table()) {
+    if (line.point != escaped_as_in_proc(path)) continue;
+    found.reset();
+    if (line.is_ours) found = std::move(line.entry);
+  }
+  return found;
+}
+
+std::string find_snapshot_of(const MountEntry& mount) {
+  if (!mount.source.starts_with('/')) return {};  // The server shows it.
+  for (const MountLine& line : mount_table()) {
+    if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) return line.point;
+  }
+  return {};
+}
+
+std::string mount_point_above(std::string path) {
+  while (!path.empty()) {
+    if (is_mounted(path)) return path;
+    path.resize(path.rfind('/') == std::string::npos ? 0 : path.rfind('/'));
+  }
+  return path;
+}
+
+bool is_dead_mount(const std::string& path) {
+  // Another process asks, because whoever asks a daemon that hangs waits for ever.
+  constexpr int answers = 0, dead = 1;
+  const pid_t child = ::fork();
+  if (child < 0) return false;
+  if (child == 0) {
+    // Unlike attributes, this is never answered from the kernel's cache.
+    struct statfs what {};
+    ::_exit(::statfs(path.c_str(), &what) != 0 && errno == ENOTCONN ? dead : answers);
+  }
+  for (int look = 0; look < 100; ++look) {
+    int status = 0;
+    if (::waitpid(child, &status, WNOHANG) == child) {
+      return WIFEXITED(status) && WEXITSTATUS(status) == dead;
+    }
+    ::usleep(20'000);
+  }
+  ::kill(child, SIGKILL);
+  return false;
+}
+
+int unmount(const std::string& path, bool lazily) {
+  return ::umount2(path.c_str(), lazily ? MNT_DETACH : 0) == 0 ? 0 : errno;
+}
+
+}  // namespace plumeria::fuse
