@@ -2,14 +2,8 @@
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/un.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <cstdlib>
 #include <memory>
 #include <utility>
 
@@ -19,21 +13,13 @@
 #include "cli/contact.h"
 #include "cli/security.h"
 #include "fuse/mount_table.h"
+#include "os/local_sockets.h"
 
 namespace plumeria::cli {
 namespace {
 
 constexpr Duration patience_at_end = 2s;
 constexpr std::size_t question_max = 1000;  // bytes; what is longer is none of ours
-
-std::string socket_folder() {
-  const char* chosen = std::getenv("PLUMERIA_RUN");
-  if (chosen != nullptr && *chosen != '\0') return chosen;
-  if (::geteuid() == 0) return "/run/plumeria";
-  const char* runtime = std::getenv("XDG_RUNTIME_DIR");
-  if (runtime != nullptr && *runtime != '\0') return absl::StrCat(runtime, "/plumeria");
-  return absl::StrCat("/tmp/plumeria-", ::geteuid());
-}
 
 void send_json(net::Transport& transport, net::PeerId to, const nlohmann::json& value) {
   // A name may be no UTF-8.
@@ -48,21 +34,6 @@ struct Quiet {
 
 constexpr std::string_view unix_prefix = "unix:";
 
-// Whether a process listens at this socket, or may do so: its file stays behind when it was killed.
-bool listens(const std::string& path) {
-  sockaddr_un where{};
-  where.sun_family = AF_UNIX;
-  if (path.size() >= sizeof where.sun_path) return false;
-  std::copy(path.begin(), path.end(), where.sun_path);
-  const int socket = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (socket < 0) return true;
-  const bool refused =
-      ::connect(socket, reinterpret_cast<const sockaddr*>(&where), sizeof where) != 0 &&
-      (errno == ECONNREFUSED || errno == ENOENT);
-  ::close(socket);
-  return !refused;
-}
-
 nlohmann::json parse(ByteView text) {
   return nlohmann::json::parse(as_text(text), nullptr, /*allow_exceptions=*/false);
 }
@@ -70,7 +41,7 @@ nlohmann::json parse(ByteView text) {
 }  // namespace
 
 std::string admin_address(std::string_view path) {
-  return absl::StrFormat("unix:%s/%016x.sock", socket_folder(), checksum(as_bytes(path)));
+  return absl::StrFormat("unix:%s/%016x.sock", os::socket_folder(), checksum(as_bytes(path)));
 }
 
 std::string admin_address_of_mount(const std::string& path) {
@@ -89,7 +60,7 @@ AdminServer::~AdminServer() { transport_.on_message(net::Channel::admin, {}); }
 
 void AdminServer::listen_for(os::AsioTransport& transport, const std::string& path,
                              const std::string& address) {
-  ::mkdir(socket_folder().c_str(), ::geteuid() == 0 ? 0755 : 0700);
+  os::make_socket_folder();
   auto listening = transport.listen(address);
   if (!listening) {
     log_warning(
@@ -143,13 +114,7 @@ Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& que
                            Duration patience,
                            std::function<bool(const nlohmann::json&)> wants_more) {
   if (address.starts_with(unix_prefix)) {
-    const std::string socket = address.substr(unix_prefix.size());
-    if (!listens(socket)) {  // Spares waiting for it.
-      return fail(Errc::unavailable, "no daemon of this machine");
-    }
-    if (::access(socket.c_str(), W_OK) != 0 && errno == EACCES) {
-      return fail(Errc::access, "only its owner, mostly root, may ask the daemon");
-    }
+    TRY_STATUS(os::probe_socket(address.substr(unix_prefix.size())));  // Spares waiting for it.
   }
   const Quiet quiet;  // What goes wrong is told once, in the result.
   os::RealExecutor executor;

@@ -1,11 +1,8 @@
 // plumeria bench DIR
 #include <absl/strings/str_format.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <csignal>
 #include <cstdio>
-#include <ctime>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -15,6 +12,8 @@
 #include "cli/command.h"
 #include "cli/runtime.h"
 #include "os/bench/directory_bench.h"
+#include "os/signals.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -34,11 +33,7 @@ struct Arguments {
 // ordinary effect. Signals are blocked from its construction on, so that they are only asked for.
 class Watch {
  public:
-  Watch() : on_terminal_(::isatty(STDERR_FILENO) != 0) {
-    sigemptyset(&signals_);
-    for (const int signal : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&signals_, signal);
-    pthread_sigmask(SIG_BLOCK, &signals_, nullptr);
-  }
+  Watch() : on_terminal_(os::is_terminal(stderr)) {}
   ~Watch() { clear(); }
   Watch(const Watch&) = delete;
   Watch& operator=(const Watch&) = delete;
@@ -50,12 +45,11 @@ class Watch {
                                                progress.done * 100 / all);
       std::fprintf(stderr, "\r\033[K%s", line.c_str());
     }
-    const timespec now{};
-    if (ended_ || ::sigtimedwait(&signals_, nullptr, &now) < 0) return !ended_;
+    if (ended_ || !signals_.take()) return !ended_;
     ended_ = true;
     clear();
     complain("interrupted; removing what was made (once more to leave it)");
-    pthread_sigmask(SIG_UNBLOCK, &signals_, nullptr);
+    signals_.let_through();
     return false;
   }
   void clear() const {
@@ -64,7 +58,7 @@ class Watch {
 
  private:
   const bool on_terminal_;
-  sigset_t signals_;
+  os::EndingSignals signals_;
   bool ended_ = false;
 };
 

@@ -1,8 +1,8 @@
 // plumeria fsck [--repair | --snapshot NAME] STORE
 #include <absl/strings/str_cat.h>
-#include <unistd.h>
 
 #include <cstdio>
+#include <cstdlib>
 #include <memory>
 
 #include "check/check.h"
@@ -16,6 +16,7 @@
 #include "disk/snapshot_view.h"
 #include "mount/snapshot.h"
 #include "os/asio_transport.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -32,7 +33,7 @@ constexpr Duration patience = 30s;  // with the server of a snapshot's store
 // Shows on a terminal how far it is, in one line that is written over and goes before any other.
 class Progress final : public check::Observer {
  public:
-  explicit Progress(const Clock& clock) : clock_(clock), is_shown_(::isatty(STDERR_FILENO) == 1) {}
+  explicit Progress(const Clock& clock) : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
   ~Progress() override { clear(); }
 
   void progress(std::string_view phase, std::uint64_t done) override {
@@ -104,7 +105,7 @@ Exit check_disk(Runtime& runtime, const Arguments& arguments, disk::VirtualDisk&
     progress.clear();
     std::fflush(stdout);
     complain("stopped");
-    ::_exit(static_cast<int>(Exit::failed));
+    std::_Exit(static_cast<int>(Exit::failed));
   });
   const auto report = check_and_print(runtime, arguments, disk, half_damaged, progress);
   if (!report) return complain(report.error());

@@ -1,6 +1,5 @@
 // plumeria lockd --store HOST:PORT
 #include <absl/strings/str_cat.h>
-#include <unistd.h>
 
 #include <memory>
 
@@ -15,6 +14,7 @@
 #include "cli/security.h"
 #include "lockd/member.h"
 #include "os/asio_transport.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -35,7 +35,7 @@ bool is_any_address(const std::string& address) {
 nlohmann::json status(const lockd::Member& member, const Arguments& arguments,
                       const std::string& address) {
   return {{"what", absl::StrCat("lock server at ", address, " beside ", arguments.store)},
-          {"pid", ::getpid()},
+          {"pid", os::process_id()},
           {"address", address},
           {"member", report(member.status())}};
 }

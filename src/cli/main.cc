@@ -1,10 +1,10 @@
 // plumeria: one program, one command for each thing to do.
-#include <csignal>
 #include <exception>
 #include <string>
 
 #include "cli/command.h"
 #include "cli/security.h"
+#include "os/signals.h"
 
 namespace {
 
@@ -25,7 +25,7 @@ Share it:
 
 int main(int argc, char** argv) {
   using namespace plumeria::cli;
-  std::signal(SIGPIPE, SIG_IGN);
+  plumeria::os::ignore_broken_pipes();
   CLI::App app("Plumeria: a POSIX file system that several machines mount at once", "plumeria");
   app.footer(footer + exit_codes());
   app.set_version_flag("--version", version(), "Print the versions and exit");

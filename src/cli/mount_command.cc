@@ -5,10 +5,8 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
-#include <unistd.h>
 
 #include <cstdlib>
-#include <filesystem>
 #include <memory>
 #include <optional>
 
@@ -30,6 +28,8 @@
 #include "fuse/session.h"
 #include "mount/mount.h"
 #include "os/asio_transport.h"
+#include "os/host_path.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -81,12 +81,6 @@ std::string apply_options(const std::vector<std::string>& lists, Wanted& wanted)
   return {};
 }
 
-std::string host_name() {
-  char name[256] = {};
-  if (::gethostname(name, sizeof name - 1) != 0) return "localhost";
-  return name;
-}
-
 // Everything that runs while the file system is mounted, in the order in which it is built.
 struct Mounted {
   Mounted(Runtime& r, fuse::Guardian& g, Target t, SnapshotPlace place, std::string name,
@@ -103,7 +97,7 @@ struct Mounted {
 
   nlohmann::json status() {
     nlohmann::json status{{"what", absl::StrCat("mount of ", what(), " at ", point.directory)},
-                          {"pid", ::getpid()},
+                          {"pid", os::process_id()},
                           {"source", target.text}};
     if (mount) status["mount"] = report(mount->status());
     if (source) source->report_to(status);
@@ -236,8 +230,7 @@ Status check_mount_point(const std::string& directory, bool over_files) {
     }
     log_warning(absl::StrCat(directory, ": the mount of a daemon that died was still here"));
   }
-  std::error_code error;
-  if (!over_files && !std::filesystem::is_empty(directory, error) && !error) {
+  if (!over_files && os::has_entries(directory)) {
     return fail(Errc::not_empty,
                 absl::StrCat(directory, " (a mount hides what is in it; -o nonempty allows that)"));
   }
@@ -292,7 +285,7 @@ Exit run(const Arguments& arguments) {
   Launch launch(launch_options);
 
   mount::MountOptions options;
-  options.label = absl::StrCat(host_name(), ":", point.directory);
+  options.label = absl::StrCat(os::host_name(), ":", point.directory);
   options.cache_size = arguments.cache_size;
   options.join_timeout =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));

@@ -2,92 +2,32 @@
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
-#include <absl/strings/str_format.h>
-#include <absl/strings/str_split.h>
-#include <sys/epoll.h>
-#include <sys/resource.h>
-#include <sys/signalfd.h>
-#include <sys/stat.h>
-#include <sys/vfs.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
-#include <cerrno>
-#include <csignal>
-#include <cstdio>
-#include <cstdlib>
-#include <filesystem>
-#include <fstream>
-
-#include "base/log.h"
 #include "fuse/mount_table.h"
 #include "os/asio_transport.h"
+#include "os/host_path.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
 
 constexpr std::size_t pool_threads = 4;
 
-sigset_t ending_signals() {
-  sigset_t set;
-  sigemptyset(&set);
-  for (int signal : {SIGTERM, SIGINT, SIGHUP}) sigaddset(&set, signal);
-  return set;
-}
-
-// Before the pool's threads are made, so that they inherit it.
-std::size_t block_signals_and_count_threads() {
-  const sigset_t set = ending_signals();
-  pthread_sigmask(SIG_BLOCK, &set, nullptr);
-  return pool_threads;
-}
-
-// A server has a descriptor for each connection, and the store's files besides.
-void raise_limit_of_files() {
-  rlimit limit{};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;
-  limit.rlim_cur = limit.rlim_max;
-  (void)::setrlimit(RLIMIT_NOFILE, &limit);
-}
-
 }  // namespace
 
-Runtime::Runtime() : pool(executor, block_signals_and_count_threads()) {
-  raise_limit_of_files();
-  const sigset_t set = ending_signals();
-  signals_ = ::signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC);
-}
-
-Runtime::~Runtime() {
-  if (signals_ < 0) return;
-  executor.unwatch(signals_);
-  ::close(signals_);
+Runtime::Runtime() : pool(executor, pool_threads) {
+  // A server has a descriptor for each connection, and the store's files besides.
+  os::raise_open_files_max();
 }
 
 void Runtime::on_signal(std::function<void(int)> handler) {
-  const Status watched =
-      executor.watch(signals_, EPOLLIN, [this, handler = std::move(handler)]() mutable {
-        signalfd_siginfo info;
-        while (::read(signals_, &info, sizeof info) == sizeof info) {
-          handler(static_cast<int>(info.ssi_signo));
-        }
-      });
-  if (!watched) log_warning(absl::StrCat("signals: ", watched.error().message()));
+  signals.watch(executor, std::move(handler));
 }
 
 Result<std::string> directory_path(const std::string& path) {
-  const std::string named = std::filesystem::absolute(path).lexically_normal();
-  const std::string bare =
-      named.size() > 1 && named.back() == '/' ? named.substr(0, named.size() - 1) : named;
-  if (fuse::is_mounted(bare)) return bare;
-  char* whole = ::realpath(path.c_str(), nullptr);
-  if (whole == nullptr) return fail(Errc::no_entry, path);
-  std::string result = whole;
-  std::free(whole);
-  struct stat what {};
-  if (::stat(result.c_str(), &what) != 0) return fail(Errc::no_entry, path);
-  if (!S_ISDIR(what.st_mode)) return fail(Errc::not_directory, path);
-  return result;
+  const std::string named = os::normal_path(path);
+  if (fuse::is_mounted(named)) return named;
+  return os::real_directory(path);
 }
 
 Error with_hint(Error error, const Target& target) {

@@ -10,6 +10,7 @@
 #include "base/world.h"
 #include "os/host_store.h"
 #include "os/real_world.h"
+#include "os/signals.h"
 
 namespace plumeria::cli {
 
@@ -17,7 +18,6 @@ class Runtime {
  public:
   // Blocks SIGTERM, SIGINT and SIGHUP for this and all later threads, for on_signal().
   Runtime();
-  ~Runtime();
   Runtime(const Runtime&) = delete;
   Runtime& operator=(const Runtime&) = delete;
 
@@ -27,10 +27,8 @@ class Runtime {
 
   os::RealExecutor executor;
   os::RealRandom random;
+  os::EndingSignals signals;  // before the pool, whose threads must not take them
   os::ThreadPool pool;
-
- private:
-  int signals_ = -1;
 };
 
 // What a user names as the thing to mount, serve or look at: an existing directory is a store, what

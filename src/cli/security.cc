@@ -1,8 +1,10 @@
 #include "cli/security.h"
 
 #include <cstdlib>
-#include <filesystem>
 #include <memory>
+
+#include "os/host_path.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -20,7 +22,7 @@ std::string use(const std::string& folder) {
   if (!loaded) return loaded.error().what;
   identity() = *std::move(loaded);
   // For commands that are started from here.
-  ::setenv(variable, std::filesystem::absolute(folder).c_str(), 1);
+  os::pass_on_variable(variable, os::absolute_path(folder));
   return {};
 }
 

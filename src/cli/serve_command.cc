@@ -1,7 +1,5 @@
 // plumeria serve STORE
 #include <absl/strings/str_cat.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <csignal>
@@ -19,6 +17,7 @@
 #include "cli/security.h"
 #include "cli/store.h"
 #include "os/asio_transport.h"
+#include "os/this_process.h"
 #include "serve/server.h"
 
 namespace plumeria::cli {
@@ -52,9 +51,7 @@ struct Service {
 
   // Connections must not take the descriptors that the store's files need.
   static std::size_t connections_max() {
-    rlimit limit{};
-    if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return 256;
-    return std::min<std::size_t>(4096, limit.rlim_cur / 2);
+    return std::min<std::size_t>(4096, os::open_files_max() / 2);
   }
   static serve::ServerOptions options(const OpenStore& store, const Arguments& arguments) {
     serve::ServerOptions options;
@@ -69,7 +66,7 @@ struct Service {
   }
   nlohmann::json status() {
     return {{"what", absl::StrCat("server of ", store.disk->path(), " at ", address)},
-            {"pid", ::getpid()},
+            {"pid", os::process_id()},
             {"address", address},
             {"store", report(*store.disk, store.superblock)},
             {"server", report(server.status())}};
@@ -134,7 +131,7 @@ Exit run(const Arguments& arguments) {
   service.store.disk->on_broken([&launch, &service](const Error& error) {
     const bool is_starting = service.address.empty() && !launch.is_again();
     if (service.stop_asked || is_starting) launch.die(error);
-    if (!service.address.empty()) ::setenv(address_variable, service.address.c_str(), 1);
+    if (!service.address.empty()) os::pass_on_variable(address_variable, service.address);
     launch.begin_again(error);
   });
   const char* const served_at = launch.is_again() ? std::getenv(address_variable) : nullptr;

@@ -2,7 +2,6 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 #include <absl/time/time.h>
-#include <unistd.h>
 
 #include <cstdio>
 #include <cstdlib>
@@ -25,6 +24,7 @@
 #include "mount/snapshot.h"
 #include "net/loopback.h"
 #include "os/asio_transport.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -48,7 +48,7 @@ Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Durati
                                    const Deed& deed, bool& others_may_wait) {
   CO_TRY_STATUS(co_await source.start(patience, tell_terminal));
   mount::Visit visit(runtime.world(), source.transport(), source.lock_server(),
-                     absl::StrCat("snapshot command ", ::getpid()));
+                     absl::StrCat("snapshot command ", os::process_id()));
   CO_TRY_STATUS(co_await visit.begin(patience));
   others_may_wait = true;
   Result<nlohmann::json> result = co_await deed(runtime.world(), visit.clerk(), source.disk());

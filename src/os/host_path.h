@@ -1,0 +1,22 @@
+// Paths as people type them, made into paths that mean the same from any working directory.
+//
+// Threads  Any.
+#pragma once
+
+#include <string>
+
+#include "base/result.h"
+
+namespace plumeria::os {
+
+// These two do not touch what the path names, so they cannot hang on it.
+std::string absolute_path(const std::string& path);
+// Absolute, and without ".", ".." and a slash at the end.
+std::string normal_path(const std::string& path);
+
+// Absolute, without symbolic links. Errc::no_entry, not_directory.
+Result<std::string> real_directory(const std::string& path);
+// False also if it cannot be read.
+bool has_entries(const std::string& directory);
+
+}  // namespace plumeria::os

@@ -1,0 +1,19 @@
+// Where the daemons of this machine have their Unix sockets, and whether one can be asked there.
+//
+// Threads  Any; nothing waits for a daemon.
+#pragma once
+
+#include <string>
+
+#include "base/result.h"
+
+namespace plumeria::os {
+
+// $PLUMERIA_RUN; else /run/plumeria for root, and for other users a folder of their own.
+std::string socket_folder();
+// If that fails, listening there does, and tells why.
+void make_socket_folder();
+// Errc::unavailable: nobody listens at this socket; Errc::access: not for this user.
+Status probe_socket(const std::string& path);
+
+}  // namespace plumeria::os
