@@ -23,6 +23,14 @@ std::thread thread_without_signals(std::function<void()> run) {
   return thread;
 }
 
+CallbackThread::CallbackThread() = default;
+
+CallbackThread::~CallbackThread() { stop(); }
+
+bool CallbackThread::is_this_thread() const {
+  return std::this_thread::get_id() == thread_.get_id();
+}
+
 void CallbackThread::start() {
   thread_ = thread_without_signals([this] { run(); });
 }

@@ -17,13 +17,14 @@ std::thread thread_without_signals(std::function<void()> run);
 // Threads  post() and is_this_thread() from any; start() and stop() from one other at a time.
 class CallbackThread {
  public:
-  ~CallbackThread() { stop(); }
+  CallbackThread();
+  ~CallbackThread();
 
   void start();
   // Returns when all that was posted has run. Does nothing if the thread does not run.
   void stop();
   void post(std::function<void()> callback);
-  bool is_this_thread() const { return std::this_thread::get_id() == thread_.get_id(); }
+  bool is_this_thread() const;
 
  private:
   void run();

@@ -7,6 +7,8 @@
 
 namespace plumeria::os {
 
+Monitor::Guard::Guard(Monitor& monitor) : monitor_(monitor) { monitor.mutex_.lock(); }
+
 Monitor::Guard::~Guard() {
   if (monitor_.is_loop_thread()) {
     monitor_.run_ready();

@@ -31,7 +31,7 @@ class Monitor final : public Executor {
   // Holds the mutex. On the loop's thread everything that was posted has run when it lets go.
   class Guard {
    public:
-    explicit Guard(Monitor& monitor) : monitor_(monitor) { monitor.mutex_.lock(); }
+    explicit Guard(Monitor& monitor);
     ~Guard();
     Guard(const Guard&) = delete;
     Guard& operator=(const Guard&) = delete;

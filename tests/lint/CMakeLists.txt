@@ -1,10 +1,10 @@
 # Rules about the source.
-foreach(rule levels seams own_calls words width layout)
+foreach(rule levels seams words width layout)
   add_program_test(NAME lint.${rule} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lint.py ${rule} LABELS lint)
 endforeach()
 add_program_test(NAME lint.lint LABELS lint COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/lint_test.py)
-add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster
+add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plumeria-lock
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
 # The flags of the product, as far as they decide whether a header compiles.

@@ -4,7 +4,7 @@
     lint.py [--root DIR] [RULE...]       RULE: levels seams words layout width (default: all)
 
 levels   no include points upwards or sideways (table in ARCHITECTURE.md)
-seams    no clock, chance, sleep, thread, mutex, socket or file call outside the folders that may
+seams    no clock, chance, sleep, thread, mutex, socket or file call outside os and fuse
 words    no forbidden word, nothing that is left for later
 layout   clang-format would change nothing
 width    no line over 100 columns, no trailing space, no tab
@@ -29,12 +29,14 @@ LEVELS = {
     "cli": 9,
     "tests": 10,
 }
-# Folders whose business is the operating system. Only they may include `os`.
-WORLDLY = {"os", "fuse", "library", "cli", "tests"}
-
-# Lines of code in folders of programs that call the operating system by themselves instead of
-# through `os`. It may only become less: who moves some there lowers the number.
-OWN_CALLS_MAX = {"cli": 147, "library": 0}
+# Folders whose business is the operating system.
+WORLDLY = {"os", "fuse", "tests"}
+# Folders that put parts together for a real process. They alone may include `os` besides, and these
+# headers; they make no call of their own. Their unit tests run in the real world, as tests/ does.
+PROGRAMS = {
+    "cli": {"CLI/CLI.hpp", "nlohmann/json.hpp", "absl/time/time.h"},
+    "library": {"plumeria/lock.h"},
+}
 
 # What the others may include from outside: headers that only compute, or have constants that they
 # need. Some of them can do more: SEAMS has what.
@@ -147,7 +149,7 @@ def check_levels(root, files):
             elif to != folder and LEVELS[to] >= LEVELS[folder]:
                 yield (f"{where}:{number}: {folder} (level {LEVELS[folder]}) includes "
                        f"{to} (level {LEVELS[to]})")
-            elif to == "os" and folder not in WORLDLY:
+            elif to == "os" and folder not in WORLDLY and folder not in PROGRAMS:
                 yield f"{where}:{number}: {folder} must not know the operating system"
 
 
@@ -156,32 +158,22 @@ def check_seams(root, files):
         folder = folder_of(root, path)
         if path.suffix not in SOURCE or folder is None or folder in WORLDLY:
             continue
-        rules = SEAMS if path.name.endswith("_test.cc") else [*SEAMS, GENERATORS]
+        is_test = path.name.endswith("_test.cc")
+        if is_test and folder in PROGRAMS:
+            continue
+        rules = SEAMS if is_test else [*SEAMS, GENERATORS]
         for number, line in code_lines(path.read_text()):
             header = re.match(r"\s*#\s*include\s*<([^>]+)>", line)
+            if header and header[1] in PROGRAMS.get(folder, ()):
+                continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
-                yield (f"{path.relative_to(root)}:{number}: header outside os, fuse, cli, …: "
+                yield (f"{path.relative_to(root)}:{number}: header outside os and fuse: "
                        f"<{header[1]}>, which tests/lint/lint.py does not know as harmless")
             for pattern, what in rules:
                 found = re.search(pattern, line)
                 if found:
-                    yield (f"{path.relative_to(root)}:{number}: {what} outside os, fuse, cli, …: "
+                    yield (f"{path.relative_to(root)}:{number}: {what} outside os and fuse: "
                            f"{found.group(0).strip()}")
-
-
-def check_own_calls(root, files):
-    found = {folder: [] for folder in OWN_CALLS_MAX}
-    for path in files:
-        folder = folder_of(root, path)
-        if path.suffix not in SOURCE or folder not in found or path.name.endswith("_test.cc"):
-            continue
-        found[folder] += [f"{path.relative_to(root)}:{number}" for number, line
-                          in code_lines(path.read_text())
-                          if any(re.search(pattern, line) for pattern, _ in SEAMS)]
-    for folder, places in found.items():
-        if len(places) > OWN_CALLS_MAX[folder]:
-            yield (f"{places[-1]}: {folder} calls the operating system in {len(places)} lines, and "
-                   f"may in {OWN_CALLS_MAX[folder]}: call it through os")
 
 
 def check_words(root, files):
@@ -216,8 +208,8 @@ def check_layout(root, files):
             yield line.replace(str(root) + "/", "").split(": ")[0] + ": clang-format -i this file"
 
 
-RULES = {"levels": check_levels, "seams": check_seams, "own_calls": check_own_calls,
-         "words": check_words, "width": check_width, "layout": check_layout}
+RULES = {"levels": check_levels, "seams": check_seams, "words": check_words,
+         "width": check_width, "layout": check_layout}
 
 
 def main():

@@ -42,7 +42,11 @@ BREACHES = [
     )),
     ("seams", "src/wal/a_test.cc", "::fsync(f);"),
     ("seams", "sim/a.cc", "usleep(5);"),
-    ("own_calls", "src/cli/a.cc", "::unlink(path);\n" * (lint.OWN_CALLS_MAX["cli"] + 1)),
+    *(("seams", f"src/{folder}/a.cc", text) for folder in lint.PROGRAMS for text in (
+        "::unlink(path);", "std::mutex mutex;", "#include <asio.hpp>", "#include <unistd.h>",
+        "std::filesystem::status(path);", "std::ifstream file(path);", "auto t = absl::Now();",
+    )),
+    ("seams", "src/library/a.cc", "#include <CLI/CLI.hpp>"),
     ("words", "README.md", "a to" + "ken"),
     ("words", "src/fs/a.cc", "// TO" + "DO: more"),
     ("words", "src/fs/a_test.cc", "TEST(A, DISABLED" + "_B) {}"),
@@ -73,7 +77,9 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
     "src/fs/clean_test.cc": "#include <random>\n\nstd::mt19937 chance(1);\n",
     "src/os/world.cc": "#include <sys/socket.h>\n\n#include <thread>\n\nint s = ::socket(1, 2);\n",
     "src/cli/command.h": '#pragma once\n#include "fuse/session.h"\n#include "os/real_world.h"\n',
-    "src/cli/main.cc": "#include <asio.hpp>\n",
+    "src/cli/main.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
+    "src/cli/real_test.cc": "#include <thread>\n",
+    "src/library/client.cc": '#include "os/real_world.h"\n',
     "src/os/real_world.h": "#pragma once\n",
     "sim/world.cc": '#include "sim/world.h"\n\n#include "mount/mount.h"\n',
     ".clang-format": (TREE / ".clang-format").read_text(encoding="utf-8"),
@@ -132,6 +138,20 @@ class Lint(unittest.TestCase):
                 self.assertEqual(done.returncode, int(breach is not None), done)
                 if breach:
                     self.assertIn(f"fs/a: uses {breach}\n", done.stdout)
+
+    def test_programs_may_print_but_not_open(self):
+        with tree({}) as root:
+            build_libraries(root, "int f(const char* p) { return puts(p) + open(p, 0); }")
+            subprocess.run(["ar", "rc", root / "src/cli/libcli.a", root / "a.o"], check=True)
+            for name in ("src/cli/CMakeFiles/plumeria.dir/main.cc.o",
+                         "src/library/CMakeFiles/plumeria-lock.dir/client.cc.o"):
+                (root / name).parent.mkdir(parents=True)
+                (root / name).hardlink_to(root / "a.o")
+            done = subprocess.run([sys.executable, PROGRAM.with_name("symbols.py"), root],
+                                  check=False, capture_output=True, text=True, timeout=60)
+        self.assertCountEqual(done.stdout.splitlines(), [
+            "cli/a: uses open", "cli/main.cc: uses open", "fs/a: uses open", "fs/a: uses puts",
+            "library/client.cc: uses open", "library/client.cc: uses puts"])
 
 
 if __name__ == "__main__":

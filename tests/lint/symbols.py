@@ -25,6 +25,21 @@ WORLDLY = re.compile(
     r"basic_[io]?f\w+|basic_[io]?ostream|cout|cin|cerr|__future_base)\b|"
     r"absl::(\w+::)*(Mutex|CondVar|Notification|Now|GetCurrentTimeNanos|SleepFor|BitGen\w*)\b|"
     r"\b(asio|spdlog|CLI)::")
+# What programs may use besides, by the beginning of FOLDER/FILE.
+ALLOWED = [
+    ("library/", r"getenv|__errno_location"),
+    # It reads its arguments and environment, prints, and exits.
+    ("cli/", r"getenv|__errno_location|strerror|isspace|localeconv|strtold|v?snprintf|"
+             r"stdin|stdout|printf|f?puts|fputc|putchar|fwrite|ferror|setvbuf|_Exit|"
+             r"std::basic_ostream<.*|std::basic_iostream<.*|std::cout|std::cerr|plumeria::cli::.*"),
+    # CLI11's header brings checks of paths into each file, and a reader of configuration files to
+    # the one that parses. lint.py sees to it that our own text names neither.
+    ("cli/", r"std::filesystem::(status\(|__cxx11::path::).*"),
+    ("cli/main.cc", r"(\w+ for )?std::basic_(ifstream|filebuf)<.*"),
+]
+# Code that is in no static library: {folder: the target that it is compiled for}.
+LINKED_DIRECTLY = {"cli": "plumeria", "library": "plumeria-lock"}
+SOURCES = pathlib.Path(__file__).resolve().parents[2] / "src"
 
 
 def undefined(library):
@@ -33,7 +48,7 @@ def undefined(library):
     for flags in ([], ["--demangle"]):
         said = subprocess.run(["nm", "--undefined-only", *flags, library], check=True, text=True,
                               capture_output=True).stdout
-        member, symbols = "", []
+        member, symbols = library.name, []
         for line in said.splitlines():
             if line.endswith(":"):
                 member = line[:-1]
@@ -43,9 +58,25 @@ def undefined(library):
     return [(member, symbol, told) for (member, symbol), (_, told) in zip(*found)]
 
 
+def compiled(build):
+    """{static library or object file: its folder}"""
+    paths = list(build.glob("s*/**/lib*.a"))
+    for folder, target in LINKED_DIRECTLY.items():
+        # An object file stays in the build folder when its source has gone.
+        paths += [path for path in build.glob(f"src/{folder}/CMakeFiles/{target}.dir/*.o")
+                  if (SOURCES / folder / path.stem).exists()]
+    return {path: lint.folder_of(build, path) for path in sorted(paths)}
+
+
+def is_breach(file, symbol, told):
+    if any(file.startswith(where) and re.fullmatch(what, told) for where, what in ALLOWED):
+        return False
+    return WORLDLY.search(told) if symbol.startswith("_Z") else not HARMLESS.fullmatch(symbol)
+
+
 def main():
     build = pathlib.Path(sys.argv[1])
-    libraries = {path: lint.folder_of(build, path) for path in sorted(build.glob("s*/**/lib*.a"))}
+    libraries = compiled(build)
     folders = set(lint.LEVELS) - lint.WORLDLY
     missing = folders - set(libraries.values())
     breaches = [f"{folder}: not built" for folder in sorted(missing)]
@@ -53,9 +84,9 @@ def main():
         if folder not in folders:
             continue
         for member, symbol, told in undefined(library):
-            is_c = not symbol.startswith("_Z")
-            if not HARMLESS.fullmatch(symbol) if is_c else WORLDLY.search(told):
-                breaches.append(f"{folder}/{member.removesuffix('.o')}: uses {told}")
+            file = f"{folder}/{member.removesuffix('.o')}"
+            if is_breach(file, symbol, told):
+                breaches.append(f"{file}: uses {told}")
     print("\n".join(breaches) or f"{len(folders)} folders: no breach")
     return 1 if breaches else 0
 
