@@ -45,6 +45,13 @@ std::uint32_t without_suid(std::uint32_t mode) {
   return mode;
 }
 
+// The sgid that without_suid() leaves goes as well if the caller is not in the file's group.
+bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
+  if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0 || caller.uid == 0)
+    return false;
+  return caller.gid != view.gid() && std::ranges::count(caller.groups, view.gid()) == 0;
+}
+
 }  // namespace
 
 Status FileSystem::check_lost(InodeNumber inode) const {
@@ -226,6 +233,13 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.
   const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
+  if (changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller)) {
+    // The write itself does not tell who makes it. Who may write could clear it anyway.
+    CO_TRY(const bool may_write, co_await may_open(*block, caller, false, true));
+    if (!only_kills || may_write || caller.uid == view.uid()) {
+      changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
+    }
+  }
   if (only_kills && caller.uid != 0 && caller.uid != view.uid()) changes.kill_suid = false;
   if (changes.size) {
     if (view.is_directory()) co_return fail(Errc::is_directory);

@@ -10,6 +10,7 @@
 
 #include "base/fault.h"
 #include "base/number.h"
+#include "fuse/thread_state.h"
 
 namespace plumeria::fuse {
 
@@ -162,6 +163,8 @@ Task<bool> DataRequests::to_be_repeated(fs::InodeNumber inode, DataRequest data,
 
 Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
   const fs::Changes changes = decode_changes(in);
+  if (changes.kill_suid && request.caller.uid != 0)
+    request.caller.groups = groups_of(request.thread);
   if (cache_.sizes().is_ours(request.thread)) {
     const auto to_set = cache_.sizes().size_for(request.inode, request.thread);
     if (to_set) {

@@ -150,13 +150,13 @@ def owners(t):
 
 def set_ids_and_changes(t):
     """Who changes the contents clears them, if he has no right to them."""
-    for mode in (0o6777, 0o2757, 0o4755, 0o2777):
-        for user in (0, STRANGER, OWNER):
+    for mode in (0o6777, 0o2757, 0o4755, 0o2777, 0o2666):
+        for user, *groups in ((0,), (STRANGER,), (OWNER,), (MEMBER, OWNER)):
             for change in ("write", "truncate", "ftruncate", "fallocate", "open", "nothing"):
                 t.make("f", b"content", 0o777)
                 t.chown("f", OWNER, OWNER)
                 t.chmod("f", mode)
-                with t.user(user, user):
+                with t.user(user, user, *groups):
                     if change == "truncate":
                         t.truncate("f", 3)
                     elif change == "open":
@@ -173,6 +173,14 @@ def set_ids_and_changes(t):
                             t.write(fd, b"")
                 t.stat("f")
                 t.unlink("f")
+    t.make("f")
+    for group in (MEMBER, STRANGER):
+        for new_group in (-1, OWNER):
+            t.chown("f", OWNER, group)
+            t.chmod("f", 0o2444)
+            with t.user(OWNER, OWNER, MEMBER):
+                t.chown("f", -1, new_group)
+            t.stat("f")
 
 
 def creation(t):
