@@ -6,6 +6,9 @@
 #include <linux/falloc.h>
 #include <linux/fs.h>
 
+#include "base/number.h"
+#include "format/directory.h"
+#include "format/piece.h"
 #include "sim/cluster.h"
 #include "sim/tree_run.h"
 
@@ -125,9 +128,37 @@ Task<Status> make_long_link(Kernel* kernel) {
   co_return co_await kernel->sync();
 }
 
+// A directory with names of the greatest length, and one more of them.
+constexpr int names_in_inode = 13, names_in_leaf = 14;
+std::string long_name(int number) {
+  return absl::StrCat("c/", 100 + number, std::string(252, 'n'));
+}
+template <int names>
+Task<Status> make_full_directory(Kernel* kernel) {
+  CO_TRY_STATUS(co_await kernel->mkdir("c", 0755));
+  for (int i = 1; i <= names; ++i) {
+    const std::string name = long_name(i);
+    CO_TRY_STATUS(co_await kernel->symlink("x", name));
+  }
+  co_return co_await kernel->sync();
+}
+Task<Status> add_long_name(Kernel* kernel) {
+  const std::string name = long_name(0);
+  CO_TRY_STATUS(co_await kernel->symlink("x", name));
+  co_return co_await kernel->sync();
+}
+
+bool was_written(Cluster& cluster, format::BlockId block) {
+  return cluster.disk().peek({disk::Segment{block.segment}, block.offset()}, format::block_size) !=
+         filled(format::block_size, 0);
+}
+
 struct Case {
   const char* name;
   Task<Status> (*operation)(Kernel*);
+  Task<Status> (*preparation)(Kernel*) = make_tree;
+  // A block that the operation is the first to use: the proof that it does what its name says.
+  std::optional<format::BlockId> new_block = std::nullopt;
 };
 
 Task<void> note_end(Task<Status> task, std::optional<Status>* result) {
@@ -148,10 +179,10 @@ class PowerCutTest : public testing::TestWithParam<Case> {
   }
   static void prepare(Cluster& cluster) {
     cluster.start();
-    const Status made = cluster.run(0, make_tree(&cluster.kernel(0)));
+    const Status made = cluster.run(0, GetParam().preparation(&cluster.kernel(0)));
     ASSERT_TRUE(made) << made.error().message();
   }
-  void expect_clean(Cluster& cluster) {
+  static void expect_clean(Cluster& cluster) {
     for (std::size_t i = 0; i < cluster.mounts(); ++i) {
       const Status stopped = cluster.stop_mount(i);
       EXPECT_TRUE(stopped) << stopped.error().message();
@@ -162,19 +193,27 @@ class PowerCutTest : public testing::TestWithParam<Case> {
     Cluster cluster(options(true, 1));
     prepare(cluster);
     before_ = tree(cluster, 0);
+    const std::optional<format::BlockId> new_block = GetParam().new_block;
+    if (new_block) {
+      expect_clean(cluster);
+      ASSERT_FALSE(was_written(cluster, *new_block));
+      cluster.start();
+    }
     const Status done = cluster.run(0, GetParam().operation(&cluster.kernel(0)));
     ASSERT_TRUE(done) << done.error().message();
     after_ = tree(cluster, 0);
     ASSERT_NE(before_, after_);
     expect_clean(cluster);
+    ASSERT_TRUE(!new_block || was_written(cluster, *new_block));
   }
   // Runs the operation on mount 0, and what the mount does in the background afterwards, until the
   // power is cut. What the operation had returned by then.
-  std::optional<Status> run_into_cut(Cluster& cluster, std::uint64_t changes) {
+  std::optional<Status> run_into_cut(Cluster& cluster, std::uint64_t changes,
+                                     Task<Status> (*operation)(Kernel*) = GetParam().operation) {
     result_.reset();
     const auto is_cut = [&] { return cluster.disk().power_was_cut(); };
     cluster.disk().cut_power_after(changes);
-    cluster.spawn(0, note_end(GetParam().operation(&cluster.kernel(0)), &result_));
+    cluster.spawn(0, note_end(operation(&cluster.kernel(0)), &result_));
     EXPECT_TRUE(cluster.simulation().run_until([&] { return result_ || is_cut(); }, limit));
     cluster.simulation().run_until(is_cut, background);
     return result_;
@@ -252,6 +291,46 @@ TEST_P(PowerCutTest, LeavesOneOfTheTwoTreesWhenServerAndMountDieTogether) {
   EXPECT_FALSE(cut) << "the operation never ends";
 }
 
+// The first piece is with mount 1, so the first file of mount 0 takes another one into use.
+class NewPieceTest : public PowerCutTest {
+ protected:
+  static void prepare_by_the_other(Cluster& cluster) {
+    cluster.start();
+    ASSERT_TRUE(cluster.run(1, make_tree(&cluster.kernel(1))));
+  }
+  static std::uint64_t piece_of(Cluster& cluster, const char* path) {
+    const auto found = cluster.run(0, cluster.kernel(0).stat(path));
+    return format::piece_of(format::Unit::inode, raw(found.value().inode));
+  }
+};
+
+TEST_F(NewPieceTest, IsInUseOrNotAfterAPowerCutAtAnyChange) {
+  {
+    Cluster cluster(options(false, 1));
+    prepare_by_the_other(cluster);
+    before_ = tree(cluster, 1);
+    ASSERT_TRUE(cluster.run(0, create_file(&cluster.kernel(0))));
+    after_ = tree(cluster, 1);
+    ASSERT_GT(piece_of(cluster, "b/new"), piece_of(cluster, "b/described"));
+  }
+  bool cut = true;
+  for (std::uint64_t round = 0; cut && round < 1000 * seeds; ++round) {
+    SCOPED_TRACE(absl::StrCat("round=", round));
+    Cluster cluster(options(false, round + 1));
+    prepare_by_the_other(cluster);
+    const std::optional<Status> result = run_into_cut(cluster, round / seeds, create_file);
+    cut = cluster.disk().power_was_cut();
+    cluster.disk().never_cut_power();
+    cluster.crash_mount(0);
+    if (round % 2 == 0) cluster.crash_mount(1);
+    cluster.wait_until_all_up(limit);
+    EXPECT_THAT(tree(cluster, 1), AnyOf(result ? after_ : before_, after_));
+    EXPECT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "next", filled(10'000, 9))));
+    expect_clean(cluster);
+  }
+  EXPECT_FALSE(cut) << "the operation never ends";
+}
+
 INSTANTIATE_TEST_SUITE_P(
     Operations, PowerCutTest,
     testing::Values(Case{"Create", create_file}, Case{"RenameOver", rename_over},
@@ -260,7 +339,11 @@ INSTANTIATE_TEST_SUITE_P(
                     Case{"PunchSmall", punch_small_file}, Case{"PunchLarge", punch_large_file},
                     Case{"Reserve", reserve_space}, Case{"Exchange", exchange},
                     Case{"SetXattr", set_xattr}, Case{"RemoveWithXattr", remove_file_with_xattr},
-                    Case{"LongLink", make_long_link}),
+                    Case{"LongLink", make_long_link},
+                    Case{"DirectoryOutgrowsInode", add_long_name,
+                         make_full_directory<names_in_inode>, format::directory_block(1)},
+                    Case{"DirectorySplit", add_long_name, make_full_directory<names_in_leaf>,
+                         format::directory_block(2)}),
     [](const auto& param_info) { return std::string(param_info.param.name); });
 
 }  // namespace
