@@ -4,6 +4,7 @@
 //   plumeria-sim --seeds A-B                  many, until the first failure
 //   --workload files|names|tree|operations    default: by the seed
 //   --fault none|network|partition|…|all|disk default: by the seed, never disk
+//   --calls N                                 of the workload tree; default: 400
 //   --lock-servers N                          beside the server; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
 //   --plant NAME|none                         a planted fault (base/fault.h)
@@ -40,6 +41,7 @@ struct Arguments {
   bool twice = false, trace = false, quiet = false, embedded = false;
   std::size_t mounts = 0;
   std::optional<std::size_t> lock_servers;
+  std::optional<std::uint64_t> calls;
 };
 
 // What a seed runs unless it was said.
@@ -54,6 +56,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   options.trouble = troubles[random.below(troubles.size())];
   options.embedded = random.chance(1, 10);
   options.mounts = arguments.mounts;
+  options.calls = arguments.calls;
   if (!arguments.trim_above.empty()) {
     options.trim_log_above = std::strtod(arguments.trim_above.c_str(), nullptr) / 100;
   }
@@ -83,6 +86,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
       options.seed, " --workload ", options.workload, " --fault ", trouble_name(options.trouble));
   if (options.embedded) hint += " --embedded";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
+  if (options.calls) absl::StrAppend(&hint, " --calls ", *options.calls);
   absl::StrAppend(&hint, " --lock-servers ", options.lock_servers);
   if (!arguments.trim_above.empty()) {
     absl::StrAppend(&hint, " --trim-above ", arguments.trim_above);
@@ -213,6 +217,8 @@ int main(const std::vector<std::string>& words) {
     } else if (word == "--fault") {
       arguments.fault = words[++i];
       if (!trouble_of(arguments.fault)) return complain("no fault: " + words[i]);
+    } else if (word == "--calls") {
+      arguments.calls = std::strtoull(words[++i].c_str(), nullptr, 10);
     } else if (word == "--mounts") {
       arguments.mounts = std::strtoull(words[++i].c_str(), nullptr, 10);
     } else if (word == "--lock-servers") {

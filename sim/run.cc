@@ -214,8 +214,9 @@ RunReport run(const RunOptions& options) {
     report.failure = run_clients(cluster, *workload, nemesis, options);
     report.calls = workload->calls();
   } else {
-    report.failure =
-        run_tree(cluster, nemesis, simulation.stream("tree"), TreeRunOptions{}, &report.calls);
+    TreeRunOptions tree;
+    tree.calls = options.calls.value_or(tree.calls);
+    report.failure = run_tree(cluster, nemesis, simulation.stream("tree"), tree, &report.calls);
   }
   collect_marks(cluster, report);
   if (report.failure.empty()) report.failure = stop_and_check(cluster);

@@ -32,6 +32,7 @@ struct RunOptions {
   std::size_t lock_servers = 0;          // beside the server
   Duration faults_for = 20s;             // of virtual time
   std::optional<double> trim_log_above;  // wal::Log; nothing: by the seed
+  std::optional<std::uint64_t> calls;    // of the workload "tree"
   std::function<void(std::string_view)> trace;
 };
 
