@@ -5,7 +5,7 @@
 
 An embedded mount of a new store in a temporary folder, files in folders of a thousand; root.
 Prints the resident memory (MiB) of the daemon, which has the lock server in it, and what of that is
-beyond --cache-size.
+beyond --cache-size. Exits 1 if that reaches 150 MB with no more than a million files.
 """
 import pathlib
 import subprocess
@@ -14,6 +14,7 @@ import tempfile
 import time
 
 CACHE = 64  # MiB
+BEYOND_CACHE_MAX = 150_000_000 >> 20  # MiB
 PROGRAM = pathlib.Path(__file__).parent.parent / "build/release/plumeria"
 
 
@@ -44,6 +45,8 @@ def measure(program, files, content, folder):
                 if made % max(1, files // 4) == 0:
                     now = resident(daemon)
                     print(f"{made:>10,} {now:>9} {now - CACHE:>13}", flush=True)
+                    if made <= 1_000_000 and now - CACHE >= BEYOND_CACHE_MAX:
+                        sys.exit(f"{BEYOND_CACHE_MAX} MiB or more beyond the cache")
         finally:
             subprocess.run(["umount", mount], check=True)
 

@@ -12,3 +12,5 @@ foreach(name harness scripts examples ${run} basic operations share coherence_na
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
       python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
 endforeach()
+add_program_test(NAME e2e.memory LABELS "e2e;long" SERIAL TIMEOUT 3600 BUILDS plumeria
+  COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""`plumeria logdump` and `plumeria bench` on real stores and mounts, and daemons that are
-interrupted while they start."""
+"""`plumeria logdump` and `plumeria bench` on real stores and mounts, progress on a terminal, and
+daemons that are interrupted while they start."""
+import contextlib
 import json
 import os
 import re
@@ -155,6 +156,29 @@ class Bench(harness.Case):
             self.assertEqual(done.returncode, code, done.stderr)
             for word in words.split("|"):
                 self.assertIn(word, done.stderr)
+
+
+class Progress(harness.Case):
+    def shown_by(self, *arguments):
+        """What the command writes to a terminal that is its standard error."""
+        screen, terminal = os.openpty()
+        self.addCleanup(os.close, screen)
+        shown = b""
+        with subprocess.Popen([PLUMERIA, *arguments], stdout=subprocess.DEVNULL,
+                              stderr=terminal) as command:
+            os.close(terminal)
+            with contextlib.suppress(OSError):  # EIO when the command has ended
+                while more := os.read(screen, 4096):
+                    shown += more
+        self.assertEqual(command.returncode, 0, shown)
+        return shown.decode()
+
+    def test_it_is_shown_on_a_terminal_and_wiped_at_the_end(self):
+        store = self.world.mkfs()
+        self.assertRegex(self.shown_by("fsck", store), r"\r[\w ]+: \d+.*\r\033\[K$")
+        self.assertEqual(run(PLUMERIA, "fsck", store).stderr, "")
+        self.assertRegex(self.shown_by("bench", self.world.folder, "--files", "40", "--size", "1M"),
+                         r", \d+ %.*\r\033\[K$")
 
 
 class Starting(harness.Case):

@@ -78,6 +78,9 @@ step unit
 mkdir -p /etc/plumeria
 cp /usr/share/doc/plumeria/example.conf /etc/plumeria/demo.conf
 systemd-analyze verify plumeria-serve@demo.service
+sed -n '/^    \[Unit\]/,/^$/s/^    //p' /usr/share/doc/plumeria/operations.md >/tmp/mnt-b.mount
+grep -q '^Type=fuse.plumeria' /tmp/mnt-b.mount
+systemd-analyze verify /tmp/mnt-b.mount
 step completion
 bash -c 'source /usr/share/bash-completion/completions/plumeria && complete -p plumeria'
 step again
