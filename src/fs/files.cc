@@ -388,7 +388,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   // Most files have no attributes, so this is decided here.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
   if (kill_suid || (kind != WriteKind::mapped && has_attributes)) {
+    const std::uint32_t mode = InodeView(block->bytes()).mode();
     CO_TRY_STATUS(co_await kill_privileges(inode, *block, kill_suid));
+    reply.changed_mode = InodeView(block->bytes()).mode() != mode;
   }
   if (durable) CO_TRY_STATUS(co_await commit_written(inode));
   co_return reply;

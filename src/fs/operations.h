@@ -108,6 +108,7 @@ struct WriteReply {
   std::uint64_t offset =
       0;  // where it went: for O_APPEND possibly not where the kernel thought (docs/kernel.md)
   std::uint64_t written = 0;  // bytes
+  bool changed_mode = false;  // set-id bits were cleared
 };
 
 class Operations {

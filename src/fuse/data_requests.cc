@@ -358,6 +358,10 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
   const bool durable = direct_handles_.contains(in.fh) && (in.flags & O_DSYNC) != 0;
   auto done = co_await operations_.write(request.inode, in.offset, bytes, appends(in), kill_suid,
                                          durable, access);
+  // One that fails may have come as far as that.
+  if (done ? done->changed_mode : kill_suid && done.error().code != Errc::again) {
+    cache_.mode_changed(request.inode);
+  }
   co_return done;
 }
 
@@ -443,6 +447,7 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   if (done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0) {
     cache_.sizes().written_by(request.inode, request.thread, in.offset + in.length);
   }
+  if (kill_suid) cache_.mode_changed(request.inode);
   replies_.status(request, done);
 }
 

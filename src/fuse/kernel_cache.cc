@@ -491,6 +491,10 @@ Task<void> KernelCache::forget_created(fs::InodeNumber inode) {
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
 }
 
+void KernelCache::mode_changed(fs::InodeNumber inode) {
+  (void)device_.notify(forget_attributes(raw(inode)));
+}
+
 Task<void> KernelCache::drop_batch(std::vector<Bytes> messages) {
   auto watch = std::make_shared<Watch>(executor_);
   Watch::start(own_notifier_, watch, std::move(messages));

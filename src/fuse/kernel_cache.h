@@ -106,6 +106,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // Handles, by the flags of open(2).
   void opened(fs::InodeNumber inode, std::uint32_t flags);
   void closed(fs::InodeNumber inode, std::uint32_t flags);
+  // A request whose reply has no attributes has cleared set-id bits. Unless it is told before that
+  // reply, the kernel goes on showing them. Never waits, as the file is open.
+  void mode_changed(fs::InodeNumber inode);
 
   // The kernel was told attributes that it may believe until they are invalidated.
   void attributes_told(fs::InodeNumber inode) { told_.insert(inode); }

@@ -4,6 +4,7 @@ import errno
 import os
 import stat
 import struct
+import subprocess
 
 import harness
 from harness import NOBODY, nobody
@@ -198,6 +199,14 @@ class Xattrs(harness.SharedCase):
         os.setxattr(self.a / "f", "security.capability", capability)
         os.chown(self.b / "f", NOBODY, NOBODY)
         self.assertEqual(os.listxattr(self.a / "f"), [])
+
+    def test_set_ids_are_seen_to_be_gone_after_an_append(self):
+        make(self.a / "f", b"1", 0o6777)
+        # stat(1) asks for the mode alone, which the kernel does not doubt after a write.
+        script = 'stat -c %a "$0" && echo >>"$0" && stat -c %a "$0"'
+        said = subprocess.run(["sh", "-c", script, self.a / "f"], user=NOBODY, check=True,
+                              capture_output=True, text=True, timeout=20)
+        self.assertEqual(said.stdout.split(), ["6777", "777"])
 
     def test_capabilities_go_also_when_root_writes(self):
         make(self.a / "f", b"123", 0o755)
