@@ -15,6 +15,7 @@ namespace {
 constexpr int evict_looks = 16;
 constexpr int unused_looks = 1000;  // a tick
 constexpr int linger_per_give_up = 8;
+constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
 
 Effect release_of(LockName name, Sequence sequence, Mode keep) {
   Effect effect;
@@ -156,7 +157,15 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
     ++entry.shared_pins;
   }
   entry.touched = true;
-  if (entry.stage == Entry::Stage::lingering) entry.came_back = true;
+  if (entry.stage == Entry::Stage::lingering) {
+    entry.came_back = true;
+    if (mode == Mode::exclusive) {
+      entry.reads_in_a_row = 0;
+    } else if (++entry.reads_in_a_row == linger_reads_max) {
+      // Who only looks again and again may be waiting for what the other wants to write.
+      entry.linger_until = now;
+    }
+  }
   if (entry.used_since_grant) {
     const Duration gap = std::min(now - entry.last_used, options_.linger_max);
     entry.usual_gap = (3 * entry.usual_gap + gap) / 4;
@@ -339,8 +348,12 @@ void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
   if (!entry.waiters.empty()) {
     const Entry::Waiter head = entry.waiters.front();
     if (entry.held == Mode::none) {
-      const bool will_write = !head.is_try && entry.name.lock_class == lock::LockClass::inode &&
-                              habits_.of(entry.name).migrates;
+      const auto writes = [](const Entry::Waiter& w) {
+        return w.mode == Mode::exclusive && !w.is_try;
+      };
+      const bool will_write =
+          !head.is_try && entry.name.lock_class == lock::LockClass::inode &&
+          (habits_.of(entry.name).migrates || std::ranges::any_of(entry.waiters, writes));
       if (will_write && head.mode == Mode::shared) rarely<"clerk: a reader asks for exclusive">();
       request(now, entry, will_write ? Mode::exclusive : head.mode, head.is_try, out);
     } else if (!lock::covers(entry.held, head.mode)) {
@@ -374,7 +387,7 @@ void ClerkCore::unpin(TimePoint now, LockName name, Mode mode, Effects& out) {
   if (!needs_advance(*entry) || lost_) return;
   entry->last_used = now;
   if (entry->stage == Entry::Stage::lingering && entry->idle() &&
-      entry->comes_back == comes_back_never) {
+      (entry->comes_back == comes_back_never || now >= entry->linger_until)) {
     linger_tick(now, *entry, out);
   }
   advance(now, *entry, out);
@@ -507,6 +520,7 @@ void ClerkCore::start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& ou
       entry.stage = Entry::Stage::lingering;
       entry.keep = keep;
       entry.came_back = false;
+      entry.reads_in_a_row = 0;
       // What was only read costs no write-back, so nothing is won by keeping it.
       entry.linger_until =
           now + (entry.held == Mode::exclusive ? linger_longest() : Duration::zero());

@@ -168,7 +168,8 @@ class ClerkCore {
     bool written_since_grant = false;
     bool taken = false;  // somebody else has revoked it since the grant
     std::uint8_t comes_back = comes_back_maybe;
-    bool came_back = false;  // it was pinned while it lingered
+    std::uint8_t reads_in_a_row = 0;  // shared pins while it lingers
+    bool came_back = false;           // it was pinned while it lingered
     TimePoint give_up_began{};
     TimePoint linger_due = TimePoint::max(), linger_until{};
     TimePoint ask_again_at = TimePoint::max();

@@ -73,6 +73,25 @@ TEST_F(ClerkCoreTest, ABusyLockLingersUntilItIsIdleButNotForEver) {
   core_.given_up(now_, name, out_);
 }
 
+TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
+  hold(name, Mode::exclusive);
+  revoke(Mode::none);
+  for (int i = 0; i < 20 && core_.try_pin(now_, name, Mode::shared); ++i) {
+    now_ += 10us;
+    core_.unpin(now_, name, Mode::shared, out_);
+  }
+  EXPECT_TRUE(has(Effect::Kind::give_up));
+}
+
+TEST_F(ClerkCoreTest, AReaderAsksForWhatAWriterBehindHimNeeds) {
+  hold(name, Mode::shared);
+  revoke(Mode::none);
+  core_.acquire(now_, name, Mode::shared, out_);
+  core_.acquire(now_, name, Mode::exclusive, out_);
+  core_.given_up(now_, name, out_);
+  EXPECT_EQ(last(Effect::Kind::send_request).mode, Mode::exclusive);
+}
+
 TEST_F(ClerkCoreTest, LocalOperationsShareAPieceAndARevokeWaitsForAllOfThem) {
   const LockName piece{lock::LockClass::piece, 3};
   hold(piece, Mode::exclusive);
