@@ -345,9 +345,14 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   WriteReply reply;
   if (data.empty()) co_return reply;
   Status has_space;
-  if (access == Access::normal) {
+  // Not while the lease runs out: the disk may be what does not answer.
+  const bool is_last_write = access == Access::under_revoke && kind != WriteKind::mapped &&
+                             core_.clerk.giving_up(inode_lock(inode));
+  if (access == Access::normal || is_last_write) {
     has_space = co_await take_space(data.size());
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
+  }
+  if (access == Access::normal) {
     while (core_.dirty_bytes > dirty_data_max() && !is_lost_) {
       wake_.notify_all();
       co_await clean_.next();

@@ -35,6 +35,11 @@ Range range_of(std::uint64_t offset, std::uint64_t length) {
   return {offset, offset > Range::no_end - length ? Range::no_end : offset + length};
 }
 
+// Of a request that touches no pages.
+DataRequest for_attributes(const Request& request, bool waits = false) {
+  return {request.unique, DataKind::attributes, {0, 0}, waits};
+}
+
 }  // namespace
 
 DataRequests::DataRequests(os::RealExecutor& executor, fs::Operations& operations,
@@ -59,58 +64,147 @@ void DataRequests::reply_attributes(const Request& request, const fs::Attributes
   }
 }
 
-Task<void> DataRequests::getattr(Request request) {
-  if (cache_.sizes().is_ours(request.thread)) {
-    const auto told = cache_.sizes().attributes_for(request.inode, request.thread);
-    if (told || request.inode == fs::root_inode) {
-      reply_attributes(request, told.value_or(root_), false);
-    } else {
-      replies_.failed(request, EAGAIN);
-    }
+Task<Result<fs::Covered<fs::Attributes>>> DataRequests::attributes(fs::InodeNumber inode,
+                                                                   fs::Access access,
+                                                                   lock::Mode mode) {
+  if (access == fs::Access::under_revoke) return operations_.getattr_under_revoke(inode);
+  return operations_.getattr_unless_revoked(inode, mode);
+}
+
+// Whoever has started the thread keeps the lock from going. On its way it may ask for the root.
+Task<void> DataRequests::tell_size(Request request) {
+  KernelSizes& sizes = cache_.sizes();
+  if (request.inode == fs::root_inode) {
+    reply_attributes(request, root_, false);
     co_return;
   }
-  DataRequest data;
-  data.unique = request.unique;
-  data.kind = DataKind::attributes;
-  data.range = {0, 0};
+  if (sizes.is_wanted(request.inode, request.thread)) {
+    const auto now = co_await operations_.getattr_under_revoke(request.inode);
+    if (now && sizes.is_wanted(request.inode, request.thread)) {
+      sizes.answering(request.inode, request.thread, now->value.size);
+      reply_attributes(request, now->value, false);
+      co_return;
+    }
+  }
+  replies_.failed(request, EAGAIN);
+}
+
+Task<Result<fs::Covered<fs::Attributes>>> DataRequests::attributes_to_take(fs::InodeNumber inode,
+                                                                           fs::Access access) {
+  auto found = co_await attributes(inode, access, lock::Mode::exclusive);
+  if (found) co_await cache_.sizes().make_at_least(inode, found->value.size);
+  co_return found;
+}
+
+Task<void> DataRequests::pass_barrier(Request request) {
+  const DataRequest data = for_attributes(request, true);
+  const auto call = [&](fs::Access access) { return attributes_to_take(request.inode, access); };
+  const auto now = co_await in_turn<Result<fs::Covered<fs::Attributes>>>(request.inode, data, call);
+  if (!now) {
+    replies_.failed(request, now.error());
+    co_return;
+  }
+  cache_.sizes().size_set_by(request.inode, request.thread, now->value.size);
+  cache_.barrier_passed(request.inode);
+  reply_attributes(request, now->value, false);
+}
+
+Task<void> DataRequests::let_writers_in(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  const DataRequest data = for_attributes(request, true);
+  KernelSizes& sizes = cache_.sizes();
+  for (std::uint32_t cuts = 0;;) {
+    const fs::Access access = co_await admitted(inode, data);
+    auto now = co_await attributes(inode, access, lock::Mode::exclusive);
+    cache_.executed(inode, access);
+    if (!now) {
+      const bool repeat = co_await to_be_repeated(inode, data, access, now.error().code);
+      if (repeat) continue;
+    } else if (!sizes.is_sure_of_size(inode, now->value.size)) {
+      const bool may_cut = sizes.may_believe_in_more(inode, now->value.size) &&
+                           cuts++ < size_attempts && keeps_writers_out(request.thread) == true;
+      if (may_cut) (void)co_await sizes.make_sure_of_size(now->value, true);
+      co_await sizes.make_at_least(inode, now->value.size);
+    }
+    cache_.replying(inode, data, access);
+    if (now && sizes.cutting(inode)) {
+      now->pins.clear();
+      co_await sizes.wait_while_cutting(inode);
+      continue;
+    }
+    if (now) (void)sizes.take_changed_elsewhere(inode);
+    cache_.let_writers_in(inode);  // After an error too: then the WRITE is told of it.
+    co_return;
+  }
+}
+
+// If the lock has gone without waiting for the barrier behind this request, its caller's next
+// write(2) may get ahead of that.
+Task<void> DataRequests::while_writers_wait(Request request, Task<Status> operation) {
+  cache_.writers().may_park(request.inode);
+  const Status done = co_await operation;
+  cache_.writers().unparked(request.inode);
+  if (cache_.writers().has_barrier(request.inode)) co_await let_writers_in(request);
+  replies_.status(request, done);
+}
+
+Task<void> DataRequests::catch_up(fs::InodeNumber inode) {
+  if (!cache_.sizes().take_changed_elsewhere(inode)) co_return;
+  const auto now = co_await operations_.getattr_under_revoke(inode);
+  if (now) co_await cache_.sizes().make_at_least(inode, now->value.size);
+}
+
+Task<void> DataRequests::getattr(Request request) {
+  if (cache_.is_ours(request.thread)) {
+    co_await tell_size(request);
+    co_return;
+  }
+  DataRequest data = for_attributes(request);
   MovedDirectories& moved = cache_.moved_directories();
   if (moved.concerns(request.thread)) co_await moved.settle(request, {});
   fs::Access access = co_await admitted(request.inode, data);
   std::uint32_t times = 0;  // that it was tried to make sure
-  for (bool made_sure = false;;) {
-    Result<fs::Covered<fs::Attributes>> found;
-    if (data.waits) {
-      found = co_await operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive);
-    } else if (access == fs::Access::under_revoke) {
-      found = co_await operations_.getattr_under_revoke(request.inode);
-    } else {
-      found = co_await operations_.getattr(request.inode);
-    }
+  bool is_alone = false;    // Its caller keeps writers out: lseek(2) to the end.
+  for (;;) {
+    const lock::Mode mode = data.waits ? lock::Mode::exclusive : lock::Mode::shared;
+    auto found = co_await attributes(request.inode, access, mode);
     cache_.executed(request.inode, access);
     const bool must_wait = found && !data.waits && !cache_.may_cut_pages(request.inode) &&
                            cache_.sizes().may_believe_in_more(request.inode, found->value.size);
-    if (must_wait || (!found && data.waits && found.error().code == Errc::again)) {
-      if (found) found->pins.clear();
+    bool repeat = must_wait;
+    if (must_wait) {
+      found->pins.clear();
       cache_.replying(request.inode, data, access);
-      if (!must_wait) co_await sleep_until(executor_, executor_.now() + repeat_interval);
       data.waits = true;
+    } else if (!found) {
+      repeat = co_await to_be_repeated(request.inode, data, access, found.error().code);
+    }
+    if (repeat) {
       access = co_await admitted(request.inode, data);
       continue;
     }
-    if (cache_.settling(request.inode)) {
-      if (found) found->pins.clear();
-      co_await cache_.settled(request.inode);
-    } else if (found && !made_sure &&
-               !cache_.sizes().is_sure_of_size(request.inode, found->value.size)) {
-      made_sure = co_await cache_.sizes().make_sure_of_size(found->value, is_last(times));
-      found->pins.clear();
-      // What keeps others out may be the call itself that asks: lseek(2) to the end.
-      if (!made_sure) co_await cache_.sizes().wait_for_changer(request.inode);
-      if (is_last(times++)) made_sure = true;  // Else it is only told, and may be ignored.
-    } else {
+    KernelSizes& sizes = cache_.sizes();
+    const auto is_sure = [&] {
+      return !found || sizes.is_sure_of_size(request.inode, found->value.size);
+    };
+    if (!is_sure() && !cache_.settling(request.inode)) {
+      is_alone = sizes.may_believe_in_more(request.inode, found->value.size) &&
+                 keeps_writers_out(request.thread).value_or(is_last(times));
+      const bool may_ask = is_alone || (is_last(times) && !cache_.writers().any(request.inode));
+      (void)co_await sizes.make_sure_of_size(found->value, may_ask);
+      ++times;
+    }
+    const bool cuts = is_alone && sizes.cutting(request.inode);
+    if (!cache_.settling(request.inode) && !cuts && (is_sure() || times >= size_attempts)) {
+      if (found && !is_alone) cache_.protect_writers_from(found->value);
       reply_attributes(request, data, access, found);
       co_return;
     }
+    const bool is_kept_out = !is_sure() && !is_alone;
+    if (found) found->pins.clear();
+    co_await cache_.settled(request.inode);
+    if (cuts) co_await sizes.wait_while_cutting(request.inode);
+    if (is_kept_out) co_await sizes.wait_for_changer(request.inode);
     cache_.executing(request.inode, access);
   }
 }
@@ -156,8 +250,9 @@ Task<bool> DataRequests::to_be_repeated(fs::InodeNumber inode, DataRequest data,
                                         Errc code) {
   if (code != Errc::again || access != fs::Access::normal) co_return false;
   cache_.withdraw(inode, data);
-  // The revoke may have begun in the file system and not yet here.
-  co_await sleep_until(executor_, executor_.now() + repeat_interval);
+  // The revoke may have begun in the file system and not yet here. If it has, the request must be
+  // there when the kept ones are answered, or it can miss each lock that it has asked for.
+  if (!cache_.keeps_back(inode)) co_await sleep_until(executor_, executor_.now() + repeat_interval);
   co_return true;
 }
 
@@ -165,24 +260,27 @@ Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
   const fs::Changes changes = decode_changes(in);
   if (changes.kill_suid && request.caller.uid != 0)
     request.caller.groups = groups_of(request.thread);
+  cache_.sizes().changes_file(request.inode);
+  if (cache_.writers().is_barrier(request.thread)) {
+    co_await pass_barrier(request);
+    co_return;
+  }
   if (cache_.sizes().is_ours(request.thread)) {
-    const auto to_set = cache_.sizes().size_for(request.inode, request.thread);
-    if (to_set) {
-      replies_.with(request, encode_attributes(*to_set, false));
-    } else {
-      replies_.failed(request, EAGAIN);
-    }
+    co_await tell_size(request);
     co_return;
   }
   DataRequest data;
   data.unique = request.unique;
   data.kind = DataKind::truncate;
   data.range = {in.size, Range::no_end};
-  cache_.sizes().changes_file(request.inode);
   for (;;) {
     fs::Access access = fs::Access::normal;
     if (changes.size) access = co_await admitted(request.inode, data);
+    if (!changes.size) cache_.writers().may_park(request.inode);
     auto done = co_await operations_.setattr(request.inode, changes, request.caller, access);
+    if (!changes.size) cache_.writers().unparked(request.inode);
+    // The kernel clears what it has between the end that it knows and the one that it is told.
+    if (done) co_await catch_up(request.inode);
     cache_.executed(request.inode, access);
     if (!done && changes.size) {
       const bool repeat = co_await to_be_repeated(request.inode, data, access, done.error().code);
@@ -221,12 +319,17 @@ Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
   fuse_open_out out{};
   out.fh = raw(*handle);
   out.open_flags = open_flags_for(flags);
-  cache_.opened(request.inode, flags);
+  cache_.writers().opened(request.inode, flags);
+  // Writers may have been left in when the last handle was closed.
+  if (is_writable(flags) && (out.open_flags & FOPEN_DIRECT_IO) == 0) {
+    cache_.let_writers_in(request.inode);
+    co_await catch_up(request.inode);
+  }
   if (replies_.with(request, out) == 0) {
     note_if_direct(out);
     co_return;
   }
-  cache_.closed(request.inode, flags);
+  cache_.writers().closed(request.inode, flags);
   (void)co_await operations_.release(*handle);
 }
 
@@ -239,7 +342,7 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
     (void)co_await operations_.drop_file_locks(request.inode, true, in.lock_owner);
   }
-  cache_.closed(request.inode, in.flags);
+  cache_.writers().closed(request.inode, in.flags);
   co_await locks_.released(request.inode, in.fh);
   auto done = co_await operations_.release(fs::HandleId{in.fh});
   replies_.status(request, done);
@@ -274,7 +377,7 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
     SizeAttempts attempts{executor_.now(), executor_.now(), 0, 0};
     while (bytes && bytes->size() < in.size && !refused && may_try_again(request.inode, attempts) &&
            cache_.sizes().may_believe_in_more(request.inode, in.offset + bytes->size())) {
-      const bool sure = co_await make_sure_of_size(request.inode, access, false);
+      const bool sure = co_await make_sure_of_size(request.inode, access);
       refused = !sure && is_ahead(in);
       if (!sure && !refused) {
         count_attempt(request.inode, attempts);
@@ -322,7 +425,7 @@ void DataRequests::count_attempt(fs::InodeNumber inode, SizeAttempts& attempts) 
 // that does not go before the READ is answered.
 bool DataRequests::may_try_again(fs::InodeNumber inode, const SizeAttempts& attempts) const {
   const TimePoint now = executor_.now();
-  const Duration asleep = cache_.has_writer(inode) ? writer_patience : held_up_patience;
+  const Duration asleep = cache_.writers().any(inode) ? writer_patience : held_up_patience;
   return attempts.in_vain < size_attempts && now - attempts.ran <= asleep &&
          now - attempts.began <= read_patience;
 }
@@ -331,24 +434,33 @@ Task<void> DataRequests::back_off(std::uint32_t times) {
   return sleep_until(executor_, executor_.now() + repeat_interval * (1u << std::min(times, 5u)));
 }
 
-Task<bool> DataRequests::make_sure_of_size(fs::InodeNumber inode, fs::Access access, bool may_ask) {
-  Result<fs::Covered<fs::Attributes>> now;
-  if (access == fs::Access::under_revoke) {
-    now = co_await operations_.getattr_under_revoke(inode);
-  } else {
-    const lock::Mode mode =
-        cache_.may_cut_pages(inode) ? lock::Mode::shared : lock::Mode::exclusive;
-    now = co_await operations_.getattr_unless_revoked(inode, mode);
-  }
+Task<bool> DataRequests::make_sure_of_size(fs::InodeNumber inode, fs::Access access) {
+  const lock::Mode mode = cache_.may_cut_pages(inode) ? lock::Mode::shared : lock::Mode::exclusive;
+  const auto now = co_await attributes(inode, access, mode);
   if (!now) co_return true;
-  const bool sure = co_await cache_.sizes().make_sure_of_size(now->value, may_ask);
+  const bool sure = co_await cache_.sizes().make_sure_of_size(now->value, false);
   co_return sure;
+}
+
+// A page that came back without the bytes of a WRITE, and was stored into, would undo that WRITE.
+SharedBytes DataRequests::with_settling_write(fs::InodeNumber inode, std::uint64_t offset,
+                                              SharedBytes bytes) {
+  const auto found = settling_writes_.find(inode);
+  if (found == settling_writes_.end()) return bytes;
+  const auto& [at, written] = found->second;
+  const Range both{std::max(at, offset), std::min(at + written.size(), offset + bytes.size())};
+  if (both.empty()) return bytes;
+  Bytes merged = to_bytes(bytes.view());
+  std::memcpy(&merged[both.begin - offset], &written.view()[both.begin - at],
+              both.end - both.begin);
+  return SharedBytes(std::move(merged));
 }
 
 Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_write_in in,
                                                       SharedBytes bytes, fs::Access access) {
   const bool kill_suid = (in.write_flags & write_kill_suidgid) != 0;
   if (kind_of(in) == DataKind::writepage) {
+    bytes = with_settling_write(request.inode, in.offset, std::move(bytes));
     auto done =
         co_await operations_.write_mapped(request.inode, in.offset, bytes, kill_suid, access);
     if (done) done->written = in.size;
@@ -369,15 +481,10 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
 // it. It must be written before the append, or it is written over it.
 Task<void> DataRequests::flush_before_append(fs::InodeNumber inode, std::uint64_t offset,
                                              std::uint64_t length, fs::Access access) {
-  std::uint64_t end = offset;
-  if (access == fs::Access::under_revoke) {
-    auto now = co_await operations_.getattr_under_revoke(inode);
-    if (now) end = now->value.size;
-  } else {
-    auto now = co_await operations_.getattr(inode);
-    if (now) end = now->value.size;
-  }
-  if (end != offset) co_await cache_.invalidate_before_append(inode, range_of(end, length));
+  auto now = co_await attributes(inode, access, lock::Mode::exclusive);
+  if (!now || now->value.size == offset) co_return;
+  now->pins.clear();
+  co_await cache_.invalidate_before_append(inode, range_of(now->value.size, length));
 }
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
@@ -410,8 +517,12 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
     if (written && !of_mapping) {
       const Range where = range_of(written->offset, written->written);
       if (cache_.must_invalidate(request.inode, data, where)) {
+        settling_writes_.insert_or_assign(request.inode, std::pair(where.begin, bytes));
         co_await cache_.invalidate_own(request.inode, data, where);
+        settling_writes_.erase(request.inode);
       }
+      // Its caller's next write(2) may get ahead of a barrier that the last lock did not wait for.
+      if (cache_.writers().has_barrier(request.inode)) co_await catch_up(request.inode);
     }
     cache_.replying(request.inode, data, access);
     if (!written) {
@@ -453,10 +564,7 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
 
 // lseek(2) keeps those out who change the file.
 Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
-  DataRequest data;
-  data.unique = request.unique;
-  data.kind = DataKind::attributes;
-  data.range = {0, 0};
+  DataRequest data = for_attributes(request);
   auto call = [this, request, in](fs::Access access) {
     return operations_.seek(request.inode, in.offset, in.whence == SEEK_HOLE, access);
   };
@@ -471,8 +579,7 @@ Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
 }
 
 Task<void> DataRequests::fsync(Request request, bool data_only) {
-  auto done = co_await operations_.fsync(request.inode, data_only);
-  replies_.status(request, done);
+  return while_writers_wait(request, operations_.fsync(request.inode, data_only));
 }
 
 Task<void> DataRequests::sync_everything(Request request) {

@@ -4,6 +4,7 @@
 // Threads     The executor's. Ownership: borrows all that it is made with.
 #pragma once
 
+#include <map>
 #include <set>
 
 #include "base/task.h"
@@ -34,11 +35,15 @@ class DataRequests {
   Task<void> statfs(Request request);
 
   // Before a reply tells the kernel where the file ends: it is to believe that. True: it does, or
-  // the file is gone. To be tried size_attempts times at most; only the last, if any, may ask
-  // (KernelCache::make_sure_of_size).
+  // the file is gone. To be tried size_attempts times at most.
   static constexpr std::uint32_t size_attempts = 3;
   static bool is_last(std::uint32_t attempt) { return attempt + 1 >= size_attempts; }
-  Task<bool> make_sure_of_size(fs::InodeNumber inode, fs::Access access, bool may_ask);
+  Task<bool> make_sure_of_size(fs::InodeNumber inode, fs::Access access);
+  // Before a reply after which a write(2) begins unannounced: has the lock exclusively, and the
+  // kernel know the size. From then on the lock waits for that write(2).
+  Task<void> let_writers_in(Request request);
+  // Answers a request for which the kernel keeps writers out, and which takes no turn.
+  Task<void> while_writers_wait(Request request, Task<Status> operation);
 
   // Of a handle, by the flags of open(2): the FOPEN_* flags for a reply.
   std::uint32_t open_flags_for(std::uint32_t flags) const;
@@ -63,6 +68,18 @@ class DataRequests {
   }
 
  private:
+  // The attributes for a request that was admitted; with a normal access, under a lock of `mode`.
+  Task<Result<fs::Covered<fs::Attributes>>> attributes(fs::InodeNumber inode, fs::Access access,
+                                                       lock::Mode mode);
+  // Such as a reply to SETATTR may tell without the kernel clearing anything of the file.
+  Task<Result<fs::Covered<fs::Attributes>>> attributes_to_take(fs::InodeNumber inode,
+                                                               fs::Access access);
+  // GETATTR and SETATTR of our own threads.
+  Task<void> tell_size(Request request);
+  Task<void> pass_barrier(Request request);
+  // Right after an operation on the file: the kernel learns what others have made it longer by.
+  Task<void> catch_up(fs::InodeNumber inode);
+  SharedBytes with_settling_write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes bytes);
   // Waits until a data request may run; tells how.
   Task<fs::Access> admitted(fs::InodeNumber inode, DataRequest data);
   // Whether the request is to be admitted again, because it did nothing.
@@ -93,6 +110,8 @@ class DataRequests {
   bool direct_may_map_ = false;
   fs::Attributes root_;                     // as the kernel was told last
   std::set<std::uint64_t> direct_handles_;  // opened past the kernel's cache
+  // The WRITE whose pages are being invalidated: where it went, and its bytes.
+  std::map<fs::InodeNumber, std::pair<std::uint64_t, SharedBytes>> settling_writes_;
 };
 
 }  // namespace plumeria::fuse

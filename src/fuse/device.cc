@@ -205,18 +205,12 @@ std::optional<std::uint64_t> Device::make_ask(std::uint64_t inode, std::uint64_t
   return status.stx_size;
 }
 
-std::optional<std::uint64_t> Device::truncate(std::uint64_t inode, std::uint64_t generation,
-                                              std::uint64_t size, int& error) const {
+int Device::make_take(std::uint64_t inode, std::uint64_t generation) const {
   const int file = open_inode(inode, generation);
-  if (file < 0) return {};
-  struct statx status {};
-  const std::string path = absl::StrCat("/proc/self/fd/", file);
-  if (::truncate(path.c_str(), static_cast<off_t>(size)) != 0) error = errno;
-  const bool done =
-      error == 0 && ::statx(file, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &status) == 0;
+  if (file < 0) return ESTALE;
+  const int error = ::fchownat(file, "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) == 0 ? 0 : errno;
   ::close(file);
-  if (!done) return {};
-  return status.stx_size;
+  return error;
 }
 
 std::optional<std::uint64_t> Device::look_up(std::uint64_t directory, std::uint64_t generation,

@@ -50,11 +50,10 @@ class Device {
   // ask for those of the root. Sleeps in the kernel while pages that are cut off are locked.
   // Needs CAP_DAC_READ_SEARCH.
   std::optional<std::uint64_t> make_ask(std::uint64_t inode, std::uint64_t generation) const;
-  // Makes the kernel set an inode's size by truncate(2), for which it keeps everybody out who
-  // writes to the file, asks by a SETATTR of this thread, and takes the reply in any case. Else as
-  // make_ask(); before, it may ask for the attributes. `error` is an errno if it failed.
-  std::optional<std::uint64_t> truncate(std::uint64_t inode, std::uint64_t generation,
-                                        std::uint64_t size, int& error) const;
+  // Makes the kernel take an inode's attributes, its size among them, from the reply to a SETATTR
+  // of this thread, for which it keeps everybody out who writes to the file. That is chown(2)
+  // without owner and group, of which inotify tells nothing. An errno, or 0. Else as make_ask().
+  int make_take(std::uint64_t inode, std::uint64_t generation) const;
   // Looks a name up in a directory that the kernel has, as any program does: the inode's number.
   // `error` is an errno if it failed.
   std::optional<std::uint64_t> look_up(std::uint64_t directory, std::uint64_t generation,

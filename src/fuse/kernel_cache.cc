@@ -2,7 +2,6 @@
 
 #include <absl/strings/str_cat.h>
 #include <errno.h>
-#include <fcntl.h>
 
 #include <algorithm>
 
@@ -15,7 +14,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr Duration reply_patience = 500us;
+constexpr Duration reply_patience = 500us, reader_patience = 10ms;
 constexpr std::uint32_t rounds_before_backing_off = 2;
 constexpr Duration unknown_inode_patience = 5s;
 constexpr Duration creation_patience = 1s;
@@ -55,8 +54,14 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       second_lookup_(executor),
       moved_directories_(executor, device),
       sizes_(executor, device, *this),
+      writers_(executor, device),
       notifier_(executor, device, threads_max),
       own_notifier_(executor, device, own_threads_max) {}
+
+bool KernelCache::writers_are_out(fs::InodeNumber inode) {
+  const PageGate* pages = gate(inode);
+  return pages != nullptr && pages->dropping() && !writers_.are_let_in(inode);
+}
 
 void KernelCache::disturb(fs::InodeNumber inode) {
   if (lookups_.contains(inode) || gate(inode) != nullptr) gates_[inode].disturb();
@@ -140,11 +145,17 @@ Task<void> KernelCache::wait_for_replies(fs::InodeNumber inode) {
 }
 
 Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what) {
+  return drop(inode, what, true);
+}
+
+Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_revoked) {
   if (stopped_ || planted(Fault::kernel_invalidation_left_out)) co_return;
   if (inode == fs::all_owners) {
     co_await drop_owners();
     co_return;
   }
+  // The operation whose pin was the last is yet to send its reply.
+  co_await yield_to(executor_);
   if (untaken_creations_.any(inode)) co_await wait_until_creation_is_taken(inode);
   // Names are dropped without a thread of their own, which only a directory allows.
   if (what.names && lookups_.is_directory(inode)) co_await drop_names(inode);
@@ -152,13 +163,15 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what) {
   PageGate& gate = gates_[inode];  // It stays where it is from begin_drop() to end_drop().
   // Under a shared lock there are no pages while this mount has a writer: none to give up, and none
   // to be given to READs, which could be stored into.
-  const bool writer = has_writer(inode);
+  const bool writer = writers_.any(inode);
   const bool may_have_pages = what.pages && (what.is_exclusive || !writer);
   answer_under_revoke(inode, gate.begin_drop(may_have_pages, what.is_exclusive));
+  if (is_revoked && what.pages && what.is_exclusive) co_await shut_writers_out(inode);
   co_await wait_for_replies(inode);
   co_await sizes_.wait_until_set(inode);
   co_await sizes_.wait_until_cut(inode);
   co_await wait_for_replies(inode);
+  if (gate.was_read_late()) co_await wait_for_readers(inode);
   // Without a READ or WRITE since the last time, and without one who may write, there are no pages.
   const bool pages = may_have_pages && (gate.may_have_pages() || writer);
   std::vector<Range> ranges = gate.begin_invalidation(pages);
@@ -168,7 +181,34 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what) {
     co_await drop_attributes(inode);
   }
   co_await wait_for_late_cuts(inode);
+  if (what.attributes) sizes_.may_change_elsewhere(inode);
   gate.end_drop();
+}
+
+// Else a reader can lose his page each time that it comes, before he has had a processor.
+Task<void> KernelCache::wait_for_readers(fs::InodeNumber inode) {
+  const TimePoint patience = executor_.now() + reader_patience;
+  while (!stopped_ && untaken_reads_.any(inode, Range()) && executor_.now() < patience) {
+    co_await sleep_until(executor_, executor_.now() + Duration(50us));
+  }
+}
+
+Task<void> KernelCache::shut_writers_out(fs::InodeNumber inode) {
+  if (!writers_.are_let_in(inode) || planted(Fault::fuse_write_range_not_invalidated)) co_return;
+  answer_under_revoke(inode, gates_[inode].pass_all());
+  co_await writers_.shut_out(inode, lookups_.generation(inode));
+  gates_[inode].end_passing();
+}
+
+void KernelCache::let_writers_in(fs::InodeNumber inode) {
+  if (writers_.are_let_in(inode)) return;
+  if (PageGate* pages = gate(inode)) pages->no_write_has_begun();
+  writers_.let_in(inode);
+}
+
+void KernelCache::barrier_passed(fs::InodeNumber inode) {
+  if (PageGate* pages = gate(inode)) pages->end_passing();
+  writers_.passed(inode);
 }
 
 // What was answered while pages were given up may have set a size. A READ that holds a page up
@@ -186,7 +226,8 @@ Task<void> KernelCache::wait_for_late_cuts(fs::InodeNumber inode) {
 // INC_EPOCH and the invalidation of a directory wait for nobody, not even for a LOOKUP that we have
 // not answered; expiring single names does (docs/kernel.md, "Names").
 Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
-  co_await untaken_listings_.wait(inode);
+  const bool taken = co_await untaken_listings_.wait(inode);
+  if (!taken) tasks_.spawn(drop_late_listings(inode));
   if (planted(Fault::fuse_expire_entry_instead_of_epoch)) {
     std::vector<Bytes> messages;
     for (const std::string& name : names_[inode]) {
@@ -204,10 +245,16 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
   co_await tell_at_once(inode, forget_inode(raw(inode), 0, 0));
 }
 
+// For a thread that does not get a processor for as long as the lock waits.
+Task<void> KernelCache::drop_late_listings(fs::InodeNumber directory) {
+  co_await untaken_listings_.wait_for_late(directory);
+  if (!stopped_ && lookups_.is_directory(directory)) co_await drop_names(directory);
+}
+
 // chmod(2) and others compare the caller with the owner that the kernel knows without asking us,
 // but a name that is looked up again tells the present one.
 Task<void> KernelCache::drop_owners() {
-  co_await untaken_listings_.wait({});
+  (void)co_await untaken_listings_.wait({});
   if (!has_epoch_) co_return;
   ++statistics_.epochs;
   device_.notify(new_epoch());
@@ -220,7 +267,7 @@ Task<void> KernelCache::drop_attributes(fs::InodeNumber inode) {
 
 Task<void> KernelCache::forget_attributes_of(fs::InodeNumber inode) {
   // An inode that is being evicted with dirty pages makes even this wait, until we have taken them.
-  const bool may_be_dirty = gates_[inode].may_have_pages() || has_writer(inode);
+  const bool may_be_dirty = gates_[inode].may_have_pages() || writers_.any(inode);
   if (!may_be_dirty) {
     co_await tell_at_once(inode, forget_attributes(raw(inode)));
     co_return;
@@ -258,6 +305,7 @@ Task<bool> KernelCache::is_to_be_told_again(fs::InodeNumber inode, TimePoint pat
     co_return false;
   }
   ++statistics_.unknown_retries;
+  untaken_listings_.unblock_all();
   co_await sleep_until(executor_, executor_.now() + Duration(50us) * (1u << std::min(times, 5u)));
   co_return true;
 }
@@ -425,7 +473,7 @@ void KernelCache::executing(fs::InodeNumber inode, fs::Access access) {
 }
 
 bool KernelCache::may_have_dirty_pages(fs::InodeNumber inode) const {
-  if (!mappable_.contains(inode)) return false;
+  if (!writers_.may_map(inode)) return false;
   const PageGate* pages = gates_.find(inode);
   return pages != nullptr && pages->may_have_cached();
 }
@@ -442,7 +490,7 @@ Task<void> KernelCache::invalidate_before_append(fs::InodeNumber inode, Range ra
 }
 
 bool KernelCache::may_cut_pages(fs::InodeNumber inode) {
-  if (!has_writer(inode)) return true;
+  if (!writers_.any(inode)) return true;
   const PageGate* pages = gate(inode);
   return pages != nullptr && pages->may_read();
 }
@@ -458,19 +506,14 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   return true;
 }
 
-void KernelCache::opened(fs::InodeNumber inode, std::uint32_t flags) {
-  if ((flags & O_ACCMODE) == O_RDONLY) return;
-  ++writable_[inode];
-  if ((flags & O_ACCMODE) == O_RDWR) ++mappable_[inode];
+void KernelCache::protect_writers_from(const fs::Attributes& attributes) {
+  const fs::InodeNumber inode = attributes.inode;
+  if (writers_.any(inode) && !sizes_.is_sure_of_size(inode, attributes.size)) make_ignored(inode);
 }
 
-void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
-  if ((flags & O_ACCMODE) == O_RDONLY) return;
-  const auto writable = writable_.find(inode);
-  if (writable != writable_.end() && --writable->second == 0) writable_.erase(writable);
-  if ((flags & O_ACCMODE) != O_RDWR) return;
-  const auto mappable = mappable_.find(inode);
-  if (mappable != mappable_.end() && --mappable->second == 0) mappable_.erase(mappable);
+// Waits for nobody: a file that may have dirty pages is open, so it is not being evicted.
+void KernelCache::make_ignored(fs::InodeNumber inode) {
+  device_.notify(forget_attributes(raw(inode)));
 }
 
 void KernelCache::thread_seen(std::uint32_t thread) {
@@ -507,7 +550,7 @@ Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
   everything.attributes = everything.pages = true;
   everything.is_exclusive = true;  // or there are no pages, or nobody who changes them
   told_.insert(inode);
-  co_await drop(inode, everything);
+  co_await drop(inode, everything, false);
   release(inode);
 }
 
@@ -539,7 +582,7 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     // Its own revoke does it. One that has begun and waits for a pin may wait for longer than the
     // lease lasts.
     if (pages != nullptr && pages->dropping()) continue;
-    if (pages != nullptr || has_writer(inode) || untaken_creations_.any(inode)) {
+    if (pages != nullptr || writers_.any(inode) || untaken_creations_.any(inode)) {
       run(drop_one(inode));
       continue;
     }

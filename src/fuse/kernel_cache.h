@@ -28,6 +28,7 @@
 #include "fuse/second_lookup.h"
 #include "fuse/untaken_names.h"
 #include "fuse/untaken_reads.h"
+#include "fuse/writers.h"
 #include "mount/kernel_cache.h"
 
 namespace plumeria::fuse {
@@ -66,6 +67,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<fs::Access> turn(std::uint64_t unique);
   // It ran normally, but found the lock being given up and did nothing; it arrives again.
   void withdraw(fs::InodeNumber inode, const DataRequest& request);
+  bool keeps_back(fs::InodeNumber inode) { return !stopped_ && gates_[inode].keeps_back(); }
   // What a WRITE needs before its reply. Fast when nothing disturbed it.
   bool must_invalidate(fs::InodeNumber inode, const DataRequest& request, Range where_it_went);
   Task<void> invalidate_own(fs::InodeNumber inode, DataRequest request, Range where_it_went);
@@ -88,8 +90,20 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
 
   KernelSizes& sizes() { return sizes_; }
   void count_unsure_read() { ++statistics_.unsure_reads; }
-  // Whether a handle is open here that may write to the file, or be mapped to.
-  bool has_writer(fs::InodeNumber inode) const { return writable_.contains(inode); }
+  Writers& writers() { return writers_; }
+  void let_writers_in(fs::InodeNumber inode);
+  // The barrier of writers has its reply: whoever comes after it waits for the next lock.
+  void barrier_passed(fs::InodeNumber inode);
+  // Whether a request comes from a thread of ours, which must not wait for locks on its way.
+  bool is_ours(std::uint32_t thread) const {
+    return sizes_.is_ours(thread) || writers_.is_barrier(thread);
+  }
+  // Before a reply to GETATTR or LOOKUP: a kernel that has the inode passes it on, and keeps its
+  // own attributes.
+  void make_ignored(fs::InodeNumber inode);
+  // That, if somebody may be writing: to take another size than it knows, the kernel clears pages
+  // behind it, and keeps nobody out meanwhile.
+  void protect_writers_from(const fs::Attributes& attributes);
   // To make the kernel believe in a smaller size cuts pages off, and for that READs of them must be
   // answered: with a writer here under an exclusive lock only. Whether the lock that is given up
   // allows it; without a revoke, whether any lock does.
@@ -103,9 +117,6 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   }
   // FORGET. Whether these lookups were the last.
   bool forgotten(fs::InodeNumber inode, std::uint64_t count);
-  // Handles, by the flags of open(2).
-  void opened(fs::InodeNumber inode, std::uint32_t flags);
-  void closed(fs::InodeNumber inode, std::uint32_t flags);
   // A request whose reply has no attributes has cleared set-id bits. Unless it is told before that
   // reply, the kernel goes on showing them. Never waits, as the file is open.
   void mode_changed(fs::InodeNumber inode);
@@ -125,10 +136,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void creation_sent(fs::InodeNumber inode, std::uint32_t thread) {
     untaken_creations_.sent(thread, inode);
   }
-  // A listing was sent to this thread, which may not have put it into the cache yet.
-  void listing_sent(fs::InodeNumber directory, std::uint32_t thread) {
-    untaken_listings_.sent(thread, directory);
-  }
+  UntakenListings& listings() { return untaken_listings_; }
   // Now and then, between requests: what is known of many inodes takes less room.
   void pack();
   // Any later request of the thread shows that it has.
@@ -146,6 +154,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // PagesOfSizes
   void drain() override { drain_(); }
   bool writing(fs::InodeNumber inode) override { return gates_[inode].writing(); }
+  bool writers_are_out(fs::InodeNumber inode) override;
   void disturb(fs::InodeNumber inode) override;
   void answer_blocked_reads(fs::InodeNumber inode) override;
 
@@ -157,7 +166,12 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> wait_for_replies(fs::InodeNumber inode);
   void answer_under_revoke(fs::InodeNumber inode, const std::vector<std::uint64_t>& uniques);
 
+  // `is_revoked`: the lock is held and goes; else the lease runs out.
+  Task<void> drop(fs::InodeNumber inode, mount::What what, bool is_revoked);
+  Task<void> wait_for_readers(fs::InodeNumber inode);
+  Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
+  Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
   Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges);
   Task<void> wait_for_late_cuts(fs::InodeNumber inode);
@@ -188,9 +202,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   };
   PackedMap<fs::InodeNumber, PageGate, PackedGate> gates_;
   Lookups lookups_;
-  absl::flat_hash_map<fs::InodeNumber, std::uint32_t> writable_;  // open handles that may write
-  absl::flat_hash_map<fs::InodeNumber, std::uint32_t> mappable_;  // of those, which may be mapped
-  std::map<std::uint64_t, Promise<fs::Access>> turns_;            // kept requests
+  std::map<std::uint64_t, Promise<fs::Access>> turns_;  // kept requests
   // Requests that run under a lock that is being given up: in the file system, and until the reply.
   struct Answering {
     std::uint32_t executing = 0, unreplied = 0;
@@ -206,6 +218,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   SecondLookup second_lookup_;
   MovedDirectories moved_directories_;
   KernelSizes sizes_;
+  Writers writers_;
   CacheStatistics statistics_;
   std::map<fs::InodeNumber, std::set<std::string>> names_;
   // Last, so that their threads end first. WRITEs that invalidate their own pages have threads of

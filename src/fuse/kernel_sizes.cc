@@ -81,12 +81,12 @@ bool KernelSizes::may_believe_in_less(fs::InodeNumber inode, std::uint64_t size)
 
 bool KernelSizes::given_up(fs::InodeNumber inode) const {
   return std::any_of(given_up_.begin(), given_up_.end(),
-                     [inode](const auto& setting) { return setting->attributes.inode == inode; });
+                     [inode](const auto& setting) { return setting->inode == inode; });
 }
 
 bool KernelSizes::is_held_up(fs::InodeNumber inode) const {
   return std::any_of(given_up_.begin(), given_up_.end(), [inode](const auto& setting) {
-    return setting->attributes.inode == inode && Notifier::sleeps_without_progress(*setting->job);
+    return setting->inode == inode && Notifier::sleeps_without_progress(*setting->job);
   });
 }
 
@@ -102,7 +102,10 @@ Task<bool> KernelSizes::make_sure_of_size(fs::Attributes attributes, bool may_as
   co_await wait_for_setter(inode);
   for (std::uint32_t times = 0; times < size_attempts && !stopped_; ++times) {
     if (may_believe_in_more(inode, attributes.size)) {
-      if (!co_await set_size(attributes, may_ask)) co_return false;
+      if (co_await set_size(attributes, may_ask)) continue;
+      if (pages_.writers_are_out(inode) && !std::exchange(may_ask, true)) continue;
+      if (may_believe_in_less(inode, attributes.size)) co_await make_longer(inode, attributes.size);
+      co_return false;
     } else if (may_believe_in_less(inode, attributes.size)) {
       co_await make_longer(inode, attributes.size);
     } else {
@@ -120,6 +123,9 @@ Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t end) 
 // The kernel does it before it looks at the page of the end, which may be locked by a request that
 // waits for us.
 Task<void> KernelSizes::make_longer(fs::InodeNumber inode, std::uint64_t size) {
+  SizeBelief* found = sizes_.find(inode);
+  if (found == nullptr) co_return;
+  const SizeBelief::Growth growth = found->begins_to_grow(size);
   auto watch = std::make_shared<Watch>(executor_);
   std::vector<Bytes> messages;
   messages.push_back(fuse::make_longer(raw(inode), size));
@@ -128,14 +134,14 @@ Task<void> KernelSizes::make_longer(fs::InodeNumber inode, std::uint64_t size) {
     co_await Watch::wait(&executor_, watch);
     if (!watch->done && Notifier::sleeps_without_progress(*job)) break;
   }
-  SizeBelief* found = sizes_.find(inode);
-  if (found != nullptr) found->is_at_least(size);
+  found = sizes_.find(inode);
+  if (found != nullptr) found->has_grown(growth);
 }
 
-// No message makes a file shorter; so a thread of ours truncates it, and only we know that nothing
-// happens to the file. The kernel sets the size first and then cuts pages off, for which it may
+// No message makes a file shorter; so a thread of ours has the kernel send a SETATTR, which is
+// answered with the size. The kernel sets the size first and then cuts pages off, for which it may
 // have to wait. Meanwhile nobody may write: a write(2) that has put its bytes into a page which is
-// then cut off would send zeros. truncate(2) sees to that, but waits for whoever writes already,
+// then cut off would send zeros. The kernel sees to that, but waits for whoever writes already,
 // who may wait for us. The other way is a GETATTR, whose reply is believed if nothing changes
 // meanwhile.
 Task<bool> KernelSizes::set_size(fs::Attributes attributes, bool may_ask) {
@@ -149,20 +155,14 @@ Task<bool> KernelSizes::set_size(fs::Attributes attributes, bool may_ask) {
   if (may_ask && pages_.writing(inode)) co_return true;
   pages_.disturb(inode);
   auto setting = std::make_shared<Setting>();
-  setting->attributes = attributes;
+  setting->inode = inode;
   setting->asks = may_ask;
   settings_.emplace(inode, setting);
   auto watch = std::make_shared<Watch>(executor_);
-  const auto work = [this, setting] {
-    const fs::Attributes& wanted = setting->attributes;
-    const std::uint64_t number = raw(wanted.inode);
-    if (!setting->asks) {
-      int error = 0;
-      setting->believed = device_.truncate(number, wanted.generation, wanted.size, error);
-      // What does not let it be truncated (EROFS, ETXTBSY) lets nobody write to it either.
-      setting->asks = error != 0 && error != EAGAIN;
-    }
-    if (setting->asks) setting->believed = device_.make_ask(number, wanted.generation);
+  const auto work = [this, &its = *setting, generation = attributes.generation] {
+    // Where that is not allowed, nobody writes either.
+    if (!its.asks) its.asks = device_.make_take(raw(its.inode), generation) == EROFS;
+    if (its.asks) its.believed = device_.make_ask(raw(its.inode), generation);
   };
   Notifier& notifier = may_ask ? ask_notifier_ : size_notifier_;
   setting->job = notifier.start(work, [this, inode, watch, setting] {
@@ -184,12 +184,25 @@ Task<bool> KernelSizes::set_size(fs::Attributes attributes, bool may_ask) {
     given_up_.insert(setting);
     co_return false;
   }
-  if (watch->done && setting->believed != attributes.size) {
-    co_return setting->answered || may_ask;
-  }
+  if (!setting->answered) co_return may_ask;
   SizeBelief* found = sizes_.find(inode);
-  if (found != nullptr) found->is(attributes.size);
+  if (found == nullptr) co_return true;
+  if (!setting->asks) {
+    found->heard_from(Notifier::thread(*setting->job));
+  } else if (!watch->done || setting->believed == setting->answered) {
+    found->is(*setting->answered);
+  }
   co_return true;
+}
+
+bool KernelSizes::cutting(fs::InodeNumber inode) const {
+  return !stopped_ && setting(inode) && settings_.at(inode)->asks;
+}
+
+Task<void> KernelSizes::wait_while_cutting(fs::InodeNumber inode) {
+  while (cutting(inode)) {
+    co_await sleep_until(executor_, executor_.now() + look_interval);
+  }
 }
 
 Task<void> KernelSizes::wait_while_setting(fs::InodeNumber inode) {
@@ -225,26 +238,29 @@ bool KernelSizes::is_ours(std::uint32_t thread) const {
          std::any_of(given_up_.begin(), given_up_.end(), is_its);
 }
 
-std::optional<fs::Attributes> KernelSizes::attributes_for(fs::InodeNumber inode,
-                                                          std::uint32_t thread) {
+void KernelSizes::answering(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t size) {
   const std::shared_ptr<Setting> setting = setting_of(inode, thread);
-  if (setting == nullptr) return {};
+  setting->answered = size;
   if (setting->asks) {
-    setting->answered = true;
+    size_told(inode, size);
   } else {
-    // It asks for permissions. To take any size now, even a larger one, it would wait for the page
-    // of the end, which may be locked; so it is to ignore what it is told. This waits for nobody:
-    // the thread has the inode open.
-    device_.notify(forget_attributes(raw(inode)));
+    size_set_by(inode, thread, size);
   }
-  return setting->attributes;
 }
 
-std::optional<fs::Attributes> KernelSizes::size_for(fs::InodeNumber inode, std::uint32_t thread) {
-  const std::shared_ptr<Setting> setting = setting_of(inode, thread);
-  if (setting == nullptr) return {};
-  setting->answered = true;
-  return setting->attributes;
+void KernelSizes::may_change_elsewhere(fs::InodeNumber inode) {
+  if (sizes_.contains(inode)) changed_elsewhere_.insert(inode);
+}
+
+bool KernelSizes::take_changed_elsewhere(fs::InodeNumber inode) {
+  if (!changed_elsewhere_.contains(inode)) return false;
+  changed_elsewhere_.erase(inode);
+  return true;
+}
+
+void KernelSizes::forgotten(fs::InodeNumber inode) {
+  sizes_.erase(inode);
+  changed_elsewhere_.erase(inode);
 }
 
 Task<void> KernelSizes::wait_until_cut(fs::InodeNumber inode) {

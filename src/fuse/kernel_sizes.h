@@ -12,6 +12,7 @@
 #include <optional>
 #include <set>
 
+#include "base/number_set.h"
 #include "base/packed_map.h"
 #include "base/task.h"
 #include "fs/operations.h"
@@ -27,6 +28,8 @@ class PagesOfSizes {
   virtual void drain() = 0;
   // Whether a WRITE is under way that is not ordered yet.
   virtual bool writing(fs::InodeNumber inode) = 0;
+  // Whether the lock goes, and whoever wants to write waits for the next one.
+  virtual bool writers_are_out(fs::InodeNumber inode) = 0;
   // Pages may be cut off now: what is being written must invalidate its own.
   virtual void disturb(fs::InodeNumber inode) = 0;
   // While a lock goes: READs are answered that may have locked what is to be cut off.
@@ -74,24 +77,33 @@ class KernelSizes {
   Task<void> wait_for_changer(fs::InodeNumber inode);
   // A size that gets smaller is set, or pages are cut off, or some thread waits for these.
   bool setting(fs::InodeNumber inode) const { return settings_.contains(inode); }
+  // The same by a GETATTR, for which the kernel keeps nobody out.
+  bool cutting(fs::InodeNumber inode) const;
+  // Until the size is set; until the pages are cut off as well, for which READs must be answered.
   Task<void> wait_while_setting(fs::InodeNumber inode);
+  Task<void> wait_while_cutting(fs::InodeNumber inode);
   // Some thread of ours sets the size, or is still to see that it need not; and that sleeps,
   // because somebody changes the file. To be asked again and again.
   bool is_in_the_way(fs::InodeNumber inode) const { return setting(inode) || given_up(inode); }
   bool is_held_up(fs::InodeNumber inode) const;
-  // Whether a request comes from a thread of ours that sets a size, and what its GETATTR and its
-  // SETATTR are answered. Nothing: an error, or the attributes of the root, which it asks for on
-  // its way.
+  // Whether a request comes from a thread of ours that sets a size, and whether that is still
+  // wanted. Then it is answered with the size that the file has at that moment: answering().
   bool is_ours(std::uint32_t thread) const;
-  std::optional<fs::Attributes> attributes_for(fs::InodeNumber inode, std::uint32_t thread);
-  std::optional<fs::Attributes> size_for(fs::InodeNumber inode, std::uint32_t thread);
+  bool is_wanted(fs::InodeNumber inode, std::uint32_t thread) const {
+    return setting_of(inode, thread) != nullptr;
+  }
+  void answering(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t size);
+
+  // The lock is gone; the second tells whether it has been since it was last called.
+  void may_change_elsewhere(fs::InodeNumber inode);
+  bool take_changed_elsewhere(fs::InodeNumber inode);
 
   // While a lock goes: nobody is about to set the size, or to cut pages off, on account of our
   // replies.
   Task<void> wait_until_set(fs::InodeNumber inode);
   Task<void> wait_until_cut(fs::InodeNumber inode);
 
-  void forgotten(fs::InodeNumber inode) { sizes_.erase(inode); }
+  void forgotten(fs::InodeNumber inode);
   // Now and then, between requests: what is known of many inodes takes less room.
   void pack() { sizes_.pack(); }
   // The connection is gone: whatever waits goes on.
@@ -99,11 +111,11 @@ class KernelSizes {
 
  private:
   struct Setting {
-    fs::Attributes attributes;
+    fs::InodeNumber inode{};
     Notifier::JobPointer job;
     std::optional<std::uint64_t> believed;  // the job's until it is done
-    std::atomic<bool> asks = false;         // by make_ask(), else by truncate()
-    bool answered = false;
+    std::atomic<bool> asks = false;         // by make_ask(), else by make_take()
+    std::optional<std::uint64_t> answered;  // with this size
   };
 
   // Of a size that is known exactly.
@@ -133,6 +145,7 @@ class KernelSizes {
   PagesOfSizes& pages_;
   bool stopped_ = false;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
+  NumberSet<fs::InodeNumber> changed_elsewhere_;
   std::map<fs::InodeNumber, std::shared_ptr<Setting>> settings_;
   std::set<std::shared_ptr<Setting>> given_up_;  // their threads do not get what they ask for
   // Last, so that their threads end first. Those that are given up must not be in the way of those

@@ -13,16 +13,20 @@
 
 namespace plumeria::fuse {
 
+NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Replies& replies,
+                           DataRequests& data)
+    : operations_(operations), cache_(cache), replies_(replies), data_(data) {
+  cache.listings().on_blocked(std::bind_front(&NameRequests::answer_lookups_from, this));
+}
+
 bool NameRequests::may_cache_names(const std::vector<clerk::Pin>& pins,
                                    fs::InodeNumber directory) const {
   return cache_.may_cache_names() && covers(pins, directory) && covers(pins, fs::all_owners);
 }
 
-Task<void> NameRequests::lookup(Request request, std::string name) {
-  if (planted(Fault::fuse_expire_entry_instead_of_epoch)) cache_.name_seen(request.inode, name);
-  MovedDirectories& moved = cache_.moved_directories();
-  if (moved.concerns(request.thread)) co_await moved.settle(request, name);
-  auto found = co_await operations_.lookup(request.inode, name);
+Task<Result<fs::Operations::LookupReply>> NameRequests::find(fs::InodeNumber parent,
+                                                             const std::string& name) {
+  auto found = co_await operations_.lookup(parent, name);
   for (std::uint32_t times = 0; found && found->attributes;) {
     const fs::Attributes& attributes = *found->attributes;
     const fs::InodeNumber inode = attributes.inode;
@@ -34,19 +38,33 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
       break;
     } else if (cache_.may_cut_pages(inode) ||
                !cache_.sizes().may_believe_in_more(inode, attributes.size)) {
-      const bool sure =
-          co_await cache_.sizes().make_sure_of_size(attributes, DataRequests::is_last(times++));
+      const bool may_ask = DataRequests::is_last(times++) && !cache_.writers().any(inode);
+      const bool sure = co_await cache_.sizes().make_sure_of_size(attributes, may_ask);
       if (sure && !cache_.settling(inode)) break;
       found->pins.clear();
       co_await cache_.sizes().wait_for_changer(inode);
     } else {
       found->pins.clear();
       co_await cache_.sizes().wait_for_changer(inode);
-      (void)co_await data_.make_sure_of_size(inode, fs::Access::normal,
-                                             DataRequests::is_last(times++));
+      (void)co_await data_.make_sure_of_size(inode, fs::Access::normal);
+      ++times;
     }
-    found = co_await operations_.lookup(request.inode, name);
+    found = co_await operations_.lookup(parent, name);
   }
+  co_return found;
+}
+
+Task<void> NameRequests::lookup(Request request, std::string name) {
+  if (cache_.is_ours(request.thread)) {  // The kernel has forgotten the inode: it needs no size.
+    replies_.failed(request, ENOENT);
+    co_return;
+  }
+  if (planted(Fault::fuse_expire_entry_instead_of_epoch)) cache_.name_seen(request.inode, name);
+  MovedDirectories& moved = cache_.moved_directories();
+  if (moved.concerns(request.thread)) co_await moved.settle(request, name);
+  unanswered_lookups_.emplace(request.unique, Lookup{request, name});
+  const auto found = co_await find(request.inode, name);
+  if (unanswered_lookups_.erase(request.unique) == 0) co_return;
   if (!found) {
     replies_.failed(request, found.error());
     co_return;
@@ -65,12 +83,33 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     auto pin = co_await operations_.keep(found->attributes->inode);
     if (pin) kept = std::move(*pin);
   }
-  if (S_ISDIR(found->attributes->mode) && name != "." && name != "..") {
-    moved.found(request, {request.inode, cache_.lookups().generation(request.inode)}, name,
-                found->attributes->inode);
-  }
-  const int error = reply_entry(request, *found->attributes, validity);
+  const int error = reply_found(request, name, *found->attributes, validity);
   if (error == 0) cache_.second_lookup().looked_up(request.thread, std::move(kept));
+}
+
+int NameRequests::reply_found(const Request& request, const std::string& name,
+                              const fs::Attributes& attributes, Validity validity) {
+  if (S_ISDIR(attributes.mode) && name != "." && name != "..") {
+    cache_.moved_directories().found(request,
+                                     {request.inode, cache_.lookups().generation(request.inode)},
+                                     name, attributes.inode);
+  }
+  cache_.protect_writers_from(attributes);
+  return reply_entry(request, attributes, validity);
+}
+
+// Nothing of these replies is cached. The names still hold, but the attributes may be old.
+void NameRequests::answer_lookups_from(fs::InodeNumber directory,
+                                       const UntakenListings::Entries& entries) {
+  std::erase_if(unanswered_lookups_, [&](const auto& unanswered) {
+    const auto& [request, name] = unanswered.second;
+    if (request.inode != directory) return false;
+    const auto entry = std::ranges::find(entries, name, &fs::DirectoryEntry::name);
+    if (entry == entries.end() || !entry->attributes) return false;
+    cache_.make_ignored(entry->inode);
+    reply_found(request, name, *entry->attributes, {});
+    return true;
+  });
 }
 
 Task<void> NameRequests::readlink(Request request) {
@@ -169,7 +208,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   out.open.fh = raw(made->handle);
   out.open.open_flags = data_.open_flags_for(in.flags);
   cache_.sizes().inode_told(inode, made->entry.value.size, is_new);
-  cache_.opened(inode, in.flags);
+  cache_.writers().opened(inode, in.flags);
   if (validity.attributes) cache_.attributes_told(inode);
   if (replies_.with(request, out) == 0) {
     if (validity.attributes) cache_.creation_sent(inode, request.thread);
@@ -177,7 +216,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
     co_return;
   }
   // Nobody waits for it any more, so nobody will release or forget it.
-  cache_.closed(inode, in.flags);
+  cache_.writers().closed(inode, in.flags);
   forget(raw(inode), 1);
   (void)co_await operations_.release(made->handle);
 }
@@ -223,7 +262,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
       cache_.moved_directories().told(attributes->inode, request.inode);
   }
   if (replies_.send(request, out.data(), out.size()) == 0) {
-    cache_.listing_sent(request.inode, request.thread);
+    cache_.listings().sent(request.thread, request.inode, std::move(listing->value));
   } else {
     for (const fs::Attributes* attributes : told) forget(raw(attributes->inode), 1);
   }

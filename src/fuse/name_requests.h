@@ -4,6 +4,7 @@
 // Threads     The executor's. Ownership: borrows all that it is made with.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 
@@ -16,8 +17,8 @@ namespace plumeria::fuse {
 
 class NameRequests {
  public:
-  NameRequests(fs::Operations& operations, KernelCache& cache, Replies& replies, DataRequests& data)
-      : operations_(operations), cache_(cache), replies_(replies), data_(data) {}
+  NameRequests(fs::Operations& operations, KernelCache& cache, Replies& replies,
+               DataRequests& data);
 
   Task<void> lookup(Request request, std::string name);
   Task<void> readlink(Request request);
@@ -32,6 +33,11 @@ class NameRequests {
   void forget(std::uint64_t inode, std::uint64_t count);
 
  private:
+  // What a name leads to, when the kernel may be told its size.
+  Task<Result<fs::Operations::LookupReply>> find(fs::InodeNumber parent, const std::string& name);
+  int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
+                  Validity validity);
+  void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
   bool may_cache_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory) const;
   Task<std::optional<fs::InodeNumber>> directory_at(fs::InodeNumber parent, std::string name);
   // An entry for the kernel to keep, which counts as a lookup.
@@ -46,6 +52,11 @@ class NameRequests {
   KernelCache& cache_;
   Replies& replies_;
   DataRequests& data_;
+  struct Lookup {
+    const Request& request;
+    const std::string& name;
+  };
+  std::map<std::uint64_t, Lookup> unanswered_lookups_;  // by the request's number
 };
 
 }  // namespace plumeria::fuse

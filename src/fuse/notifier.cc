@@ -172,7 +172,8 @@ void Notifier::serve(Worker& worker) {
     executor_.post_from_any_thread([count = running_, job] {
       job->done = true;
       --*count;
-      job->finished();
+      // It may own what owns the job.
+      std::exchange(job->finished, nullptr)();
     });
     lock.lock();
   }

@@ -76,6 +76,10 @@ std::optional<PageGate::Memory> PageGate::memory() const {
                 static_cast<std::uint32_t>(cached.end / page_size), disturbed_};
 }
 
+bool PageGate::keeps_back() const {
+  return holding() && !planted(Fault::fuse_parked_request_blocks_revoke);
+}
+
 PageGate::Verdict PageGate::arrives(const DataRequest& request) {
   ++under_way_;
   if (request.kind != DataKind::attributes) ++data_under_way_;
@@ -85,10 +89,11 @@ PageGate::Verdict PageGate::arrives(const DataRequest& request) {
   }
   if (request.kind == DataKind::read && is_after_a_write(request)) {
     kept_.push_back(request);
+    kept_.back().is_due = passing_;
     return Verdict::keep;
   }
-  if (holds_ == 0 || planted(Fault::fuse_parked_request_blocks_revoke)) return Verdict::run;
-  const bool at_once = request.kind == DataKind::writepage ||
+  if (!keeps_back()) return Verdict::run;
+  const bool at_once = passing_ || request.kind == DataKind::writepage ||
                        (request.kind == DataKind::attributes && !request.waits);
   if (drops_ > 0 && at_once) return Verdict::run_under_revoke;
   kept_.push_back(request);
@@ -142,6 +147,12 @@ std::vector<std::uint64_t> PageGate::begin_drop(bool reads, bool changes) {
   const std::vector<std::uint64_t> writes = seen_writes();
   first.insert(first.end(), writes.begin(), writes.end());
   return first;
+}
+
+std::vector<std::uint64_t> PageGate::pass_all() {
+  CHECK(drops_ > 0 && may_read_ && may_change_);
+  passing_ = true;
+  return take({});
 }
 
 std::vector<std::uint64_t> PageGate::seen_writes() {
@@ -209,6 +220,7 @@ std::vector<std::uint64_t> PageGate::release() {
     leaves(request);  // It arrives again.
   }
   kept_.clear();
+  read_late_ = false;
   touched_.clear();
   return all;
 }
@@ -219,6 +231,7 @@ void PageGate::replying(const DataRequest& request) {
     case DataKind::attributes:
       return;
     case DataKind::read:
+      read_late_ = holds_ > 0;
       cached_.add(pages_touched(request.range));
       break;
     case DataKind::write:
@@ -292,11 +305,11 @@ std::string PageGate::description() const {
                       may_change_ ? " of an exclusive lock" : " of a shared lock");
 }
 
-std::vector<std::uint64_t> PageGate::take(DataKind kind) {
+std::vector<std::uint64_t> PageGate::take(std::optional<DataKind> kind) {
   std::vector<std::uint64_t> taken;
   std::erase_if(kept_, [&](DataRequest& request) {
-    if (request.kind != kind || request.waits) return false;
-    request.is_due = kind == DataKind::read && is_after_a_write(request);
+    if (kind && (request.kind != kind || request.waits)) return false;
+    request.is_due = request.kind == DataKind::read && is_after_a_write(request);
     if (request.is_due) return false;
     taken.push_back(request.unique);
     return true;

@@ -68,7 +68,7 @@ struct DataRequest {
   std::uint64_t unique = 0;
   DataKind kind = DataKind::read;
   Range range;
-  bool waits = false;   // GETATTR: it cannot be answered under the lock that is given up
+  bool waits = false;   // attributes: not to be answered under a lock that goes, but by pass_all()
   bool is_due = false;  // the gate's: it would have been answered but for a WRITE
 };
 
@@ -101,6 +101,10 @@ class PageGate {
   // into. `changes`: the lock that goes is held exclusively, so that what changes the file may be
   // answered under it as well.
   std::vector<std::uint64_t> begin_drop(bool reads, bool changes);
+  // Between these two, everything is answered under the exclusive lock that goes. Returns what was
+  // kept.
+  std::vector<std::uint64_t> pass_all();
+  void end_passing() { passing_ = false; }
   // WRITEs that came since, whose pages others may have read until they were invalidated.
   std::vector<std::uint64_t> seen_writes();
   // Those have been answered. The ranges to invalidate: `everything`, or what they touched.
@@ -129,10 +133,16 @@ class PageGate {
 
   // The kernel may be about to cut pages off: what a WRITE puts into them may be lost.
   void disturb() { disturbed_ = true; }
+  // No write(2) has begun before now, so none has met an invalidation that is over.
+  void no_write_has_begun() { disturbed_ = drops_ > 0; }
 
   std::string description() const;  // for a log line
 
   bool holding() const { return holds_ > 0; }
+  // Requests that arrive do not ask for the lock.
+  bool keeps_back() const;
+  // A READ was answered since the lock began to go.
+  bool was_read_late() const { return read_late_; }
   // A write(2) has put bytes into pages, and they are not ordered yet.
   bool writing() const { return !writes_.empty(); }
   bool dropping() const { return drops_ > 0; }
@@ -147,7 +157,7 @@ class PageGate {
   bool quiet() const { return under_way_ == 0 && holds_ == 0 && drops_ == 0 && writes_.empty(); }
 
  private:
-  std::vector<std::uint64_t> take(DataKind kind);
+  std::vector<std::uint64_t> take(std::optional<DataKind> kind);  // nothing: all
   bool is_after_a_write(const DataRequest& request) const;
   void leaves(const DataRequest& request);
 
@@ -159,7 +169,8 @@ class PageGate {
   std::uint32_t drops_ = 0;
   // Arrived and not yet replied, the kept ones included; and those but GETATTRs.
   std::uint32_t under_way_ = 0, data_under_way_ = 0;
-  bool dropping_everything_ = false, may_read_ = false, may_change_ = false;
+  bool dropping_everything_ = false, may_read_ = false, may_change_ = false, passing_ = false;
+  bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply
 };
 

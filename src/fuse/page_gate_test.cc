@@ -332,5 +332,24 @@ TEST(PageGateTest, RelocatedAppendDropsBothPlaces) {
   EXPECT_TRUE(own[1].may_wait_for_reply);
 }
 
+TEST(PageGate, EverythingIsAnsweredUntilTheBarrierOfWritersIsPassed) {
+  PageGate gate;
+  gate.hold();
+  const auto intent = [](std::uint64_t unique) {
+    return DataRequest{unique, DataKind::attributes, {0, 0}, true};
+  };
+  EXPECT_EQ(gate.arrives(intent(1)), PageGate::Verdict::keep);
+  EXPECT_EQ(gate.arrives({2, DataKind::direct_write, {0, 10}}), PageGate::Verdict::keep);
+  EXPECT_TRUE(gate.begin_drop(true, true).empty());
+  EXPECT_EQ(gate.pass_all(), (std::vector<std::uint64_t>{1, 2}));
+  const DataRequest write{3, DataKind::write, {0, 10}};
+  EXPECT_EQ(gate.arrives(write), PageGate::Verdict::run_under_revoke);
+  EXPECT_EQ(gate.arrives({4, DataKind::read, {0, page_size}}), PageGate::Verdict::keep);
+  EXPECT_EQ(gate.written(write), std::vector<std::uint64_t>{4});
+  gate.end_passing();
+  EXPECT_EQ(gate.arrives(intent(5)), PageGate::Verdict::keep);
+  EXPECT_TRUE(gate.blocked().empty());
+}
+
 }  // namespace
 }  // namespace plumeria::fuse

@@ -29,12 +29,15 @@ class SizeBelief {
   void will_be(std::uint32_t thread, std::uint64_t size) {
     now_.widen(size);
     then_ = {size, size};
+    thread_sets_ = true;
+    ++sets_;
     thread_ = thread;
   }
   void will_be_at_least(std::uint32_t thread, std::uint64_t end) {
     then_ = now_;
     then_.at_least(end);
     now_.most = then_.most;
+    thread_sets_ = false;
     thread_ = thread;
   }
   // A thread sends a request, so it has taken all replies of before.
@@ -54,6 +57,7 @@ class SizeBelief {
   // The kernel was seen to believe in exactly this.
   void is(std::uint64_t size) {
     now_ = {size, size};
+    ++sets_;
     if (thread_ == 0) {
       then_ = now_;
     } else {
@@ -61,10 +65,23 @@ class SizeBelief {
       now_.widen(then_.most);
     }
   }
-  // The kernel was made to believe in at least this.
-  void is_at_least(std::uint64_t size) {
-    now_.at_least(size);
-    then_.at_least(size);
+  // The kernel is made to believe in at least `size`, at some moment between these two. If a size
+  // is set meanwhile, there is no saying which came last.
+  struct Growth {
+    std::uint64_t size = 0;
+    std::uint32_t sets = 0;
+    bool meets_setter = false;
+  };
+  Growth begins_to_grow(std::uint64_t size) {
+    const Growth growth{size, sets_, thread_ != 0 && thread_sets_ && then_.least < size};
+    may_have_grown(size);
+    return growth;
+  }
+  void has_grown(const Growth& growth) {
+    may_have_grown(growth.size);
+    if (growth.meets_setter || growth.sets != sets_) return;
+    now_.at_least(growth.size);
+    then_.at_least(growth.size);
   }
 
  private:
@@ -82,9 +99,16 @@ class SizeBelief {
     }
   };
 
+  void may_have_grown(std::uint64_t size) {
+    now_.most = std::max(now_.most, size);
+    then_.most = std::max(then_.most, size);
+  }
+
   Bounds now_;
   Bounds then_;  // when `thread_` has taken its reply
   std::uint32_t thread_ = 0;
+  std::uint32_t sets_ = 0;
+  bool thread_sets_ = false;  // else it can only make the file longer
 };
 
 }  // namespace plumeria::fuse

@@ -76,8 +76,21 @@ TEST(SizeBeliefTest, WhatComesBeforeAThreadRunsCountsToo) {
   belief.heard_from(7);
   EXPECT_TRUE(belief.may_be_less_than(200));
   EXPECT_TRUE(belief.may_be_more_than(200));
-  belief.is_at_least(300);
+  belief.has_grown(belief.begins_to_grow(300));
   EXPECT_TRUE(is_surely(belief, 300));
+}
+
+TEST(SizeBelief, GrowthThatMeetsATruncationMayHaveComeFirstOrLast) {
+  for (const bool truncation_is_answered_first : {false, true}) {
+    SizeBelief belief(100);
+    if (truncation_is_answered_first) belief.will_be(7, 50);
+    const SizeBelief::Growth growth = belief.begins_to_grow(300);
+    if (!truncation_is_answered_first) belief.will_be(7, 50);
+    belief.heard_from(7);
+    belief.has_grown(growth);
+    EXPECT_TRUE(belief.may_be_less_than(51));
+    EXPECT_TRUE(belief.may_be_more_than(299));
+  }
 }
 
 }  // namespace

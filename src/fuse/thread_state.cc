@@ -9,6 +9,10 @@
 
 namespace plumeria::fuse {
 
+static bool is_in(std::string_view stack, std::string_view function) {
+  return stack.find(function) != std::string_view::npos;
+}
+
 ProcFile::ProcFile(std::uint32_t thread, const char* name)
     : fd_(::open(absl::StrCat("/proc/", thread, "/", name).c_str(), O_RDONLY | O_CLOEXEC)) {}
 
@@ -45,13 +49,32 @@ std::vector<std::uint32_t> groups_of(std::uint32_t thread) {
   }
 }
 
-bool has_left_getdents(std::uint32_t thread) {
+Lister look_at_lister(std::uint32_t thread) {
+  ProcFile file(thread, "stack");
+  const std::string stack(file.read());
+  if (is_in(stack, "fuse_readdir")) {
+    return is_in(stack, "d_alloc_parallel") ? Lister::waits_for_lookup : Lister::inside;
+  }
+  // Twice, because that of a thread which begins to run may be cut short.
+  if (!stack.empty() && stack == file.read()) return Lister::left;
   constexpr long getdents = 78, getdents64 = 217;
   const std::string text(ProcFile(thread, "syscall").read());
-  if (text.empty()) return true;
-  if (text[0] == 'r') return false;  // "running"
+  if (text.empty()) return Lister::left;
+  if (text[0] == 'r') return Lister::runs;  // "running"
   const long call = ::strtol(text.c_str(), nullptr, 10);
-  return call != getdents && call != getdents64;
+  return call == getdents || call == getdents64 ? Lister::inside : Lister::left;
+}
+
+Duration time_run(std::uint32_t thread) {
+  const std::string text(ProcFile(thread, "schedstat").read());
+  return std::chrono::nanoseconds(::strtoll(text.c_str(), nullptr, 10));
+}
+
+std::optional<bool> keeps_writers_out(std::uint32_t thread) {
+  ProcFile stack(thread, "stack");
+  const std::string_view where = stack.read();
+  if (!is_in(where, "fuse_")) return {};
+  return is_in(where, "fuse_file_llseek") || is_in(where, "fuse_file_write_iter");
 }
 
 Taken has_taken_reply(std::uint32_t thread) {
@@ -61,10 +84,10 @@ Taken has_taken_reply(std::uint32_t thread) {
   // Of a thread that runs on another processor there is nothing to see.
   ProcFile stack(thread, "stack");
   const std::string_view where = stack.read();
-  if (where.find("truncate_pagecache") != std::string_view::npos) return Taken::cuts;
+  if (is_in(where, "truncate_pagecache")) return Taken::cuts;
   if (state == 'D') return Taken::yes;
   if (where.empty()) return Taken::soon;
-  return where.find("fuse_") != std::string_view::npos ? Taken::no : Taken::yes;
+  return is_in(where, "fuse_") || is_in(where, "filemap_fault") ? Taken::no : Taken::yes;
 }
 
 }  // namespace plumeria::fuse

@@ -5,9 +5,12 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <string_view>
 #include <utility>
 #include <vector>
+
+#include "base/time.h"
 
 namespace plumeria::fuse {
 
@@ -32,8 +35,20 @@ char state_in(std::string_view stat);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 
-// Whether a thread has left the reading of a directory. Unknown counts as no.
-bool has_left_getdents(std::uint32_t thread);
+// Where a thread is that was sent a part of a directory's listing.
+enum class Lister {
+  inside,            // It may be putting it into the kernel's caches.
+  waits_for_lookup,  // in the middle of that, for somebody else's LOOKUP of one of the names
+  runs,              // Nothing is to be seen.
+  left,
+};
+Lister look_at_lister(std::uint32_t thread);
+// How long it has had a processor; zero if that cannot be seen.
+Duration time_run(std::uint32_t thread);
+
+// Whether a thread that has sent a request is in lseek(2) or write(2), and so keeps everybody out
+// who would change the file. Nothing: it cannot be seen, or is not asleep yet.
+std::optional<bool> keeps_writers_out(std::uint32_t thread);
 
 // Whether a thread that was waiting for a reply has taken it, which it does as soon as it runs
 // again and before it does anything else.

@@ -39,19 +39,52 @@ Task<bool> UntakenCreations::wait(fs::InodeNumber inode, TimePoint longest, Dura
   }
 }
 
-Task<void> UntakenListings::wait(std::optional<fs::InodeNumber> directory) {
-  const auto is_of_it = [directory](const auto& entry) {
-    return !directory || entry.second == *directory;
-  };
+void UntakenListings::sent(std::uint32_t thread, fs::InodeNumber directory, Entries entries) {
+  if (thread == 0) return;
+  if (listings_.size() >= sweep_at_) {  // Threads that have ended are not heard from.
+    std::erase_if(listings_, [&](const auto& entry) { return look_(entry.first) == Lister::left; });
+    sweep_at_ = sweep_least + 2 * listings_.size();
+  }
+  listings_[thread] = {directory, std::move(entries)};
+}
+
+bool UntakenListings::is_taken(std::uint32_t thread, Listing& listing) {
+  const Lister lister = look_(thread);
+  if (lister == Lister::left) return true;
+  if (lister == Lister::waits_for_lookup && !listing.is_late) {
+    unblock_(listing.directory, listing.entries);
+  }
+  const Duration ran = ran_(thread);
+  if (!listing.ran) listing.ran = ran;
+  return lister == Lister::runs && ran - *listing.ran >= work_max;
+}
+
+bool UntakenListings::any_untaken(std::optional<fs::InodeNumber> directory, bool late) {
+  bool any = false;
+  for (auto at = listings_.begin(); at != listings_.end();) {
+    auto& [thread, listing] = *at;
+    const bool counts = (!directory || listing.directory == directory) && listing.is_late == late;
+    const bool taken = counts && is_taken(thread, listing);
+    any |= counts && !taken;
+    at = taken ? listings_.erase(at) : std::next(at);
+  }
+  return any;
+}
+
+Task<bool> UntakenListings::wait(std::optional<fs::InodeNumber> directory) {
   const TimePoint longest = executor_.now() + patience;
-  for (;;) {
-    std::erase_if(listings_,
-                  [&](const auto& entry) { return is_of_it(entry) && has_left_(entry.first); });
-    if (std::none_of(listings_.begin(), listings_.end(), is_of_it)) co_return;
-    if (executor_.now() > longest) break;
+  while (any_untaken(directory, false)) {
+    if (executor_.now() > longest) {
+      for (auto& [thread, listing] : listings_) listing.is_late |= listing.directory == directory;
+      co_return false;
+    }
     co_await sleep_until(executor_, executor_.now() + look_interval);
   }
-  std::erase_if(listings_, is_of_it);
+  co_return true;
+}
+
+Task<void> UntakenListings::wait_for_late(fs::InodeNumber directory) {
+  while (any_untaken(directory, true)) co_await sleep_until(executor_, executor_.now() + 1ms);
 }
 
 }  // namespace plumeria::fuse

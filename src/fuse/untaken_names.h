@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <vector>
 
 #include "base/task.h"
 #include "fs/operations.h"
@@ -48,25 +49,49 @@ class UntakenCreations {
 class UntakenListings {
  public:
   static constexpr Duration patience = 200ms;
+  // Who has had a processor for so long is done with the longest listing.
+  static constexpr Duration work_max = 10ms;
+  using Entries = std::vector<fs::DirectoryEntry>;
+  using Unblock = std::function<void(fs::InodeNumber directory, const Entries& entries)>;
 
   explicit UntakenListings(os::RealExecutor& executor,
-                           std::function<bool(std::uint32_t thread)> has_left = has_left_getdents)
-      : executor_(executor), has_left_(std::move(has_left)) {}
+                           std::function<Lister(std::uint32_t thread)> look = look_at_lister,
+                           std::function<Duration(std::uint32_t thread)> ran = time_run)
+      : executor_(executor), look_(std::move(look)), ran_(std::move(ran)) {}
 
-  void sent(std::uint32_t thread, fs::InodeNumber directory) {
-    if (thread != 0) listings_[thread] = directory;
-  }
+  // What to do when a listing waits for a LOOKUP, which waits for the lock that goes. The entries
+  // are still those of the directory: the kernel lets nobody change it during a listing.
+  void on_blocked(Unblock unblock) { unblock_ = std::move(unblock); }
+  void sent(std::uint32_t thread, fs::InodeNumber directory, Entries entries);
   void heard_from(std::uint32_t thread) {
     if (!listings_.empty()) listings_.erase(thread);
   }
-  // Until all of this directory, or of any, have been taken, or are taken to have.
-  Task<void> wait(std::optional<fs::InodeNumber> directory);
+  // Until all of this directory, or of any, have been taken. False: some are late.
+  Task<bool> wait(std::optional<fs::InodeNumber> directory);
+  Task<void> wait_for_late(fs::InodeNumber directory);
+  // For who waits for an inode that some listing may be about to bring.
+  void unblock_all() { (void)any_untaken({}, false); }
   void stop() { listings_.clear(); }
 
  private:
+  struct Listing {
+    fs::InodeNumber directory{};
+    Entries entries;
+    std::optional<Duration> ran;  // at the first look
+    bool is_late = false;
+  };
+  static constexpr std::size_t sweep_least = 64;
+
+  bool is_taken(std::uint32_t thread, Listing& listing);
+  // Forgets those that have been taken; whether some are left.
+  bool any_untaken(std::optional<fs::InodeNumber> directory, bool late);
+
   os::RealExecutor& executor_;
-  std::function<bool(std::uint32_t)> has_left_;
-  std::map<std::uint32_t, fs::InodeNumber> listings_;  // by thread
+  std::function<Lister(std::uint32_t)> look_;
+  std::function<Duration(std::uint32_t)> ran_;
+  Unblock unblock_;
+  std::map<std::uint32_t, Listing> listings_;  // by thread
+  std::size_t sweep_at_ = sweep_least;
 };
 
 }  // namespace plumeria::fuse

@@ -2,8 +2,6 @@
 
 #include <gtest/gtest.h>
 
-#include <set>
-
 #include "os/real_world.h"
 
 namespace plumeria::fuse {
@@ -14,10 +12,11 @@ constexpr fs::InodeNumber made{5}, other{6};
 struct UntakenNamesTest : testing::Test {
   os::RealExecutor executor;
   std::map<std::uint32_t, Taken> threads;
-  std::set<std::uint32_t> left;
+  std::map<std::uint32_t, Lister> listers;
+  Duration ran{};
   UntakenCreations creations{executor, [this](std::uint32_t thread) { return threads.at(thread); }};
-  UntakenListings listings{executor,
-                           [this](std::uint32_t thread) { return left.contains(thread); }};
+  UntakenListings listings{executor, [this](std::uint32_t thread) { return listers[thread]; },
+                           [this](std::uint32_t) { return ran; }};
 
   bool run(Task<bool> wait) {
     struct Wait {
@@ -64,15 +63,13 @@ TEST_F(UntakenNamesTest, AThreadThatIsSeenToRunOnceHasNotTakenIt) {
 TEST_F(UntakenNamesTest, NobodyWaitsAnyMoreWhenItEnds) {
   creations.sent(7, made);
   threads[7] = Taken::no;
-  listings.sent(7, made);
+  listings.sent(7, made, {});
   executor.at(executor.now() + 2ms, [this] {
     creations.stop();
     listings.stop();
   });
   EXPECT_TRUE(run(creations.wait(made, TimePoint::max(), 1ms)));
-  const TimePoint before = executor.now();
-  executor.run_until_done(listings.wait(made));
-  EXPECT_LT(executor.now() - before, UntakenListings::patience);
+  EXPECT_TRUE(run(listings.wait(made)));
 }
 
 TEST_F(UntakenNamesTest, ManyThatAreNotTakenLeaveNoRoom) {
@@ -88,16 +85,42 @@ TEST_F(UntakenNamesTest, ManyThatAreNotTakenLeaveNoRoom) {
 }
 
 TEST_F(UntakenNamesTest, AListingIsWaitedForUntilItsThreadIsOutOfTheCall) {
-  listings.sent(0, made);
-  listings.sent(7, made);
-  listings.sent(8, other);
-  executor.at(executor.now() + 2ms, [this] { left.insert(7); });
-  const TimePoint before = executor.now();
-  executor.run_until_done(listings.wait(made));
-  EXPECT_GE(executor.now() - before, 2ms);
-  left.clear();
-  executor.run_until_done(listings.wait(made));  // It is forgotten.
-  EXPECT_LT(executor.now() - before, UntakenListings::patience);
+  listings.sent(0, made, {});
+  listings.sent(7, made, {});
+  listings.sent(8, other, {});
+  executor.at(executor.now() + 2ms, [this] { listers[7] = Lister::left; });
+  EXPECT_TRUE(run(listings.wait(made)));
+  EXPECT_EQ(listers[7], Lister::left);
+  listers.clear();
+  EXPECT_TRUE(run(listings.wait(made)));  // It is forgotten.
+}
+
+TEST_F(UntakenNamesTest, AListingIsTakenByWhoHasComputedForLong) {
+  listings.sent(7, made, {});
+  listers[7] = Lister::runs;
+  executor.at(executor.now() + 20ms, [this] { ran += UntakenListings::work_max; });
+  EXPECT_TRUE(run(listings.wait(made)));
+  EXPECT_EQ(ran, UntakenListings::work_max);
+}
+
+TEST_F(UntakenNamesTest, ALookupThatHoldsAListingUpIsAnsweredFromIt) {
+  listings.sent(7, made, {{.name = "x"}});
+  listers[7] = Lister::waits_for_lookup;
+  listings.on_blocked([this](fs::InodeNumber directory, const auto& entries) {
+    if (directory == made && entries.at(0).name == "x") listers[7] = Lister::left;
+  });
+  EXPECT_TRUE(run(listings.wait(made)));
+}
+
+TEST_F(UntakenNamesTest, ALateListingAnswersNothingAndHoldsNoFurtherLockUp) {
+  listings.sent(7, made, {{.name = "x"}});
+  EXPECT_FALSE(run(listings.wait(made)));
+  listings.on_blocked([](fs::InodeNumber, const auto&) { ADD_FAILURE(); });
+  listers[7] = Lister::waits_for_lookup;
+  EXPECT_TRUE(run(listings.wait(made)));
+  executor.at(executor.now() + 2ms, [this] { listers[7] = Lister::left; });
+  executor.run_until_done(listings.wait_for_late(made));
+  EXPECT_EQ(listers[7], Lister::left);
 }
 
 }  // namespace

@@ -8,6 +8,7 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr std::string_view acl_prefix = "system.posix_acl_";
+constexpr std::string_view asked_before_writing = "security.capability";
 constexpr std::string_view for_root_alone = "trusted.";
 
 }  // namespace
@@ -34,7 +35,7 @@ void XattrRequests::reply_value(const Request& request, std::uint32_t size,
 }
 
 Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string name) {
-  if (cache_.sizes().is_ours(request.thread)) {
+  if (cache_.is_ours(request.thread)) {
     // It must not wait, and may do everything. Unlike ENODATA, this is not taken for an answer that
     // could be kept for others.
     replies_.failed(request, EAGAIN);
@@ -57,6 +58,9 @@ Task<void> XattrRequests::get_acl(Request request, std::uint32_t size, std::stri
 
 // A write(2) that keeps all others out may wait for it: for whether there is security.capability.
 Task<void> XattrRequests::get_other(Request request, std::uint32_t size, std::string name) {
+  if (size == 0 && name == asked_before_writing && cache_.writers().any(request.inode)) {
+    co_await data_.let_writers_in(request);
+  }
   DataRequest data;
   data.unique = request.unique;
   data.kind = DataKind::attributes;
@@ -91,15 +95,14 @@ Task<void> XattrRequests::set(Request request, fuse_setxattr_in in, std::string 
   // The kernel keeps others from changing the file meanwhile, as with SETATTR.
   cache_.sizes().changes_file(request.inode);
   const bool kill_sgid = (in.setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID) != 0;
-  auto done = co_await operations_.setxattr(request.inode, std::move(name), std::move(value),
-                                            in.flags, kill_sgid);
-  replies_.status(request, done);
+  return data_.while_writers_wait(
+      request,
+      operations_.setxattr(request.inode, std::move(name), std::move(value), in.flags, kill_sgid));
 }
 
 Task<void> XattrRequests::remove(Request request, std::string name) {
   cache_.sizes().changes_file(request.inode);
-  auto done = co_await operations_.removexattr(request.inode, std::move(name));
-  replies_.status(request, done);
+  return data_.while_writers_wait(request, operations_.removexattr(request.inode, std::move(name)));
 }
 
 }  // namespace plumeria::fuse

@@ -479,6 +479,7 @@ Task<Result<fs::WriteReply>> FakeFs::write_as(WriteKind kind, InodeNumber inode,
   if (kind == WriteKind::mapped) {
     const std::uint64_t end = std::max<std::uint64_t>(node->data.size(), offset);
     data = data.slice(0, std::min<std::uint64_t>(data.size(), end - offset));
+    if (data.empty()) co_return fs::WriteReply{offset, 0};
   }
   if (offset + data.size() > (1u << 30)) co_return fail(Errc::no_space);
   if (offset + data.size() > node->data.size()) set_size(*node, offset + data.size());

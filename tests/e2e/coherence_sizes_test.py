@@ -1,0 +1,123 @@
+#!/usr/bin/env python3
+"""Linux clears what lies behind the end that it knows. Another mount has moved that end, and the
+calls here are lined up so that this would hit bytes of the file (docs/kernel.md, "Writers")."""
+import concurrent.futures
+import contextlib
+import ctypes
+import fcntl
+import mmap
+import os
+import pathlib
+import platform
+import select
+import signal
+import struct
+
+import harness
+
+PAGE = 4096
+# <asm/unistd.h>, <linux/userfaultfd.h>
+SYS_USERFAULTFD = {"x86_64": 323, "aarch64": 282}[platform.machine()]
+UFFDIO_API, UFFDIO_REGISTER, UFFD_API, MODE_MISSING = 0xC018AA3F, 0xC020AA00, 0xAA, 1
+
+
+@contextlib.contextmanager
+def write_held_up(fd, first_page):
+    """A write(2) has copied its first page into the kernel's cache, and waits for the second."""
+    faults = ctypes.CDLL(None).syscall(SYS_USERFAULTFD, os.O_CLOEXEC | os.O_NONBLOCK)
+    fcntl.ioctl(faults, UFFDIO_API, struct.pack("3Q", UFFD_API, 0, 0))
+    missing = mmap.mmap(-1, PAGE, flags=mmap.MAP_PRIVATE)
+    address = ctypes.addressof(ctypes.c_char.from_buffer(missing))
+    fcntl.ioctl(faults, UFFDIO_REGISTER, struct.pack("4Q", address, PAGE, MODE_MISSING, 0))
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        written = thread.submit(os.pwritev, fd, [first_page, missing], 0)
+        try:
+            assert select.select([faults], [], [], 20)[0], "the write does not get that far"
+            yield
+        finally:
+            os.close(faults)
+        assert written.result() == 2 * PAGE
+
+
+def store(fd, offset, data):
+    """Leaves the page dirty: to unmap it would write it."""
+    store.mapping = mmap.mmap(fd, PAGE)
+    store.mapping[offset:offset + len(data)] = data
+
+
+def waits_in_file_system(hands):
+    stack = pathlib.Path(f"/proc/{hands.process.pid}/stack").read_text(encoding="ascii")
+    return "fuse_" in stack
+
+
+class Sizes(harness.SharedCase):
+    def line_up(self, *calls):
+        """Each call begins when those before it wait for the lock, which the second mount has."""
+        all_hands = [self.hands() for _ in calls]
+        self.mounts[1].signal(signal.SIGSTOP)
+        try:
+            for hands, call in zip(all_hands, calls):
+                hands.begin(*call)
+                harness.wait_until(lambda h=hands: waits_in_file_system(h), 3, "a call waits")
+        finally:
+            self.mounts[1].signal(signal.SIGCONT)
+        return [hands.result() for hands in all_hands]
+
+    def grown_elsewhere(self):
+        """A file of one page, of which the first mount's kernel knows 100 bytes."""
+        here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
+        there = self.open(self.b / "f")
+        os.pwrite(here, b"x" * 100, 0)
+        os.pwrite(there, b"x" * (PAGE - 100), 100)
+        return here
+
+    def assert_first_page(self, wanted):
+        for side in self.sides:
+            self.assertEqual(os.pread(self.open(side / "f", os.O_RDONLY), PAGE, 0), wanted)
+
+    def test_write_behind_the_known_end_clears_nothing_that_was_read(self):
+        fd = self.grown_elsewhere()
+        self.line_up((os.pread, fd, 1, 0), (os.pwrite, fd, b"y", 3 * PAGE))
+        self.assert_first_page(b"x" * PAGE)
+
+    def test_fallocate_clears_nothing_that_was_read(self):
+        fd = self.grown_elsewhere()
+        self.line_up((os.posix_fallocate, fd, 0, 3 * PAGE), (os.pread, fd, 1, 0))
+        self.assert_first_page(b"x" * PAGE)
+
+    def write_after_cut(self, look):
+        here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
+        os.pwrite(here, b"x" * 2 * PAGE, 0)
+        os.truncate(self.b / "f", 100)
+        os.mkdir(self.b / "names change")
+        with write_held_up(here, b"y" * PAGE):
+            self.assertEqual(look(here).st_size, 100)
+        self.assert_first_page(b"y" * PAGE)
+
+    def test_fstat_after_a_cut_clears_nothing_that_is_being_written(self):
+        self.write_after_cut(os.fstat)
+
+    def test_lookup_after_a_cut_clears_nothing_that_is_being_written(self):
+        self.write_after_cut(lambda _: os.stat(self.a / "f"))
+
+    def test_write_that_is_held_up_keeps_nobody_from_cutting(self):
+        here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
+        os.pwrite(here, b"x" * 2 * PAGE, 0)
+        with write_held_up(here, b"y" * PAGE):
+            os.truncate(self.b / "f", 100)
+            self.assertEqual(os.fstat(here).st_size, 100)
+        self.assert_first_page(b"y" * PAGE)
+
+    def test_page_that_came_back_and_was_stored_into_does_not_undo_a_write(self):
+        here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
+        there = self.open(self.b / "f")
+        os.pwrite(here, b"x" * 2 * PAGE, 0)
+        hands = self.hands()
+        with write_held_up(here, b"y" * PAGE):
+            os.pwrite(there, b"z", PAGE)
+            hands.do(store, here, 0, b"s")
+        self.assert_first_page(b"y" * PAGE)
+
+
+if __name__ == "__main__":
+    harness.main()
