@@ -87,12 +87,13 @@ MODELS = {
         ]),
     ],
     "groups": [
-        Search("2 clerks, 2 servers, 2 epochs", "-DEPOCHS=2"),
-        Search("2 clerks, one of which dies, 2 servers, 2 epochs", "-DEPOCHS=2 -DLEASE_ENDS"),
+        Search("2 clerks, 2 servers, 2 epochs", "-DEPOCHS=2 -DHEALS"),
+        Search("2 clerks, one of which dies, 2 servers, 2 epochs",
+               "-DEPOCHS=2 -DLEASE_ENDS -DHEALS"),
         Search("2 clerks, 2 servers, 3 epochs", "-DALWAYS_MOVES", long=True),
         *faults("-DALWAYS_MOVES", [
             ("epoch_not_looked_at", "holds|holder"),
-        ]),
+        ], "-O1"),
         *faults("", [
             ("old_server_believed", "holds|holder"),
             ("grants_during_rebuild", "holds|holder"),
@@ -100,6 +101,10 @@ MODELS = {
         ]),
         *faults("-DEPOCHS=2 -DLEASE_ENDS", [
             ("expired_counts_as_gone", "changed"),
+        ]),
+        *faults("-DEPOCHS=2 -DLEASE_ENDS -DHEALS", [
+            ("request_not_sent_to_gainer", "asked"),
+            ("report_of_the_dead_awaited", "asked"),
         ]),
     ],
     "view": [

@@ -12,6 +12,8 @@
  *
  * Safety      Two clerks never use the lock at once. Whoever has it finds every change in place.
  *             No server is told of two holders.
+ * Progress    With HEALS the faults may end in any state. Then all take turns, except the server
+ *             that does not have the lock, which may have crashed; every live clerk must be served.
  */
 #ifndef EPOCHS
 #define EPOCHS 3
@@ -112,7 +114,11 @@ inline server_learns(s, e) {
 }
 
 #define HAS_IT(s, e) (owner[at[s]] == (s) && (e) >= since[at[s]] && (e) <= at[s])
+#ifdef FAULT_REPORT_OF_THE_DEAD_AWAITED
+#define IS_KNOWN(s, c) (reported[(s) * 2 + (c)] == at[s])
+#else
 #define IS_KNOWN(s, c) (reported[(s) * 2 + (c)] == at[s] || ((c) == 0 && knows_gone[s]))
+#endif
 #ifdef FAULT_GRANTS_DURING_REBUILD
 #define COMPLETE(s) true
 #else
@@ -194,7 +200,9 @@ inline clerk_learns(c, e) {
   send_report(c, 0, e);
   send_report(c, 1, e);
   if
+#ifndef FAULT_REQUEST_NOT_SENT_TO_GAINER
   :: asked[c] -> requests[c] = requests[c] | AT(e, seq[c])
+#endif
   :: else
   fi
 }
@@ -219,6 +227,49 @@ inline clerk_grant(c, s, e, n) {
     releases[c] = releases[c] | AT(known[c], n)
   :: else
   fi
+}
+
+inline clerk_releases(c) {
+  changed = changed && (c) != 0;
+  holds[c] = false;
+  releases[c] = releases[c] | AT(known[c], seq[c])
+}
+
+/* ---- When the faults have ended ---- */
+
+#define WHEN(condition, step) if :: (condition) -> step :: else fi
+#define LIVES(c) ((c) == 1 || lease == LIVE)
+#define TURNS 8 /* four of each clerk */
+hidden byte turn, who, gainer, sent_in, sent_as;
+
+/* The clerk does what it can, and what it and the server have sent each other arrives. */
+inline takes_turn(c, s) {
+  WHEN(known[c] < epoch, clerk_learns(c, epoch));
+  WHEN(holds[c], clerk_releases(c));
+  for (sent_as : 0 .. ASKS) {
+    WHEN(reports[c] & REPORT_AT(s, epoch, sent_as), server_report(c, s, epoch, sent_as))
+  };
+  WHEN(COMPLETE(s), grants_it[s] = true);
+  WHEN(asked[c] && (requests[c] & AT(epoch, seq[c])), server_request(c, s, epoch, seq[c]));
+  WHEN(grants_it[s] && holder[s] == NOBODY && waits[(s) * 2 + (c)], server_grant(c, s));
+  for (sent_in : 1 .. epoch) {
+    for (sent_as : 1 .. ASKS) {
+      WHEN(grants[c] & GRANT_AT(s, sent_in, sent_as), clerk_grant(c, s, sent_in, sent_as));
+      WHEN(releases[c] & AT(sent_in, sent_as), server_release(c, s, sent_in, sent_as))
+    }
+  }
+}
+
+inline heal() {
+  gainer = owner[epoch];
+  WHEN(lease == EXPIRED, changed = false; lease = GONE; gone_at = epoch);
+  WHEN(at[gainer] < epoch, server_learns(gainer, epoch));
+  WHEN(lease == GONE, hears_of_end(gainer));
+  for (turn : 1 .. TURNS) {
+    who = turn % 2;
+    WHEN(LIVES(who), takes_turn(who, gainer))
+  };
+  assert(!(asked[0] && LIVES(0)) && !asked[1])
 }
 
 /* ---- What can happen ---- */
@@ -260,12 +311,7 @@ inline clerk_grant(c, s, e, n) {
   :: d_step { !((c) == 0 && lost) && !holds[c] && !asked[c] && seq[c] < ASKS ->      \
        seq[c]++; asked[c] = true; requests[c] = requests[c] | AT(known[c], seq[c]) } \
   :: d_step { holds[c] && !((c) == 0 && (lost || (changed && lease >= EXPIRED))) ->  \
-       if                                                                            \
-       :: c == 0 -> changed = false                                                  \
-       :: else                                                                       \
-       fi;                                                                           \
-       holds[c] = false;                                                             \
-       releases[c] = releases[c] | AT(known[c], seq[c]) }
+       clerk_releases(c) }
 
 active proctype everything() {
   since[1] = 1;
@@ -297,6 +343,9 @@ end:
 #endif
   :: d_step { lease >= EXPIRED && !lost -> lost = true; holds[0] = false; asked[0] = false }
   :: d_step { holds[0] && lease == LIVE && !changed -> changed = true }
+#endif
+#ifdef HEALS
+  :: d_step { asked[0] || asked[1] -> heal() }
 #endif
   SERVER(0) SERVER(1)
   CLERK(0) CLERK(1)
