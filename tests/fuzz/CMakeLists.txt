@@ -21,7 +21,8 @@ endfunction()
 
 set(fuzz_objects)
 foreach(source base/bytes base/check base/checksum base/no_fault base/log base/result disk/wire
-    lock/file_locks lock/messages lock/program_name lock/view os/frame format/block format/contents
+    lock/file_locks lock/messages lock/program_name lock/range lock/view
+    os/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/piece format/superblock
     format/xattrs)
   fuzz_object(src/${source}.cc object)

@@ -1,0 +1,100 @@
+#include "lock/range.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <charconv>
+#include <utility>
+
+namespace plumeria::lock {
+namespace {
+
+using Span = RangeModes::Span;
+
+// Shows every byte of `range` once, in order; the gaps between spans have Mode::none.
+template <class See>
+void walk(const std::vector<Span>& spans, Range range, See see) {
+  auto span = std::partition_point(spans.begin(), spans.end(), [range](const Span& one) {
+    return one.range.last < range.first;
+  });
+  std::uint64_t next = range.first;
+  for (; span != spans.end() && span->range.first <= range.last; ++span) {
+    if (span->range.first > next) see(Span{{next, span->range.first - 1}, Mode::none});
+    const Range common{std::max(next, span->range.first), std::min(range.last, span->range.last)};
+    see(Span{common, span->mode});
+    if (common.last == range.last) return;
+    next = common.last + 1;
+  }
+  see(Span{{next, range.last}, Mode::none});
+}
+
+bool parse_number(std::string_view text, std::uint64_t& number) {
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  return error == std::errc() && end == text.data() + text.size();
+}
+
+}  // namespace
+
+std::string to_string(Range range) {
+  return absl::StrCat(range.first, "-", range.last == last_byte ? "" : absl::StrCat(range.last));
+}
+
+std::optional<Range> parse_range(std::string_view text) {
+  const std::size_t dash = text.find('-');
+  Range range;
+  if (dash == text.npos || !parse_number(text.substr(0, dash), range.first)) return std::nullopt;
+  if (dash + 1 < text.size() && !parse_number(text.substr(dash + 1), range.last))
+    return std::nullopt;
+  if (range.first > range.last) return std::nullopt;
+  return range;
+}
+
+Range room_beside(Range room, Range core, Range obstacle) {
+  if (obstacle.first < core.first) {
+    room.first = std::max(room.first, std::min(obstacle.last, core.first - 1) + 1);
+  }
+  if (obstacle.last > core.last) {
+    room.last = std::min(room.last, std::max(obstacle.first, core.last + 1) - 1);
+  }
+  return room;
+}
+
+void RangeModes::clamp(Range range, Mode least, Mode most) {
+  const std::vector<Span> before = std::exchange(spans_, {});
+  const auto append = [this](Span span) {
+    if (span.mode == Mode::none) return;
+    if (!spans_.empty() && spans_.back().mode == span.mode &&
+        spans_.back().range.last + 1 == span.range.first) {
+      spans_.back().range.last = span.range.last;
+    } else {
+      spans_.push_back(span);
+    }
+  };
+  if (range.first > 0) walk(before, {0, range.first - 1}, append);
+  walk(before, range, [&](Span span) { append({span.range, std::clamp(span.mode, least, most)}); });
+  if (range.last < last_byte) walk(before, {range.last + 1, last_byte}, append);
+}
+
+Mode RangeModes::strongest(Range range) const {
+  Mode mode = Mode::none;
+  walk(spans_, range, [&mode](Span span) { mode = std::max(mode, span.mode); });
+  return mode;
+}
+
+Mode RangeModes::weakest(Range range) const {
+  Mode mode = Mode::exclusive;
+  walk(spans_, range, [&mode](Span span) { mode = std::min(mode, span.mode); });
+  return mode;
+}
+
+std::vector<Span> RangeModes::beyond(const RangeModes& limit) const {
+  std::vector<Span> found;
+  for (const Span& own : spans_) {
+    walk(limit.spans_, own.range, [&](Span allowed) {
+      if (own.mode > allowed.mode) found.push_back(allowed);
+    });
+  }
+  return found;
+}
+
+}  // namespace plumeria::lock
