@@ -69,6 +69,17 @@ class PackedMap {
     }
   }
 
+  // The same for some that are not below `first`, among which are the `count` lowest of these.
+  template <class See>
+  void for_some_from(const Key& first, std::size_t count, See see) const {
+    for (const Whole& one : whole_) {
+      if (one.key >= first) see(one.key, one.value);
+    }
+    for (auto at = packed_.lower_bound(first); at != packed_.end() && count > 0; ++at, --count) {
+      see(at->key(), at->value());
+    }
+  }
+
   // If many are whole, packs those that can be of the ones that have been for longest. Takes no
   // longer than it took to make them whole, and a millisecond at most. All references end here.
   void pack() {

@@ -11,6 +11,7 @@
 #include "clerk/file_lock_calls.h"
 #include "clerk/lock_servers.h"
 #include "clerk/locks.h"
+#include "clerk/ranges.h"
 #include "clerk/session.h"
 #include "lock/messages.h"
 
@@ -22,12 +23,16 @@ struct Clerk::State {
       : world(w),
         transport(t),
         options(std::move(o)),
-        servers(w, t, lead, /*lead_alone=*/!options.has_log),
+        servers(w, t, lead),
         locks(w, options, servers, [this] { rearm(); }),
+        ranges(
+            w, {.grants_max = options.locks_max, .unused_max = options.unused_max}, servers,
+            [this] { return usable(); }, [this] { rearm(); }),
         file_locks(w, servers, [this] { rearm(); }),
-        session(w, options, servers, locks, file_locks, [this] { rearm(); }) {}
+        session(w, options, servers, locks, ranges, file_locks, [this] { rearm(); }) {}
 
   TimePoint now() const { return world.clock.now(); }
+  bool usable() const { return !session.is_over() && session.lease().usable(now()); }
 
   bool pin_now(LockName name, Mode mode);
   Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
@@ -49,6 +54,7 @@ struct Clerk::State {
   Alarm alarm{world.executor, [this] { tick(); }};
   LockServers servers;
   Locks locks;
+  Ranges ranges;
   FileLockCalls file_locks;
   Session session;
   std::uint64_t messages_received = 0;
@@ -83,11 +89,14 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
 void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& header,
                                     const lock::Item& item) {
   if (const auto* grant = std::get_if<lock::Grant>(&item)) {
-    if (servers.has(server, grant->name, header.epoch)) locks.granted(*grant);
+    if (!servers.has(server, grant->name, header.epoch)) return;
+    grant->range ? ranges.granted(*grant) : locks.granted(*grant);
   } else if (const auto* refused = std::get_if<lock::Refused>(&item)) {
-    if (servers.has(server, refused->name, header.epoch)) locks.refused(*refused);
+    if (!servers.has(server, refused->name, header.epoch)) return;
+    refused->range ? ranges.refused(*refused) : locks.refused(*refused);
   } else if (const auto* revoke = std::get_if<lock::Revoke>(&item)) {
-    if (servers.has(server, revoke->name, header.epoch)) locks.revoked(*revoke);
+    if (!servers.has(server, revoke->name, header.epoch)) return;
+    revoke->range ? ranges.revoked(*revoke) : locks.revoked(*revoke);
   } else if (header.epoch == servers.epoch()) {
     receive_of_epoch(server, item);
     rearm();
@@ -123,6 +132,7 @@ void Clerk::State::connected(net::PeerId peer) {
 
 void Clerk::State::ask_again() {
   file_locks.ask_again();
+  ranges.ask_again();
   locks.ask_again();
 }
 
@@ -134,13 +144,14 @@ void Clerk::State::tick() {
   servers.tick();
   file_locks.tick();
   session.repeat();
+  ranges.tick();
   locks.tick();
 }
 
 TimePoint Clerk::State::next_tick() const {
   if (session.is_over()) return TimePoint::max();
-  return std::min(
-      {locks.core().next_tick(), session.next_tick(), file_locks.next_tick(), servers.next_tick()});
+  return std::min({locks.core().next_tick(), ranges.core().next_tick(), session.next_tick(),
+                   file_locks.next_tick(), servers.next_tick()});
 }
 
 // ---- Pins ----
@@ -187,7 +198,12 @@ Task<Result<Pin>> Clerk::acquire_until_cancelled(LockName name, Mode mode, bool 
                      std::source_location::current(), request);
 }
 
-void Clerk::cancel(std::uint64_t request) { state_->locks.cancel(request); }
+void Clerk::cancel(std::uint64_t request) {
+  state_->locks.cancel(request);
+  state_->ranges.cancel(request);
+}
+
+Ranges& Clerk::ranges() { return state_->ranges; }
 
 std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_location by) {
   if (!state_->pin_now(name, mode)) return std::nullopt;
@@ -282,7 +298,10 @@ Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uin
 LockName Clerk::program_lock(const lock::ProgramName& name) {
   State& s = *state_;
   const LockName lock = lock::lock_of(name);
-  s.servers.names().learn(lock, name, [&s](LockName other) { return s.locks.core().knows(other); });
+  s.servers.names().learn(
+      lock, name,
+      [&s](LockName other) { return s.locks.core().knows(other) || s.ranges.core().knows(other); },
+      s.locks.core().entries());
   return lock;
 }
 
@@ -301,10 +320,7 @@ const Membership& Clerk::membership() const { return state_->session.membership(
 
 bool Clerk::holds() const { return usable(); }
 
-bool Clerk::usable() const {
-  const Session& session = state_->session;
-  return !session.is_over() && session.lease().usable(state_->now());
-}
+bool Clerk::usable() const { return state_->usable(); }
 
 bool Clerk::lasts() const {
   const Session& session = state_->session;

@@ -59,6 +59,7 @@ using lock::LockName;
 using lock::Mode;
 
 class Clerk;
+class Ranges;
 
 // What the mount does when locks go. All calls come from the executor's thread.
 class RevokeHandler {
@@ -204,8 +205,10 @@ class Clerk final : public PinOwner {
   // The lock that this name is. The server is told the name with each request, for those who ask.
   // Forgotten some time after the lock was given up.
   LockName program_lock(const lock::ProgramName& name);
-  // The number of the grant that is held: above those of all grants before it, of whatever lock and
-  // client of this store. 0: nothing is held.
+  // Byte ranges of such locks: clerk/ranges.h.
+  Ranges& ranges();
+  // The number of the grant that is held: above those of all grants of this lock before it, to
+  // whatever client. 0: nothing is held.
   std::uint64_t fence(LockName name) const;
   // The global mode held now (whatever a revoke is about to do to it).
   Mode held(LockName name) const;

@@ -45,9 +45,8 @@ std::vector<lock::Report> pages_of(const std::vector<lock::Hold>& holds,
 
 }  // namespace
 
-LockServers::LockServers(World world, net::Transport& transport, net::PeerId lead_peer,
-                         bool lead_alone)
-    : world_(world), transport_(transport), lead_alone_(lead_alone) {
+LockServers::LockServers(World world, net::Transport& transport, net::PeerId lead_peer)
+    : world_(world), transport_(transport) {
   servers_.emplace_back().peer = lead_peer;
 }
 
@@ -106,8 +105,7 @@ void LockServers::follow(lock::LeaseNumber lease, lock::Epoch epoch, const lock:
   layout_ = layout;
   std::vector<Server> before = std::exchange(servers_, {});
   servers_.push_back(std::move(before.front()));
-  const std::size_t needed = lead_alone_ ? 1 : layout_.servers.size();
-  for (std::size_t i = 1; i < needed; ++i) {
+  for (std::size_t i = 1; i < layout_.servers.size(); ++i) {
     const lock::ServerPlace& place = layout_.servers[i];
     const auto at = std::find_if(before.begin() + 1, before.end(), [&place](const Server& one) {
       return one.instance == place.instance && one.peer != net::PeerId::none;
@@ -168,14 +166,16 @@ void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileL
   if (layout_.groups[0].since <= servers_[lead].known) file_locks.clear();
   for (std::size_t i = 0; i < servers_.size(); ++i) {
     servers_[i].report = pages_of(of_server[i], i == lead ? file_locks : std::vector<FileLock>());
-    for (const lock::Hold& hold : of_server[i]) send_name(hold.name);
     send_report(i);
   }
 }
 
-// The page that is due, again and again.
+// The page that is due, again and again. Names follow it: the server keeps only those of locks that
+// it knows.
 void LockServers::send_report(std::size_t place) {
-  send_to(place, servers_[place].report.front());
+  const lock::Report& page = servers_[place].report.front();
+  send_to(place, page);
+  for (const lock::Hold& hold : page.holds) send_name(hold.name);
   servers_[place].report_again_at = now() + report_again_after;
 }
 

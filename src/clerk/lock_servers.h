@@ -32,8 +32,7 @@ class LockServers {
  public:
   static constexpr std::size_t lead = 0;
 
-  // `lead_alone`: the others are not needed (a program's locks are all with the lead).
-  LockServers(World world, net::Transport& transport, net::PeerId lead_peer, bool lead_alone);
+  LockServers(World world, net::Transport& transport, net::PeerId lead_peer);
   ~LockServers();
   LockServers(const LockServers&) = delete;
   LockServers& operator=(const LockServers&) = delete;
@@ -97,7 +96,6 @@ class LockServers {
 
   World world_;
   net::Transport& transport_;
-  const bool lead_alone_;
   std::vector<Server> servers_;
   lock::LeaseNumber lease_{};
   lock::Epoch epoch_{};

@@ -19,11 +19,12 @@ constexpr Duration leave_again_after = 100ms;
 }  // namespace
 
 Session::Session(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
-                 FileLockCalls& file_locks, Callback rearm)
+                 Ranges& ranges, FileLockCalls& file_locks, Callback rearm)
     : world_(world),
       options_(options),
       servers_(servers),
       locks_(locks),
+      ranges_(ranges),
       file_locks_(file_locks),
       rearm_(std::move(rearm)),
       changed_(world.executor) {}
@@ -112,6 +113,7 @@ void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wa
   membership_.lease_duration = terms.duration;
   if (sent <= now()) learn_offset(sent, wall);
   const bool resumed = keeper_.renewed(now(), sent, terms);
+  ranges_.renewed();
   if (!first && !resumed) return;
   if (resumed) log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " goes on"));
   locks_.set_usable(keeper_.usable(now()));
@@ -132,7 +134,10 @@ void Session::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " joins epoch ", raw(epoch),
                         " of ", servers_.count(), " lock servers"));
   servers_.send(lock::Renew{now()});
-  if (!leaving_) servers_.report(locks_.rejoin(), file_locks_.held());
+  if (leaving_) return;
+  std::vector<lock::Hold> holds = locks_.rejoin();
+  ranges_.core().list(holds);
+  servers_.report(holds, file_locks_.held());
 }
 
 void Session::connected() {
@@ -175,6 +180,7 @@ void Session::lose(std::string_view reason) {
   again_at_ = TimePoint::max();
   servers_.stop();
   file_locks_.lose(why_over());
+  ranges_.end(why_over());
   locks_.lose(why_over(), reason);
 }
 
@@ -204,6 +210,7 @@ Task<Status> Session::leave() {
   const bool told = left_;
   left_ = true;
   servers_.stop();
+  ranges_.end(why_over());
   locks_.end(why_over());
   if (told) co_return Status{};
   co_return fail(Errc::unavailable, "lock service: it does not answer; the lease will run out");

@@ -21,6 +21,7 @@
 #include "clerk/lease_keeper.h"
 #include "clerk/lock_servers.h"
 #include "clerk/locks.h"
+#include "clerk/ranges.h"
 
 namespace plumeria::clerk {
 
@@ -28,7 +29,7 @@ class Session {
  public:
   // `rearm` is called when next_tick() may be another.
   Session(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
-          FileLockCalls& file_locks, Callback rearm);
+          Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
   // As in Clerk.
   Task<Result<Membership>> join(Duration give_up_after);
@@ -70,6 +71,7 @@ class Session {
   const ClerkOptions& options_;
   LockServers& servers_;
   Locks& locks_;
+  Ranges& ranges_;
   FileLockCalls& file_locks_;
   Callback rearm_;
   LeaseKeeper keeper_;

@@ -50,7 +50,7 @@ std::string admin_address_of_mount(const std::string& path) {
 }
 
 AdminServer::AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,
-                         absl::AnyInvocable<nlohmann::json()> locks)
+                         absl::AnyInvocable<nlohmann::json(const nlohmann::json&)> locks)
     : transport_(transport), status_(std::move(status)), locks_(std::move(locks)) {
   transport_.on_message(net::Channel::admin,
                         [this](net::PeerId from, ByteView message) { answer(from, message); });
@@ -75,7 +75,7 @@ void AdminServer::answer(net::PeerId to, ByteView question) {
   if (what == "status") {
     send_json(transport_, to, status_());
   } else if (what == "locks" && locks_) {
-    send_json(transport_, to, locks_());
+    send_json(transport_, to, locks_(asked));
   } else if (what == "end") {
     waiting_for_end_.push_back(to);
     send_json(transport_, to, {{"waiting", true}});

@@ -3,7 +3,7 @@
 // that it is about.
 //
 //   {"ask": "status"}   answered at once with the daemon's own report
-//   {"ask": "locks"}    likewise, with the locks of programs (cli/lock_report.h); of serve alone
+//   {"ask": "locks"}    likewise, with a page of the locks of programs (cli/lock_report.h)
 //   {"ask": "end"}      answered twice: {"waiting": true} at once, and when the daemon has ended
 //   its
 //                       work {"error": "…"} or {}
@@ -41,7 +41,7 @@ class AdminServer {
  public:
   // Answers on all connections of `transport`, which outlives it.
   AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,
-              absl::AnyInvocable<nlohmann::json()> locks = {});
+              absl::AnyInvocable<nlohmann::json(const nlohmann::json& question)> locks = {});
   ~AdminServer();
   // Also listens for those who ask about `path` on this machine. A failure is logged only: the
   // daemon works without.
@@ -58,7 +58,8 @@ class AdminServer {
   Task<void> answer_later(net::PeerId to, Task<nlohmann::json> answer);
 
   net::Transport& transport_;
-  absl::AnyInvocable<nlohmann::json()> status_, locks_;
+  absl::AnyInvocable<nlohmann::json()> status_;
+  absl::AnyInvocable<nlohmann::json(const nlohmann::json&)> locks_;
   std::map<std::string, Handler> handlers_;
   std::vector<net::PeerId> waiting_for_end_;
   TaskScope tasks_;

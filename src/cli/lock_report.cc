@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
+#include <map>
 #include <set>
 #include <utility>
 
@@ -14,17 +15,19 @@ namespace {
 
 using Json = nlohmann::json;
 
-constexpr std::size_t bytes_per_party = 200;  // of its JSON, about
-
 std::int64_t milliseconds(Duration duration) {
   return std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
 }
 
+Json party_to_json(const lockd::ProgramParty& party) {
+  Json one = {{"lease", raw(party.lease)}, {"mode", lock::mode_name(party.mode)}};
+  if (party.range) one["range"] = lock::to_string(*party.range);
+  return one;
+}
+
 Json holder_to_json(const lockd::ProgramParty& party) {
-  Json one = {{"lease", raw(party.lease)},
-              {"label", party.label},
-              {"mode", lock::mode_name(party.mode)},
-              {"asked", party.is_asked}};
+  Json one = party_to_json(party);
+  one["asked"] = party.is_asked;
   if (party.fence != 0) {  // A holder of a server before this one: neither is known.
     one["fence"] = party.fence;
     one["held_ms"] = milliseconds(party.since);
@@ -33,10 +36,9 @@ Json holder_to_json(const lockd::ProgramParty& party) {
 }
 
 Json waiter_to_json(const lockd::ProgramParty& party) {
-  return {{"lease", raw(party.lease)},
-          {"label", party.label},
-          {"mode", lock::mode_name(party.mode)},
-          {"waits_ms", milliseconds(party.since)}};
+  Json one = party_to_json(party);
+  one["waits_ms"] = milliseconds(party.since);
+  return one;
 }
 
 // Of somebody else, so nothing about it is certain.
@@ -44,6 +46,11 @@ std::string text_of(const Json& of, const char* member) {
   auto at = of.find(member);
   if (at == of.end()) return "";
   return at->is_string() ? at->get<std::string>() : at->dump();
+}
+std::optional<std::uint64_t> number_of(const Json& of, const char* member) {
+  auto at = of.find(member);
+  if (at == of.end() || !at->is_number_unsigned()) return std::nullopt;
+  return at->get<std::uint64_t>();
 }
 // For a terminal: what somebody else has chosen must not control it.
 std::string visible(const std::string& text) {
@@ -75,7 +82,8 @@ std::string duration_text(const Json& of, const char* member) {
 
 std::string party_text(const Json& party, const char* does, const char* since) {
   std::string text =
-      absl::StrCat(does, " ", text_of(party, "mode"), " ", duration_text(party, since), ": ",
+      absl::StrCat(does, " ", text_of(party, "mode"), party.contains("range") ? " bytes " : "",
+                   visible(text_of(party, "range")), " ", duration_text(party, since), ": ",
                    visible(text_of(party, "label")), " (lease ", text_of(party, "lease"));
   if (party.contains("fence")) absl::StrAppend(&text, ", fence ", text_of(party, "fence"));
   return absl::StrCat(text, ")");
@@ -92,19 +100,14 @@ void append_lock(std::string& text, const Json& lock, const std::string& indent)
   }
 }
 
-void append_left_off(std::string& text, const Json& report) {
-  const std::string left_off = text_of(report, "left_off");
-  if (!left_off.empty() && left_off != "0") {
-    absl::StrAppend(&text, "and ", left_off, " more\n");
-  }
-}
-
 // The locks that this lease waits for.
 std::vector<const Json*> waited_for(const Json& report, const std::string& lease) {
   std::vector<const Json*> found;
   for (const Json& lock : list_of(report, "locks")) {
     for (const Json& waiter : list_of(lock, "waiters")) {
-      if (text_of(waiter, "lease") == lease) found.push_back(&lock);
+      if (text_of(waiter, "lease") != lease) continue;
+      found.push_back(&lock);
+      break;
     }
   }
   return found;
@@ -117,8 +120,10 @@ void append_chain(std::string& text, const Json& report, const Json& lock,
     return;
   }
   append_lock(text, lock, indent);
+  std::set<std::string> leases;  // One may hold several ranges.
   for (const Json& holder : list_of(lock, "holders")) {
     const std::string lease = text_of(holder, "lease");
+    if (!leases.insert(lease).second) continue;
     for (const Json* next : waited_for(report, lease)) {
       absl::StrAppend(&text, indent, "  lease ", lease, " waits itself for\n");
       append_chain(text, report, *next, indent + "    ", seen);
@@ -126,18 +131,61 @@ void append_chain(std::string& text, const Json& report, const Json& lock,
   }
 }
 
+constexpr const char* kinds_of_parties[] = {"holders", "waiters"};
+
+// By table and name. Names that are no UTF-8 may look the same.
+using Gathered = std::multimap<std::pair<std::string, std::string>, Json>;
+
+void gather_lock(const Json& lock, Gathered& all) {
+  const std::pair key(text_of(lock, "table"), text_of(lock, "name"));
+  if (!lock.contains("continued") || !all.contains(key)) {
+    all.emplace(key, Json{{"table", key.first},
+                          {"name", key.second},
+                          {"holders", Json::array()},
+                          {"waiters", Json::array()}});
+  }
+  Json& whole = std::prev(all.upper_bound(key))->second;
+  for (const char* kind : kinds_of_parties) {
+    for (const Json& party : list_of(lock, kind)) {
+      if (party.is_object()) whole[kind].push_back(party);
+    }
+  }
+}
+
+Status gather_pages(const AskServer& ask, const std::string& address, const LockChoice& choice,
+                    Gathered& all) {
+  for (lockd::ListPlace place;;) {
+    Json question = {{"ask", "locks"}, {"number", place.number}, {"parties", place.parties}};
+    if (choice.chain_of) question["chain_of"] = *choice.chain_of;
+    TRY(const Json page, ask(address, question));
+    for (const Json& lock : list_of(page, "locks")) {
+      if (choice.table.empty() || text_of(lock, "table") == choice.table) gather_lock(lock, all);
+    }
+    if (!page.contains("next")) return {};
+    const lockd::ListPlace next = list_question(page["next"]).from;
+    if (std::pair(next.number, next.parties) <= std::pair(place.number, place.parties)) {
+      return fail(Errc::corrupt, "the list of locks does not go on");
+    }
+    place = next;
+  }
+}
+
+// The lead knows the other lock servers, and the labels of all leases.
+Result<Json> status_of_lead(const AskServer& ask) {
+  TRY(const Json status, ask("", Json{{"ask", "status"}}));
+  return status.contains("server") ? status["server"] : Json();
+}
+
 }  // namespace
 
-Json locks_to_json(const std::vector<lockd::ProgramLock>& locks, std::size_t size_max) {
+lockd::ListQuestion list_question(const Json& asked) {
+  return {.from = {number_of(asked, "number").value_or(0), number_of(asked, "parties").value_or(0)},
+          .chain_of = number_of(asked, "chain_of")};
+}
+
+Json page_to_json(const lockd::ListPage& page) {
   Json all = Json::array();
-  std::size_t size = 0, left_off = 0;
-  for (const lockd::ProgramLock& lock : locks) {
-    size += 6 * (lock.name.table.size() + lock.name.name.size()) +
-            bytes_per_party * (1 + lock.holders.size() + lock.waiters.size());
-    if (size > size_max) {
-      ++left_off;
-      continue;
-    }
+  for (const lockd::ProgramLock& lock : page.locks) {
     Json holders = Json::array(), waiters = Json::array();
     for (const auto& party : lock.holders) holders.push_back(holder_to_json(party));
     for (const auto& party : lock.waiters) waiters.push_back(waiter_to_json(party));
@@ -145,24 +193,42 @@ Json locks_to_json(const std::vector<lockd::ProgramLock>& locks, std::size_t siz
                    {"name", lock.name.name},
                    {"holders", std::move(holders)},
                    {"waiters", std::move(waiters)}});
+    if (lock.is_continued) all.back()["continued"] = true;
   }
-  return {{"locks", std::move(all)}, {"left_off", left_off}};
+  Json answer = {{"locks", std::move(all)}};
+  if (page.next) answer["next"] = {{"number", page.next->number}, {"parties", page.next->parties}};
+  return answer;
 }
 
-Json of_table(Json report, const std::string& table) {
-  if (table.empty() || !report.is_object()) return report;
-  Json chosen = Json::array();
-  for (const Json& lock : list_of(report, "locks")) {
-    if (text_of(lock, "table") == table) chosen.push_back(lock);
+Result<Json> gather_locks(const AskServer& ask, const LockChoice& choice) {
+  Gathered all;
+  TRY(const Json before, status_of_lead(ask));
+  TRY_STATUS(gather_pages(ask, "", choice, all));
+  for (const Json& server : list_of(before, "lock_servers")) {
+    const std::string address = text_of(server, "address");
+    if (address.empty() || number_of(server, "groups") == 0u) continue;
+    TRY_STATUS(gather_pages(ask, address, choice, all));
   }
-  report["locks"] = std::move(chosen);
-  return report;
+  TRY(const Json after, status_of_lead(ask));  // Leases have come and gone meanwhile.
+  std::map<std::string, std::string> labels;
+  for (const Json* status : {&before, &after}) {
+    for (const Json& lease : list_of(*status, "leases")) {
+      labels[text_of(lease, "lease")] = text_of(lease, "label");
+    }
+  }
+  Json locks = Json::array();
+  for (auto& [name, lock] : all) {
+    for (const char* kind : kinds_of_parties) {
+      for (Json& party : lock[kind]) party["label"] = labels[text_of(party, "lease")];
+    }
+    locks.push_back(std::move(lock));
+  }
+  return Json{{"locks", std::move(locks)}};
 }
 
 std::string locks_to_text(const Json& report) {
   std::string text;
   for (const Json& lock : list_of(report, "locks")) append_lock(text, lock, "");
-  append_left_off(text, report);
   return text;
 }
 
@@ -175,7 +241,6 @@ std::string chain_to_text(const Json& report, const std::string& table, const st
   }
   if (text.empty()) {
     text = absl::StrCat(table, "/", name, ": nobody holds it, nobody waits for it\n");
-    append_left_off(text, report);
   }
   return text;
 }

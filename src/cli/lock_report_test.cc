@@ -13,20 +13,38 @@ using lockd::ProgramParty;
 ProgramParty party(std::uint64_t lease, lock::Mode mode, std::uint64_t fence = 0) {
   ProgramParty one;
   one.lease = lock::LeaseNumber{lease};
-  one.label = "host:" + std::to_string(lease);
   one.mode = mode;
   one.fence = fence;
   one.since = 1500ms;
   return one;
 }
 
+// Of a lead and one more lock server; each lock is on a page of its own.
+nlohmann::json gathered(const std::vector<ProgramLock>& of_lead,
+                        const std::vector<ProgramLock>& of_other = {},
+                        const std::string& table = "") {
+  const auto ask = [&](const std::string& address, const nlohmann::json& question) {
+    if (question["ask"] == "status") {
+      return nlohmann::json::parse(R"({"server": {
+          "lock_servers": [{"address": "", "groups": 128}, {"address": "other", "groups": 128}],
+          "leases": [{"lease": 1, "label": "host:1"}, {"lease": 2, "label": "host:2"},
+                     {"lease": 3, "label": "host:3"}]}})");
+    }
+    const std::vector<ProgramLock>& locks = address.empty() ? of_lead : of_other;
+    const std::uint64_t at = list_question(question).from.number;
+    if (at == locks.size()) return page_to_json({});
+    return page_to_json({{locks[at]}, lockd::ListPlace{at + 1}});
+  };
+  return gather_locks(ask, {.table = table}).value();
+}
+
 // 3 waits for a, which 2 holds, who waits for b, which 1 holds.
-nlohmann::json two_locks() {
+nlohmann::json two_locks(const std::string& table = "") {
   const ProgramLock a{
       {"t", "a"}, {party(2, lock::Mode::shared, 8)}, {party(3, lock::Mode::exclusive)}};
   const ProgramLock b{
       {"t", "b"}, {party(1, lock::Mode::exclusive)}, {party(2, lock::Mode::shared)}};
-  return locks_to_json({a, b}, 100000);
+  return gathered({a}, {b}, table);
 }
 
 TEST(LockReportTest, TellsTheWholeChain) {
@@ -46,28 +64,35 @@ TEST(LockReportTest, ACircleEnds) {
       {"t", "a"}, {party(1, lock::Mode::exclusive)}, {party(2, lock::Mode::shared)}};
   const ProgramLock b{
       {"t", "b"}, {party(2, lock::Mode::exclusive)}, {party(1, lock::Mode::shared)}};
-  EXPECT_NE(chain_to_text(locks_to_json({a, b}, 100000), "t", "a").find("t/a: see above"),
-            std::string::npos);
+  EXPECT_NE(chain_to_text(gathered({a, b}), "t", "a").find("t/a: see above"), std::string::npos);
 }
 
 TEST(LockReportTest, NamesDoNotControlTheTerminal) {
   const ProgramLock odd{{"t", "a\n\x1b[2J\xc3\xa9"}, {party(1, lock::Mode::shared)}, {}};
-  const std::string text = locks_to_text(locks_to_json({odd}, 100000));
+  const std::string text = locks_to_text(gathered({odd}));
   EXPECT_EQ(text.substr(0, text.find('\n')), "t/a\\x0a\\x1b[2J\xc3\xa9");
 }
 
 TEST(LockReportTest, OneTableIsChosen) {
-  EXPECT_EQ(of_table(two_locks(), "t")["locks"].size(), 2u);
-  EXPECT_EQ(of_table(two_locks(), "u")["locks"].size(), 0u);
-  EXPECT_EQ(of_table(two_locks(), "")["locks"].size(), 2u);
+  EXPECT_EQ(two_locks("t")["locks"].size(), 2u);
+  EXPECT_EQ(two_locks("u")["locks"].size(), 0u);
+  EXPECT_EQ(two_locks("")["locks"].size(), 2u);
 }
 
-TEST(LockReportTest, WhatDoesNotFitIsCounted) {
-  std::vector<ProgramLock> locks(10, {{"t", std::string(4096, 'x')}, {}, {}});
-  const auto report = locks_to_json(locks, 60000);
-  EXPECT_EQ(report["locks"].size(), 2u);
-  EXPECT_EQ(report["left_off"], 8);
-  EXPECT_NE(locks_to_text(report).find("and 8 more"), std::string::npos);
+TEST(LockReportTest, ALockOnTwoPagesIsOneWithItsRanges) {
+  ProgramLock begun{{"t", "a"}, {party(1, lock::Mode::exclusive, 8)}, {}};
+  ProgramLock rest{{"t", "a"}, {}, {party(2, lock::Mode::shared)}, true};
+  begun.holders[0].range = {0, 99};
+  rest.waiters[0].range = {50, lock::last_byte};
+  EXPECT_EQ(locks_to_text(gathered({begun, rest})),
+            "t/a\n"
+            "  held exclusive bytes 0-99 for 1.5 s: host:1 (lease 1, fence 8)\n"
+            "  waits shared bytes 50- for 1.5 s: host:2 (lease 2)\n");
+}
+
+TEST(LockReportTest, PagesThatGoInACircleAreAnError) {
+  const auto ask = [](const auto&, const auto&) { return page_to_json({{}, lockd::ListPlace{7}}); };
+  EXPECT_FALSE(gather_locks(ask, {}).has_value());
 }
 
 // Whoever answers may be anybody.
@@ -76,7 +101,9 @@ TEST(LockReportTest, NonsenseIsNoHarm) {
                            R"({"locks": [{"holders": [{}], "waiters": {}}]})",
                            R"({"locks": [{"table": 3, "holders": [3], "waiters": [[]]}]})"}) {
     const auto nonsense = nlohmann::json::parse(text);
-    EXPECT_EQ(locks_to_text(of_table(nonsense, "t")), "") << text;
+    const auto ask = [&nonsense](const auto&, const auto&) { return nonsense; };
+    EXPECT_TRUE(gather_locks(ask, {}).has_value()) << text;
+    EXPECT_EQ(locks_to_text(gather_locks(ask, {.table = "t"}).value()), "") << text;
     EXPECT_EQ(chain_to_text(nonsense, "t", "n"), "t/n: nobody holds it, nobody waits for it\n")
         << text;
   }

@@ -33,9 +33,9 @@ Result<std::string> lock_store(const std::string& named) {
   if (target.is_address) return target.text;
   TRY(const SnapshotPlace place, find_snapshot_place(target.text));
   if (place.kind == SnapshotPlace::Kind::server) return place.address;
-  return fail(Errc::invalid, absl::StrCat(target.text,
-                                          " is not served, and has no locks for programs"
-                                          " without `plumeria serve`"));
+  return fail(Errc::invalid,
+              absl::StrCat(target.text,
+                           " is not served, and has no lock service without `plumeria serve`"));
 }
 
 }  // namespace plumeria::cli

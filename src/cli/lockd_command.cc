@@ -9,6 +9,8 @@
 #include "cli/command.h"
 #include "cli/contact.h"
 #include "cli/launch.h"
+#include "cli/lock_report.h"
+#include "cli/lock_store.h"
 #include "cli/report.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
@@ -59,7 +61,11 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const Arguments
   }
   const net::PeerId lead = transport.connect(arguments.store);
   lockd::Member member(runtime.world(), transport, lead, {.address = address});
-  AdminServer admin(transport, [&] { return status(member, arguments, address); });
+  AdminServer admin(
+      transport, [&] { return status(member, arguments, address); },
+      [&](const nlohmann::json& asked) {
+        return page_to_json(member.program_locks(list_question(asked)));
+      });
   member.start();
   const auto patience = std::chrono::milliseconds(static_cast<int>(arguments.timeout * 1000));
   const Tell tell = [&launch](std::string_view text) { launch.still_waits(text); };
@@ -73,15 +79,10 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const Arguments
   co_return left;
 }
 
-Exit run(const Arguments& arguments) {
-  auto store = resolve(arguments.store);
-  if (!store) return complain(store.error());
-  if (!store->is_address) {
-    return complain(
-        Error{Errc::invalid, absl::StrCat(arguments.store,
-                                          " is a directory: name the address that plumeria serve "
-                                          "shares it at")});
-  }
+Exit run(Arguments arguments) {
+  auto address = lock_store(arguments.store);
+  if (!address) return complain(address.error());
+  arguments.store = *address;
   LaunchOptions launch_options = arguments.launch;
   launch_options.name = absl::StrCat("lockd ", arguments.store);
   Launch launch(launch_options);
@@ -121,10 +122,12 @@ void add_lockd(CLI::App& app, Exit& exit) {
       "connected to it; the daemon stays. SIGTERM gives the locks back to the others.\n"
       "  plumeria lockd --store 192.0.2.1:7411 --tls /etc/plumeria/tls --listen 192.0.2.2:7412\n" +
       exit_codes());
-  command->add_option("--store", arguments->store, "HOST:PORT where plumeria serve shares it")
+  command
+      ->add_option("--store", arguments->store,
+                   "its folder, or HOST:PORT where plumeria serve shares it")
       ->required()
       ->check(not_empty())
-      ->type_name("ADDRESS");
+      ->type_name("STORE|HOST:PORT");
   command
       ->add_option(
           "--listen", arguments->listen,

@@ -16,9 +16,12 @@ namespace {
 
 constexpr Duration patience = 5s;
 
-Result<nlohmann::json> ask_for_locks(const std::string& store) {
-  TRY(const std::string address, lock_store(store));
-  return ask(address, "locks", patience);
+Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
+  TRY(const std::string lead, lock_store(store));
+  const auto ask_server = [&lead](const std::string& address, const nlohmann::json& question) {
+    return ask(address.empty() ? lead : address, question, patience);
+  };
+  return gather_locks(ask_server, choice);
 }
 
 struct ListArguments {
@@ -27,10 +30,9 @@ struct ListArguments {
 };
 
 Exit list(const ListArguments& arguments) {
-  auto answer = ask_for_locks(arguments.store);
+  auto answer = ask_for_locks(arguments.store, {.table = arguments.table});
   if (!answer) return complain(answer.error());
-  const nlohmann::json chosen = of_table(*answer, arguments.table);
-  const std::string text = arguments.json ? chosen.dump(2) + "\n" : locks_to_text(chosen);
+  const std::string text = arguments.json ? answer->dump(2) + "\n" : locks_to_text(*answer);
   std::fputs(text.c_str(), stdout);
   return Exit::ok;
 }
@@ -40,7 +42,12 @@ struct WhoArguments {
 };
 
 Exit who(const WhoArguments& arguments) {
-  auto answer = ask_for_locks(arguments.store);
+  const lock::ProgramName called{arguments.table, arguments.name};
+  if (!lock::is_valid(called)) {
+    complain("a name has 1 to 4096 bytes, the name of a table 1 to 255");
+    return Exit::usage;
+  }
+  auto answer = ask_for_locks(arguments.store, {.chain_of = lock::lock_of(called).number});
   if (!answer) return complain(answer.error());
   std::fputs(chain_to_text(*answer, arguments.table, arguments.name).c_str(), stdout);
   return Exit::ok;

@@ -25,7 +25,6 @@ namespace {
 
 // Where the life of this process before was to be found, if its disk broke.
 constexpr const char* address_variable = "PLUMERIA_SERVED_AT";
-constexpr std::size_t locks_report_max = 3u << 20;  // bytes; a message has no more than 4 MiB
 
 struct Arguments {
   std::string store, listen{os::default_listen_address};
@@ -46,7 +45,9 @@ struct Service {
         server(runtime.world(), *store.disk, transport, options(store, arguments)),
         admin(
             transport, [this] { return status(); },
-            [this] { return locks_to_json(server.locks().program_locks(), locks_report_max); }),
+            [this](const nlohmann::json& asked) {
+              return page_to_json(server.locks().program_locks(list_question(asked)));
+            }),
         stop(runtime.executor) {}
 
   // Connections must not take the descriptors that the store's files need.

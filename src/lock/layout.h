@@ -24,10 +24,8 @@ constexpr std::size_t lock_servers_max = 64;
 constexpr std::size_t server_address_max = 255;  // bytes
 using GroupSet = std::bitset<group_count>;
 
-// Group 0 has the locks of programs and all file locks: one table numbers the grants of the former,
-// and looks for circles among the latter.
+// Never 0: that group has the file locks, so that one table sees all circles among them.
 inline std::size_t group_of(LockName name) {
-  if (name.lock_class == LockClass::program) return 0;
   const std::uint64_t mixed =
       (name.number * 8 + static_cast<std::uint64_t>(name.lock_class)) * 0x9e3779b97f4a7c15;
   return 1 + ((mixed >> 32) * (group_count - 1) >> 32);

@@ -86,7 +86,7 @@ TEST(LayoutTest, NumbersInARowSpreadOverTheGroups) {
   EXPECT_EQ(counts[0], 0u);
   EXPECT_GT(*std::min_element(counts.begin() + 1, counts.end()), 50u);
   EXPECT_LT(*std::max_element(counts.begin() + 1, counts.end()), 200u);
-  EXPECT_EQ(group_of({LockClass::program, 17}), 0u);
+  EXPECT_NE(group_of({LockClass::program, 17}), group_of({LockClass::program, 18}));
 }
 
 }  // namespace

@@ -12,11 +12,11 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t magic = 0x314b4c50;  // "PLK1"
-constexpr std::uint16_t layout_version = 3;
+constexpr std::uint16_t layout_version = 4;
 constexpr std::size_t header_size = 32;
 constexpr std::size_t usual_item_size = 128;  // so that most are encoded with one allocation
 constexpr std::size_t text_size_max = program_name_max;  // bytes of a name, label or reason
-constexpr std::size_t hold_size = 18;
+constexpr std::size_t hold_size = 35;                    // with a range
 constexpr std::size_t file_lock_size = 38;
 
 static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_max);
@@ -98,6 +98,11 @@ class Encoder {
     field(hold.name);
     writer_.put(hold.sequence);
     writer_.put(hold.mode);
+    field(hold.range);
+  }
+  void field(const std::optional<Range>& range) {
+    field(range.has_value());
+    if (range) field(range->first), field(range->last);
   }
   void field(const ServerPlace& place) {
     writer_.put(place.instance);
@@ -182,7 +187,16 @@ class Decoder {
     field(hold.name);
     field(hold.sequence);
     field(hold.mode);
+    field(hold.range);
     require(hold.mode != Mode::none);
+  }
+  void field(std::optional<Range>& range) {
+    bool is_there = false;
+    field(is_there);
+    if (!is_there) return;
+    range.emplace();
+    field(range->first), field(range->last);
+    require(range->first <= range->last);
   }
   void field(ServerPlace& place) {
     field(place.instance);
@@ -280,6 +294,7 @@ void fields(Coder& coder, T& item) {
   } else {
     static_assert(std::is_empty_v<I>);
   }
+  if constexpr (requires { item.range; }) coder.field(item.range);
 }
 
 // What the layout allows but no sender means.
@@ -315,6 +330,15 @@ bool decode_item(std::uint8_t number, Reader& reader, std::vector<Item>& to) {
     to.push_back(std::move(item));
     return true;
   }
+}
+
+// For to_string().
+template <class T>
+std::string range_text(const T& item) {
+  if constexpr (requires { item.range; }) {
+    if (item.range) return absl::StrCat(" bytes ", to_string(*item.range));
+  }
+  return "";
 }
 
 }  // namespace
@@ -411,7 +435,7 @@ std::string to_string(const Item& item) {
       std::string text = absl::StrCat("report page ", i.page, i.last ? " last" : "");
       for (const Hold& hold : i.holds) {
         absl::StrAppend(&text, " ", to_string(hold.name), " #", raw(hold.sequence), " ",
-                        mode_name(hold.mode));
+                        mode_name(hold.mode), range_text(hold));
       }
       for (const FileLock& lock : i.file_locks) absl::StrAppend(&text, " ", to_string(lock));
       return text;
@@ -468,7 +492,7 @@ std::string to_string(const Item& item) {
       return absl::StrCat("file lock answer call ", raw(i.call), " ", names[raw(i.result)]);
     }
   };
-  return std::visit(Printer{}, item);
+  return std::visit([](const auto& one) { return Printer{}(one) + range_text(one); }, item);
 }
 
 }  // namespace plumeria::lock

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -19,6 +20,7 @@
 #include "lock/lease_clock.h"
 #include "lock/name.h"
 #include "lock/program_name.h"
+#include "lock/range.h"
 #include "lock/view.h"
 
 namespace plumeria::lock {
@@ -53,29 +55,35 @@ struct Abandon {
   std::string why;
   friend bool operator==(const Abandon&, const Abandon&) = default;
 };
+// This and the other items about one lock have a range if the request of their sequence number had
+// one. Requests with and without a range are counted apart.
 struct Request {
   LockName name;
   Sequence sequence{};
   Mode mode = Mode::none;
   bool is_try = false;
+  std::optional<Range> range;
   friend bool operator==(const Request&, const Request&) = default;
 };
 struct Release {
   LockName name;
   Sequence sequence{};
   Mode keep = Mode::none;
+  std::optional<Range> range;
   friend bool operator==(const Release&, const Release&) = default;
 };
 struct Keep {
   LockName name;
   Sequence sequence{};
   std::uint64_t round = 0;
+  std::optional<Range> range;
   friend bool operator==(const Keep&, const Keep&) = default;
 };
 struct Hold {
   LockName name;
   Sequence sequence{};
   Mode mode = Mode::none;
+  std::optional<Range> range;
   friend bool operator==(const Hold&, const Hold&) = default;
 };
 struct Report {
@@ -168,12 +176,14 @@ struct Grant {
   LockName name;
   Sequence sequence{};
   Mode mode = Mode::none;
-  std::uint64_t fence = 0;  // of all grants of this store, a later one has a greater number
+  std::uint64_t fence = 0;  // of all grants of this lock, a later one has a greater number
+  std::optional<Range> range;
   friend bool operator==(const Grant&, const Grant&) = default;
 };
 struct Refused {
   LockName name;
   Sequence sequence{};
+  std::optional<Range> range;
   friend bool operator==(const Refused&, const Refused&) = default;
 };
 struct Revoke {
@@ -182,6 +192,7 @@ struct Revoke {
   Mode keep = Mode::none;
   bool is_try = false;
   std::uint64_t round = 0;  // of a try: comes back in Keep
+  std::optional<Range> range;
   friend bool operator==(const Revoke&, const Revoke&) = default;
 };
 struct ReportReceived {
@@ -256,7 +267,7 @@ class Outbox {
 Result<Message> decode_message(ByteView bytes, Direction from);
 
 // How many entries fit into one report.
-constexpr std::size_t report_holds_max = 3000;
+constexpr std::size_t report_holds_max = 1800;
 constexpr std::size_t report_file_locks_max = 1000;
 constexpr std::size_t roll_leases_max = 4000;  // of one page
 

@@ -24,10 +24,10 @@ std::unique_ptr<std::byte[]> pack(const ProgramName& called) {
 }  // namespace
 
 void ProgramNames::learn(LockName lock, const ProgramName& called,
-                         absl::FunctionRef<bool(LockName)> is_in_use) {
+                         absl::FunctionRef<bool(LockName)> is_in_use, std::size_t locks) {
   CHECK(lock.lock_class == LockClass::program && is_valid(called));
   if (names_.contains(lock.number)) return;
-  if (names_.size() >= limit_) {
+  if (names_.size() >= std::max(limit_, locks + spare_max)) {
     absl::erase_if(names_, [&](const auto& one) {
       return !is_in_use({LockClass::program, one.first});
     });

@@ -20,7 +20,9 @@ namespace plumeria::lock {
 class ProgramNames {
  public:
   // Requires: is_valid(called). Where there are too many names those that are not in use go first.
-  void learn(LockName lock, const ProgramName& called, absl::FunctionRef<bool(LockName)> is_in_use);
+  // As many as the caller has `locks` are never too many, which spares asking about each.
+  void learn(LockName lock, const ProgramName& called, absl::FunctionRef<bool(LockName)> is_in_use,
+             std::size_t locks = 0);
   std::optional<ProgramName> find(LockName lock) const;
 
  private:

@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
@@ -116,7 +117,9 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     // During a rebuild it is not answered: it comes again.
     if (locks_.granting()[0]) file_locks_.call(from, *call, answers);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
-    names_.learn(named->name, named->called, [this](LockName name) { return locks_.has(name); });
+    names_.learn(
+        named->name, named->called, [this](LockName name) { return locks_.has(name); },
+        locks_.locks());
   } else if (std::get_if<lock::Ping>(&item) != nullptr) {
     send(from, lock::Pong{});
   } else {
@@ -171,6 +174,7 @@ lock::ProgramName Groups::called(LockName name) const {
 void Groups::send(LeaseNumber to, const lock::Item& item) {
   const auto session = sessions_.find(to);
   if (session == sessions_.end()) return;
+  if (session->second.outbox.empty()) to_flush_.push_back(to);
   session->second.outbox.add(item);
   if (flush_posted_) return;
   flush_posted_ = true;
@@ -194,8 +198,11 @@ void Groups::send_to_peer(PeerId to, LeaseNumber lease, const lock::Item& item) 
 
 void Groups::flush() {
   flush_posted_ = false;
-  for (auto& [lease, session] : sessions_) {
-    if (session.outbox.empty()) continue;
+  std::sort(to_flush_.begin(), to_flush_.end());
+  for (const LeaseNumber lease : std::exchange(to_flush_, {})) {
+    const auto found = sessions_.find(lease);
+    if (found == sessions_.end()) continue;
+    Session& session = found->second;
     for (Bytes& bytes :
          session.outbox.take({lock::Direction::from_server, epoch_, lease, instance_})) {
       if (session.peer != PeerId::none && !silent_) {
@@ -210,16 +217,16 @@ void Groups::carry_out(const Decisions& decisions) {
     switch (decision.kind) {
       case Decision::Kind::grant:
         ++grants_;
-        send(decision.lease,
-             lock::Grant{decision.name, decision.sequence, decision.mode, decision.fence});
+        send(decision.lease, lock::Grant{decision.name, decision.sequence, decision.mode,
+                                         decision.fence, decision.range});
         break;
       case Decision::Kind::refused:
-        send(decision.lease, lock::Refused{decision.name, decision.sequence});
+        send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
         break;
       case Decision::Kind::revoke:
         ++revokes_;
         send(decision.lease, lock::Revoke{decision.name, decision.sequence, decision.mode,
-                                          decision.is_try, decision.round});
+                                          decision.is_try, decision.round, decision.range});
         break;
       case Decision::Kind::expire:
         condemn_(decision.lease, absl::StrCat("it has not given up ", to_string(decision.name),

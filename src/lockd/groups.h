@@ -93,6 +93,7 @@ class Groups {
   FileLockTable file_locks_;
   ReportTable reports_;
   absl::btree_map<LeaseNumber, Session> sessions_;
+  std::vector<LeaseNumber> to_flush_;  // whose outbox has something
   lock::ProgramNames names_;
   bool flush_posted_ = false, silent_ = false;
   std::uint64_t grants_ = 0, revokes_ = 0;

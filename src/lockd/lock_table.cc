@@ -16,7 +16,7 @@ Mode keep_for(Mode wanted) { return wanted == Mode::shared ? Mode::shared : Mode
 
 std::optional<LockTable::PackedEntry> LockTable::PackedEntry::of(LockName name,
                                                                  const Entry& entry) {
-  if (entry.contention || entry.holders.size() != 1) return {};
+  if (entry.contention || entry.holders.size() != 1 || !entry.ranges.empty()) return {};
   const Holder& holder = entry.holders.front();
   const auto lease = static_cast<std::uint32_t>(holder.lease);
   if (LeaseNumber{lease} != holder.lease) return {};
@@ -40,7 +40,16 @@ LockTable::Holder* LockTable::find_holder(Entry& entry, LeaseNumber lease) {
 LockTable::Waiter* LockTable::find_waiter(Entry& entry, LeaseNumber lease) {
   if (!entry.contention) return nullptr;
   for (Waiter& waiter : entry.contention->queue) {
-    if (waiter.lease == lease) return &waiter;
+    if (waiter.lease == lease && !waiter.range) return &waiter;
+  }
+  return nullptr;
+}
+
+LockTable::Waiter* LockTable::find_range_waiter(Entry& entry, LeaseNumber lease,
+                                                Sequence sequence) {
+  if (!entry.contention) return nullptr;
+  for (Waiter& waiter : entry.contention->queue) {
+    if (waiter.lease == lease && waiter.range && waiter.sequence == sequence) return &waiter;
   }
   return nullptr;
 }
@@ -59,23 +68,26 @@ void LockTable::add_holder(Entry& entry, const Holder& holder) {
 }
 
 void LockTable::remove_holder(Entry& entry, LeaseNumber lease) {
-  const auto removed =
-      std::erase_if(entry.holders, [lease](const Holder& h) { return h.lease == lease; });
-  if (removed > 0 && --held_[lease] == 0) held_.erase(lease);
+  const Holder* holder = find_holder(entry, lease);
+  if (holder == nullptr) return;
+  entry.holders.erase(entry.holders.begin() + (holder - entry.holders.data()));
+  count_less(lease);
 }
 
-void LockTable::remove_waiter(Entry& entry, LeaseNumber lease) {
-  if (!entry.contention) return;
+void LockTable::count_less(LeaseNumber lease) {
+  if (--held_[lease] == 0) held_.erase(lease);
+}
+
+void LockTable::remove_waiter(Entry& entry, const Waiter& waiter) {
   auto& queue = entry.contention->queue;
-  if (!queue.empty() && queue.front().lease == lease) forget_question(entry);
-  waiting_ -= std::erase_if(queue, [lease](const Waiter& w) { return w.lease == lease; });
+  queue.erase(queue.begin() + (&waiter - queue.data()));
+  --waiting_;
 }
 
-// A try at the head has ended. Holders were asked, not told: their answers do not matter any more.
-void LockTable::forget_question(Entry& entry) {
-  if (entry.contention->round == 0) return;
-  entry.contention->round = 0;
-  for (Holder& holder : entry.holders) holder.asked_to_keep = Mode::exclusive;
+void LockTable::remove_waiters(Entry& entry, LeaseNumber lease) {
+  if (!entry.contention) return;
+  waiting_ -=
+      std::erase_if(entry.contention->queue, [lease](const Waiter& w) { return w.lease == lease; });
 }
 
 void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& request,
@@ -84,39 +96,53 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   if (request.is_try && !granting(request.name)) return;  // It comes again.
   entries_.pack();
   Entry& entry = entries_[request.name];
+  const bool is_first =
+      request.range ? is_new_range(entry, from, request, out) : is_new(entry, from, request, out);
+  if (!is_first) return;
+  const Waiter waiter{from, request.sequence, request.mode, request.is_try, now, request.range};
+  // The common case makes no queue.
+  if (!entry.contention && granting(request.name) && !conflicts(entry, waiter)) {
+    grant(now, entry, request.name, waiter, out);
+    return;
+  }
+  const bool may_ask = request.name.lock_class == lock::LockClass::open ||
+                       request.name.lock_class == lock::LockClass::program;
+  if (request.is_try &&
+      (is_behind_another(entry, waiter) || (!may_ask && conflicts(entry, waiter)))) {
+    out.push_back(refusal(request.name, waiter));
+  } else {
+    contention_of(entry).queue.push_back(waiter);
+    ++waiting_;
+  }
+  settle(now, request.name, out);
+}
+
+// A repetition is answered again; a new request ends what was recorded under a lower number.
+bool LockTable::is_new(Entry& entry, LeaseNumber from, const lock::Request& request,
+                       Decisions& out) {
   if (const Holder* holder = find_holder(entry, from)) {
-    if (request.sequence < holder->sequence) return;
-    if (request.sequence == holder->sequence) {
-      repeat_answer(entry, *holder, request.name, out);
-      return;
-    }
+    if (request.sequence == holder->sequence) repeat_answer(entry, *holder, request.name, out);
+    if (request.sequence <= holder->sequence) return false;
     rarely<"lock server: a request overtakes its release">();
     remove_holder(entry, from);  // Whoever asks holds nothing.
   }
   if (const Waiter* waiter = find_waiter(entry, from)) {
-    if (request.sequence <= waiter->sequence) return;
-    remove_waiter(entry, from);
+    if (request.sequence <= waiter->sequence) return false;
+    remove_waiter(entry, *waiter);
   }
-  const Waiter waiter{from, request.sequence, request.mode, request.is_try, now};
-  const bool queue_empty = !entry.contention || entry.contention->queue.empty();
-  if (request.is_try) {
-    const bool may_ask = request.name.lock_class == lock::LockClass::open ||
-                         request.name.lock_class == lock::LockClass::program;
-    if (!queue_empty || (!may_ask && conflicts(entry, waiter))) {
-      out.push_back({Decision::Kind::refused, from, request.name, request.sequence});
-      settle(now, request.name, out);
-      return;
-    }
-  }
-  // The common case makes no queue.
-  if (queue_empty && granting(request.name) && !conflicts(entry, waiter)) {
-    grant(now, entry, request.name, waiter, out);
-    end_transition_if_over(request.name, entry);
-    return;
-  }
-  contention_of(entry).queue.push_back(waiter);
-  ++waiting_;
-  settle(now, request.name, out);
+  return true;
+}
+
+bool LockTable::is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request,
+                             Decisions& out) {
+  const RangeHolder* holder = entry.ranges.find(from, request.sequence);
+  if (holder == nullptr) return find_range_waiter(entry, from, request.sequence) == nullptr;
+  // A clerk that still waits for the grant has released nothing of it, so this is all.
+  const auto& [range, mode] = holder->held.spans().front();
+  out.push_back({Decision::Kind::grant, from, request.name, request.sequence, mode});
+  out.back().fence = holder->fence;
+  out.back().range = range;
+  return false;
 }
 
 // The clerk repeats a request that was granted: grant, or the revoke that followed it, was lost.
@@ -125,9 +151,14 @@ void LockTable::repeat_answer(const Entry& entry, const Holder& holder, LockName
   out.push_back({Decision::Kind::grant, holder.lease, name, holder.sequence, holder.mode});
   out.back().fence = holder.fence;
   if (holder.in_transition()) {
-    const std::uint64_t round = entry.contention->round;
+    out.push_back(
+        {Decision::Kind::revoke, holder.lease, name, holder.sequence, holder.asked_to_keep});
+  }
+  if (!entry.contention) return;
+  for (const Waiter& waiter : entry.contention->queue) {
+    if (waiter.round == 0 || lock::compatible(holder.mode, waiter.mode)) continue;
     out.push_back({Decision::Kind::revoke, holder.lease, name, holder.sequence,
-                   holder.asked_to_keep, round != 0, round});
+                   keep_for(waiter.mode), true, waiter.round});
   }
 }
 
@@ -135,32 +166,51 @@ void LockTable::release(TimePoint now, LeaseNumber from, const lock::Release& re
                         Decisions& out) {
   Entry* entry = entries_.find(release.name);
   if (entry == nullptr) return;
-  Holder* holder = find_holder(*entry, from);
-  if (holder == nullptr || holder->sequence != release.sequence) {
-    const Waiter* waiter = find_waiter(*entry, from);
-    if (waiter == nullptr || waiter->sequence != release.sequence) return;
-    rarely<"lock server: a request is withdrawn">();
-    remove_waiter(*entry, from);
-    if (entry->contention->queue.empty()) {  // Nobody is asked for anything any more.
-      for (Holder& one : entry->holders) one.asked_to_keep = Mode::exclusive;
-    }
+  if (lower_hold(*entry, from, release) || withdraw(*entry, from, release)) {
     settle(now, release.name, out);
-    return;
   }
-  if (release.keep >= holder->mode) return;
-  holder->mode = release.keep;
-  if (release.keep == Mode::none) remove_holder(*entry, from);
-  settle(now, release.name, out);
+}
+
+// False if the release is about no holder.
+bool LockTable::lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release) {
+  if (release.range) {
+    RangeHolder* holder = entry.ranges.find(from, release.sequence);
+    if (holder == nullptr) return false;
+    if (entry.ranges.release(*holder, *release.range, release.keep)) count_less(from);
+    return true;
+  }
+  Holder* holder = find_holder(entry, from);
+  if (holder == nullptr || holder->sequence != release.sequence) return false;
+  holder->mode = std::min(holder->mode, release.keep);
+  if (release.keep == Mode::none) remove_holder(entry, from);
+  return true;
+}
+
+// False if the release is about nobody who waits.
+bool LockTable::withdraw(Entry& entry, LeaseNumber from, const lock::Release& release) {
+  const Waiter* waiter =
+      release.range ? find_range_waiter(entry, from, release.sequence) : find_waiter(entry, from);
+  if (waiter == nullptr || waiter->sequence != release.sequence) return false;
+  rarely<"lock server: a request is withdrawn">();
+  remove_waiter(entry, *waiter);
+  if (entry.contention->queue.empty()) {  // Nobody is asked for anything any more.
+    for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
+    for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
+  }
+  return true;
 }
 
 void LockTable::keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, Decisions& out) {
-  Entry* found = entries_.find(keep.name);
-  if (found == nullptr || keep.round == 0) return;
-  Entry& entry = *found;
-  const Holder* holder = find_holder(entry, from);
-  if (holder == nullptr || holder->sequence != keep.sequence) return;
-  if (!entry.contention || entry.contention->round != keep.round) return;
-  refuse_head(entry, keep.name, out);
+  Entry* entry = entries_.find(keep.name);
+  if (entry == nullptr || !entry->contention || keep.round == 0) return;
+  const Holder* whole = find_holder(*entry, from);
+  const bool holds = keep.range ? entry->ranges.find(from, keep.sequence) != nullptr
+                                : whole != nullptr && whole->sequence == keep.sequence;
+  const auto& queue = entry->contention->queue;
+  const auto tried = std::ranges::find(queue, keep.round, &Waiter::round);
+  if (!holds || tried == queue.end()) return;
+  out.push_back(refusal(keep.name, *tried));
+  remove_waiter(*entry, *tried);
   settle(now, keep.name, out);
 }
 
@@ -168,12 +218,17 @@ void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   CHECK(!granting(hold.name) || planted(Fault::gainer_grants_early));
   entries_.pack();
   Entry& entry = entries_[hold.name];
+  if (hold.range) {
+    if (entry.ranges.find(from, hold.sequence) == nullptr) ++held_[from];
+    entry.ranges.add(from, hold.sequence, *hold.range, hold.mode);
+    return;
+  }
   const Waiter* waiter = find_waiter(entry, from);
   if (waiter != nullptr && waiter->sequence >= hold.sequence) {  // It was given up to ask.
     rarely<"lock server: a report is older than a request">();
     return;
   }
-  if (waiter != nullptr) remove_waiter(entry, from);
+  if (waiter != nullptr) remove_waiter(entry, *waiter);
   if (const Holder* holder = find_holder(entry, from)) {
     if (holder->sequence >= hold.sequence) return;
     remove_holder(entry, from);
@@ -201,9 +256,8 @@ void LockTable::forget(const lock::GroupSet& groups) {
   entries_.for_each([&](LockName name, const Entry& entry) {
     if (!groups[lock::group_of(name)]) return;
     names.push_back(name);
-    for (const Holder& holder : entry.holders) {
-      if (--held_[holder.lease] == 0) held_.erase(holder.lease);
-    }
+    for (const Holder& holder : entry.holders) count_less(holder.lease);
+    for (const RangeHolder& holder : entry.ranges) count_less(holder.lease);
     if (!entry.contention) return;
     timers_.erase({entry.contention->again_at, name});
     waiting_ -= entry.contention->queue.size();
@@ -217,6 +271,7 @@ std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) c
     if (contended && !entry.contention) return;
     auto is_it = [lease](const auto& one) { return one.lease == lease; };
     if (std::any_of(entry.holders.begin(), entry.holders.end(), is_it) ||
+        std::any_of(entry.ranges.begin(), entry.ranges.end(), is_it) ||
         (entry.contention &&
          std::any_of(entry.contention->queue.begin(), entry.contention->queue.end(), is_it))) {
       names.push_back(name);
@@ -229,24 +284,26 @@ std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) c
 void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
   for (LockName name : names_with(lease, true)) {
-    remove_waiter(entries_[name], lease);
+    remove_waiters(entries_[name], lease);
     settle(now, name, out);
   }
 }
 
 void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
   for (LockName name : names_with(lease, false)) {
-    remove_waiter(entries_[name], lease);
+    remove_waiters(entries_[name], lease);
     remove_holder(entries_[name], lease);
+    entries_[name].ranges.remove(lease);
     settle(now, name, out);
   }
+  held_.erase(lease);
   dying_.erase(lease);
 }
 
 bool LockTable::conflicts(const Entry& entry, const Waiter& waiter) const {
+  if (entry.ranges.conflict_with(waiter.bytes(), waiter.mode)) return true;
   if (waiter.mode == Mode::shared && entry.holders.size() > 1) return false;  // They share it.
   for (const Holder& holder : entry.holders) {
-    if (holder.lease == waiter.lease) continue;
     Mode mode = holder.mode;
     if (planted(Fault::in_transition_ignored)) mode = std::min(mode, holder.asked_to_keep);
     if (!lock::compatible(mode, waiter.mode)) return true;
@@ -254,69 +311,116 @@ bool LockTable::conflicts(const Entry& entry, const Waiter& waiter) const {
   return false;
 }
 
-// Grants from the head of the queue what can be granted, then revokes for what then is the head.
+// `waiter` is in the queue, or about to join it.
+bool LockTable::is_behind_another(const Entry& entry, const Waiter& waiter) {
+  if (!entry.contention) return false;
+  for (const Waiter& earlier : entry.contention->queue) {
+    if (&earlier == &waiter) break;
+    if (earlier.bytes().overlaps(waiter.bytes())) return true;
+  }
+  return false;
+}
+
+// Of those who wait behind nobody, grants what can be granted, and revokes for the others.
 void LockTable::settle(TimePoint now, LockName name, Decisions& out) {
   Entry* found = entries_.find(name);
   if (found == nullptr) return;
   Entry& entry = *found;
-  if (entry.contention && granting(name)) {
-    auto& queue = entry.contention->queue;
-    while (!queue.empty() && !conflicts(entry, queue.front())) grant_head(now, entry, name, out);
-    if (!queue.empty()) revoke_for_head(now, name, entry, out);
+  const bool may_grant = entry.contention && granting(name);
+  for (std::size_t i = 0; may_grant && i < entry.contention->queue.size();) {
+    Waiter& waiter = entry.contention->queue[i];
+    const bool has_turn = !is_behind_another(entry, waiter);
+    if (has_turn && !conflicts(entry, waiter)) {
+      if (i > 0) rarely<"lock server: a request passes one for other bytes">();
+      grant(now, entry, name, waiter, out);
+      remove_waiter(entry, waiter);
+      continue;
+    }
+    if (has_turn && !waiter.has_asked) make_way(now, name, entry, waiter, out);
+    if (!waiter.range) break;  // All others are behind it.
+    ++i;
   }
   end_transition_if_over(name, entry);
-  if (entry.holders.empty() && !entry.contention) entries_.erase(name);
+  if (entry.holders.empty() && entry.ranges.empty() && !entry.contention) entries_.erase(name);
 }
 
 void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& to,
                       Decisions& out) {
-  Holder holder{to.lease, to.sequence, to.mode};
-  holder.fence = ++last_fence_;
-  holder.since = now;
-  add_holder(entry, holder);
-  out.push_back({Decision::Kind::grant, to.lease, name, to.sequence, to.mode});
-  out.back().fence = holder.fence;
+  Decision decision{Decision::Kind::grant, to.lease, name, to.sequence, to.mode};
+  decision.fence = ++last_fence_;
+  if (to.range) {
+    decision.range = room_for(entry, to);
+    RangeHolder& holder = entry.ranges.add(to.lease, to.sequence, *decision.range, to.mode);
+    holder.fence = decision.fence;
+    holder.since = now;
+    ++held_[to.lease];
+  } else {
+    add_holder(entry, {to.lease, to.sequence, to.mode, Mode::exclusive, decision.fence, now});
+  }
+  out.push_back(decision);
 }
 
-void LockTable::grant_head(TimePoint now, Entry& entry, LockName name, Decisions& out) {
-  Contention& contention = *entry.contention;
-  const Waiter head = contention.queue.front();
-  contention.queue.erase(contention.queue.begin());
-  contention.round = 0;
-  --waiting_;
-  grant(now, entry, name, head, out);
+// What it has asked for, and on both sides all that is in the way of nobody who holds or waits.
+Range LockTable::room_for(const Entry& entry, const Waiter& waiter) {
+  Range room = entry.ranges.room_around(waiter.bytes(), waiter.mode);
+  if (!entry.contention) return room;
+  for (const Waiter& other : entry.contention->queue) {
+    if (lock::compatible(other.mode, waiter.mode)) continue;
+    room = lock::room_beside(room, waiter.bytes(), other.bytes());
+  }
+  return room;
 }
 
-void LockTable::refuse_head(Entry& entry, LockName name, Decisions& out) {
-  Contention& contention = *entry.contention;
-  CHECK(contention.round != 0 && contention.queue.front().is_try);
-  const Waiter head = contention.queue.front();
-  forget_question(entry);
-  contention.queue.erase(contention.queue.begin());
-  --waiting_;
-  out.push_back({Decision::Kind::refused, head.lease, name, head.sequence});
+Decision LockTable::refusal(LockName name, const Waiter& waiter) {
+  Decision decision{Decision::Kind::refused, waiter.lease, name, waiter.sequence};
+  decision.range = waiter.range;
+  return decision;
 }
 
-void LockTable::revoke_for_head(TimePoint now, LockName name, Entry& entry, Decisions& out) {
+void LockTable::make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter,
+                         Decisions& out) {
+  waiter.has_asked = true;
+  if (waiter.is_try) waiter.round = ++last_round_;
+  if (!ask_holders(name, entry, waiter, out)) return;
   Contention& contention = *entry.contention;
-  const Waiter& head = contention.queue.front();
-  if (head.is_try && contention.round == 0) contention.round = ++last_round_;
-  const Mode keep = keep_for(head.mode);
-  bool asked = false;
+  contention.first_revoke = now;
+  contention.again_after = options_.revoke_again_first;
+  const TimePoint again_at = now + contention.again_after;
+  // Requests for other bytes must not put off for ever the repetition of a revoke that was lost.
+  schedule(name, contention, waiter.range ? std::min(again_at, contention.again_at) : again_at);
+}
+
+// Those in its way that were not told as much before; whether there are any. A try only asks them,
+// so they are not in transition for it.
+bool LockTable::ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out) {
+  const Mode keep = keep_for(waiter.mode);
+  bool any = false;
+  const auto ask = [&](LeaseNumber lease, Sequence sequence, std::optional<Range> range) {
+    any = true;
+    if (dying_.contains(lease)) return;
+    out.push_back(
+        {Decision::Kind::revoke, lease, name, sequence, keep, waiter.is_try, waiter.round});
+    out.back().range = range;
+  };
   for (Holder& holder : entry.holders) {
-    if (holder.lease == head.lease || lock::compatible(holder.mode, head.mode)) continue;
-    if (holder.asked_to_keep <= keep) continue;
-    holder.asked_to_keep = keep;
-    asked = true;
-    if (dying_.contains(holder.lease)) continue;
-    out.push_back({Decision::Kind::revoke, holder.lease, name, holder.sequence, keep,
-                   contention.round != 0, contention.round});
+    if (holder.mode <= keep || (!waiter.is_try && holder.asked_to_keep <= keep)) continue;
+    if (!waiter.is_try) holder.asked_to_keep = keep;
+    ask(holder.lease, holder.sequence, std::nullopt);
   }
-  if (asked) {
-    contention.first_revoke = now;
-    contention.again_after = options_.revoke_again_first;
-    schedule(name, contention, now + contention.again_after);
+  for (RangeHolder& holder : entry.ranges) {
+    const lock::RangeModes& modes = waiter.is_try ? holder.held : holder.asked_to_keep;
+    if (modes.strongest(waiter.bytes()) <= keep) continue;
+    if (!waiter.is_try) holder.asked_to_keep.lower(waiter.bytes(), keep);
+    ask(holder.lease, holder.sequence, waiter.bytes());
   }
+  return any;
+}
+
+bool LockTable::awaits_answers(const Entry& entry) {
+  const auto has_tried = [](const Waiter& waiter) { return waiter.round != 0; };
+  return std::ranges::any_of(entry.holders, &Holder::in_transition) ||
+         entry.ranges.in_transition() ||
+         (entry.contention && std::ranges::any_of(entry.contention->queue, has_tried));
 }
 
 void LockTable::schedule(LockName name, Contention& contention, TimePoint at) {
@@ -327,10 +431,7 @@ void LockTable::schedule(LockName name, Contention& contention, TimePoint at) {
 
 // Stops repeating when no holder is asked any more, and drops what only contention needs.
 void LockTable::end_transition_if_over(LockName name, Entry& entry) {
-  if (!entry.contention) return;
-  for (const Holder& holder : entry.holders) {
-    if (holder.in_transition()) return;
-  }
+  if (!entry.contention || awaits_answers(entry)) return;
   schedule(name, *entry.contention, TimePoint::max());
   if (entry.contention->queue.empty()) entry.contention.reset();
 }
@@ -340,7 +441,13 @@ TimePoint LockTable::next_tick() const {
 }
 
 void LockTable::was_stopped(TimePoint now) {
-  for (const auto& [at, name] : timers_) entries_.find(name)->contention->first_revoke = now;
+  for (const auto& [at, name] : timers_) {
+    Contention& contention = *entries_.find(name)->contention;
+    contention.first_revoke = now;
+    for (Waiter& waiter : contention.queue) {
+      if (waiter.is_try) waiter.since = now;
+    }
+  }
 }
 
 void LockTable::tick(TimePoint now, Decisions& out) {
@@ -358,19 +465,35 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   // tries to get it is not kept waiting by one that is stopped.
   const bool of_program = name.lock_class == lock::LockClass::program;
   const Duration patience = of_program ? options_.try_deadline : options_.revoke_deadline;
-  const bool too_late =
-      now >= contention.first_revoke + patience && (!of_program || contention.round != 0);
-  if (too_late && contention.round != 0) {
-    refuse_head(entry, name, out);
-    settle(now, name, out);
-    return;
-  }
+  const bool too_late = !of_program && now >= contention.first_revoke + patience;
   rarely<"lock server: a revoke is repeated">();
+  repeat_revokes(name, entry, too_late ? Decision::Kind::expire : Decision::Kind::revoke, out);
+  const auto has_waited_enough = [&](const Waiter& waiter) {
+    return waiter.round != 0 && now >= waiter.since + patience;
+  };
+  for (const Waiter& waiter : contention.queue) {
+    if (has_waited_enough(waiter)) {
+      out.push_back(refusal(name, waiter));
+    } else if (waiter.round != 0) {
+      ask_holders(name, entry, waiter, out);
+    }
+  }
+  waiting_ -= std::erase_if(contention.queue, has_waited_enough);
+  settle(now, name, out);
+}
+
+void LockTable::repeat_revokes(LockName name, const Entry& entry, Decision::Kind kind,
+                               Decisions& out) {
   for (const Holder& holder : entry.holders) {
     if (!holder.in_transition() || dying_.contains(holder.lease)) continue;
-    const auto kind = too_late ? Decision::Kind::expire : Decision::Kind::revoke;
-    out.push_back({kind, holder.lease, name, holder.sequence, holder.asked_to_keep,
-                   contention.round != 0, contention.round});
+    out.push_back({kind, holder.lease, name, holder.sequence, holder.asked_to_keep});
+  }
+  for (const RangeHolder& holder : entry.ranges) {
+    if (dying_.contains(holder.lease)) continue;
+    for (const auto& [range, keep] : holder.held.beyond(holder.asked_to_keep)) {
+      out.push_back({kind, holder.lease, name, holder.sequence, keep});
+      out.back().range = range;
+    }
   }
 }
 
@@ -379,22 +502,29 @@ std::uint64_t LockTable::held_by(LeaseNumber lease) const {
   return at == held_.end() ? 0 : at->second;
 }
 
-std::vector<LockTable::Parties> LockTable::parties(lock::LockClass of) const {
+std::vector<LockTable::Parties> LockTable::parties(LockName first, std::size_t count) const {
   std::vector<Parties> all;
-  entries_.for_each([&](LockName name, const Entry& entry) {
-    if (name.lock_class != of) return;
+  entries_.for_some_from(first, count, [&](LockName name, const Entry& entry) {
+    if (name.lock_class != first.lock_class) return;
     Parties& parties = all.emplace_back();
     parties.name = name;
     for (const Holder& h : entry.holders) {
       parties.holders.push_back({h.lease, h.mode, h.asked_to_keep, h.fence, h.since});
     }
+    for (const RangeHolder& h : entry.ranges) {
+      for (const auto& [range, mode] : h.held.spans()) {
+        parties.holders.push_back(
+            {h.lease, mode, h.asked_to_keep.weakest(range), h.fence, h.since, range});
+      }
+    }
     if (!entry.contention) return;
     for (const Waiter& w : entry.contention->queue) {
-      parties.waiters.push_back({w.lease, w.mode, Mode::exclusive, 0, w.since});
+      parties.waiters.push_back({w.lease, w.mode, Mode::exclusive, 0, w.since, w.range});
     }
   });
   std::sort(all.begin(), all.end(),
             [](const Parties& a, const Parties& b) { return a.name < b.name; });
+  if (all.size() > count) all.resize(count);
   return all;
 }
 
@@ -416,38 +546,42 @@ bool LockTable::waits(LeaseNumber lease, LockName name) const {
 }
 
 void LockTable::check_entry(LockName name, const Entry& entry) const {
-  CHECK(!entry.holders.empty() || entry.contention);
+  CHECK(!entry.holders.empty() || !entry.ranges.empty() || entry.contention);
   absl::btree_set<LeaseNumber> seen;
-  bool exclusive = false, in_transition = false;
+  bool exclusive = false;
+  const bool in_transition = awaits_answers(entry);
   for (const Holder& holder : entry.holders) {
     CHECK(holder.mode != Mode::none);
     CHECK(seen.insert(holder.lease).second);
     exclusive = exclusive || holder.mode == Mode::exclusive;
-    in_transition = in_transition || holder.in_transition();
   }
   // Faults that are planted here are to be found by others than this table.
   const bool trusted =
       !planted(Fault::in_transition_ignored) && !planted(Fault::gainer_grants_early);
-  if (trusted) CHECK(!exclusive || entry.holders.size() == 1);
+  if (trusted) {
+    CHECK(!exclusive || entry.holders.size() + entry.ranges.size() == 1);
+    CHECK(entry.holders.empty() || !entry.ranges.conflict_with(lock::all_bytes, Mode::shared));
+    entry.ranges.check_invariants();
+  }
   CHECK(!in_transition || entry.contention);
   if (!entry.contention) return;
   const Contention& contention = *entry.contention;
   CHECK(!contention.queue.empty() || in_transition);
-  for (const Waiter& waiter : contention.queue) CHECK(seen.insert(waiter.lease).second);
-  if (trusted && granting(name) && !contention.queue.empty()) {
-    CHECK(conflicts(entry, contention.queue.front()));
+  for (const Waiter& waiter : contention.queue) {
+    CHECK(waiter.range || seen.insert(waiter.lease).second);
+    CHECK(waiter.is_try == (waiter.round != 0));
+    CHECK(waiter.has_asked == (granting(name) && !is_behind_another(entry, waiter)));
+    if (trusted && waiter.has_asked) CHECK(conflicts(entry, waiter) && in_transition);
   }
   CHECK(in_transition == (contention.again_at != TimePoint::max()));
   CHECK(!in_transition || timers_.contains({contention.again_at, name}));
-  CHECK(contention.round == 0 ||
-        (!contention.queue.empty() && contention.queue.front().is_try && in_transition));
 }
 
 void LockTable::check_invariants() const {
   std::uint64_t waiting = 0, held = 0, counted = 0, timed = 0;
   entries_.for_each([&](LockName name, const Entry& entry) {
     check_entry(name, entry);
-    held += entry.holders.size();
+    held += entry.holders.size() + entry.ranges.size();
     if (!entry.contention) return;
     waiting += entry.contention->queue.size();
     if (entry.contention->again_at != TimePoint::max()) ++timed;

@@ -3,10 +3,11 @@
 // A pure state machine: events and the time go in, decisions come out, to be carried out in order.
 // It does no I/O and never reads a clock. `now` never goes back.
 //
-// Invariant   No two holders of one lock conflict. A lease is at most once in a lock, as holder or
-//             in the queue. The head of a queue conflicts with a holder (while granting). An entry
-//             without holders and queue does not exist.
-// Fairness    A request waits behind every earlier one of its lock.
+// Invariant   No two holders of one lock conflict in any byte. A lease is at most once in a lock as
+//             a whole, as holder or in the queue; with ranges any number of times. Who waits behind
+//             nobody conflicts with a holder (while granting). An entry without holders and queue
+//             does not exist.
+// Fairness    A request waits behind every earlier one that overlaps it.
 // Fence       Each grant has a number above that of every earlier one.
 // Memory      About 50 bytes a lock with one holder.
 #pragma once
@@ -25,12 +26,14 @@
 #include "lock/lease.h"
 #include "lock/messages.h"
 #include "lock/name.h"
+#include "lockd/range_holders.h"
 
 namespace plumeria::lockd {
 
 using lock::LeaseNumber;
 using lock::LockName;
 using lock::Mode;
+using lock::Range;
 using lock::Sequence;
 
 // What the shell is to do for `lease`.
@@ -49,6 +52,7 @@ struct Decision {
   bool is_try = false;
   std::uint64_t round = 0;
   std::uint64_t fence = 0;  // of a grant
+  std::optional<Range> range;
 };
 using Decisions = std::vector<Decision>;
 
@@ -100,13 +104,14 @@ class LockTable {
     Mode asked_to_keep = Mode::exclusive;  // of a holder: below `mode` if it is being revoked
     std::uint64_t fence = 0;               // of a holder; 0 if it was granted by a server before
     TimePoint since{};                     // likewise
+    std::optional<Range> range;
   };
   struct Parties {
     LockName name;
     std::vector<Party> holders, waiters;
   };
-  // All locks of this class, by name.
-  std::vector<Parties> parties(lock::LockClass of) const;
+  // The next `count` locks of its class from `first` on, by name.
+  std::vector<Parties> parties(LockName first, std::size_t count) const;
   bool has(LockName name) const { return entries_.contains(name); }
 
   std::uint64_t locks() const { return entries_.size(); }
@@ -134,17 +139,21 @@ class LockTable {
     Mode mode = Mode::none;
     bool is_try = false;
     TimePoint since{};
+    std::optional<Range> range;
+    bool has_asked = false;   // the holders in its way; no further ones can come
+    std::uint64_t round = 0;  // of a try that has asked; else 0
+    Range bytes() const { return range.value_or(lock::all_bytes); }
   };
   // What only a contended lock needs.
   struct Contention {
     std::vector<Waiter> queue;
-    // While a holder is in transition:
+    // While a holder is in transition, or a try waits for answers:
     TimePoint first_revoke{}, again_at = TimePoint::max();
     Duration again_after{};
-    std::uint64_t round = 0;  // of the try at the head whose holders are asked; else 0
   };
   struct Entry {
-    std::vector<Holder> holders;  // by lease
+    std::vector<Holder> holders;  // of the lock as a whole, by lease
+    RangeHolders ranges;
     std::unique_ptr<Contention> contention;
   };
   // One with a single holder, who is asked for nothing.
@@ -167,15 +176,25 @@ class LockTable {
   Contention& contention_of(Entry& entry);
   void add_holder(Entry& entry, const Holder& holder);
   void remove_holder(Entry& entry, LeaseNumber lease);
-  void remove_waiter(Entry& entry, LeaseNumber lease);
-  void forget_question(Entry& entry);
+  void count_less(LeaseNumber lease);
+  static Waiter* find_range_waiter(Entry& entry, LeaseNumber lease, Sequence sequence);
+  void remove_waiter(Entry& entry, const Waiter& waiter);
+  void remove_waiters(Entry& entry, LeaseNumber lease);
+  bool is_new(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
+  bool is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   void repeat_answer(const Entry& entry, const Holder& holder, LockName name, Decisions& out);
+  bool lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release);
+  bool withdraw(Entry& entry, LeaseNumber from, const lock::Release& release);
   bool conflicts(const Entry& entry, const Waiter& waiter) const;
+  static bool is_behind_another(const Entry& entry, const Waiter& waiter);
+  static bool awaits_answers(const Entry& entry);
   void settle(TimePoint now, LockName name, Decisions& out);
   void grant(TimePoint now, Entry& entry, LockName name, const Waiter& to, Decisions& out);
-  void grant_head(TimePoint now, Entry& entry, LockName name, Decisions& out);
-  void revoke_for_head(TimePoint now, LockName name, Entry& entry, Decisions& out);
-  void refuse_head(Entry& entry, LockName name, Decisions& out);
+  static Range room_for(const Entry& entry, const Waiter& waiter);
+  void make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter, Decisions& out);
+  bool ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out);
+  static Decision refusal(LockName name, const Waiter& waiter);
+  void repeat_revokes(LockName name, const Entry& entry, Decision::Kind kind, Decisions& out);
   void end_transition_if_over(LockName name, Entry& entry);
   void schedule(LockName name, Contention& contention, TimePoint at);
   void tick_entry(TimePoint now, LockName name, Entry& entry, Decisions& out);

@@ -57,7 +57,7 @@ TEST_F(LockTableTest, TellsWhoHoldsAndWhoWaitsInWhichOrder) {
   now_ = TimePoint(9s);
   request(1, Mode::shared, 1, mine);
   request(1, Mode::shared, 2, name);
-  const auto all = table_.parties(lock::LockClass::program);
+  const auto all = table_.parties({lock::LockClass::program, 0}, 10);
   ASSERT_EQ(all.size(), 1u);
   ASSERT_EQ(all[0].holders.size(), 1u);
   EXPECT_EQ(all[0].holders[0].lease, lease(3));

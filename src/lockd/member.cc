@@ -308,6 +308,10 @@ Task<Status> Member::leave() {
                  "the lead does not answer; others take the locks over when it misses this one");
 }
 
+ListPage Member::program_locks(const ListQuestion& question) const {
+  return list_locks(state_->groups, state_->now(), question);
+}
+
 MemberStatus Member::status() const {
   const State& s = *state_;
   MemberStatus status;

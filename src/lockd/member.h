@@ -17,6 +17,7 @@
 #include "base/result.h"
 #include "base/task.h"
 #include "base/world.h"
+#include "lockd/listing.h"
 #include "net/transport.h"
 
 namespace plumeria::lockd {
@@ -52,6 +53,8 @@ class Member {
   Task<Status> leave();
 
   MemberStatus status() const;
+  // Of the groups that are here.
+  ListPage program_locks(const ListQuestion& question) const;
 
  private:
   struct State;

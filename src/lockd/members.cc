@@ -1,6 +1,5 @@
 #include "lockd/members.h"
 
-#include <absl/container/btree_set.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -13,7 +12,6 @@
 
 namespace plumeria::lockd {
 
-using lock::LeaseRecord;
 using net::PeerId;
 
 namespace {
@@ -75,17 +73,11 @@ void Members::tick() {
 
 // ---- The roll ----
 
-// Not of programs: these have no locks but the lead's, and report to nobody else.
 void Members::send_roll(PeerId to) {
   lock::Roll roll;
   roll.version = roll_version_;
   roll.layout = groups_.layout();
-  absl::btree_set<LeaseNumber> programs;
-  for (const LeaseRecord& record : term_.view().leases) {
-    if (record.slot == lock::no_slot) programs.insert(record.lease);
-  }
-  std::vector<LeaseNumber> all = groups_.reports().leases();
-  std::erase_if(all, [&programs](LeaseNumber lease) { return programs.contains(lease); });
+  const std::vector<LeaseNumber> all = groups_.reports().leases();
   std::size_t next = 0;
   do {
     roll.leases.clear();

@@ -234,29 +234,8 @@ void LockServer::serve() { state_->serve(); }
 
 Task<Status> LockServer::stop() { return state_->term.end(); }
 
-std::vector<ProgramLock> LockServer::program_locks() const {
-  const State& s = *state_;
-  const TimePoint now = s.world.clock.now();
-  const auto describe = [&](const LockTable::Party& party) {
-    ProgramParty one;
-    one.lease = party.lease;
-    if (const LeaseRecord* record = s.term.view().find(party.lease)) one.label = record->label;
-    one.mode = party.mode;
-    one.is_asked = party.asked_to_keep < party.mode;
-    one.fence = party.fence;
-    if (party.since != TimePoint{}) one.since = now - party.since;
-    return one;
-  };
-  std::vector<ProgramLock> all;
-  for (const LockTable::Parties& parties : s.groups.locks().parties(lock::LockClass::program)) {
-    ProgramLock& lock = all.emplace_back();
-    lock.name = s.groups.called(parties.name);
-    for (const auto& party : parties.holders) lock.holders.push_back(describe(party));
-    for (const auto& party : parties.waiters) lock.waiters.push_back(describe(party));
-  }
-  std::sort(all.begin(), all.end(),
-            [](const ProgramLock& a, const ProgramLock& b) { return a.name < b.name; });
-  return all;
+ListPage LockServer::program_locks(const ListQuestion& question) const {
+  return list_locks(state_->groups, state_->world.clock.now(), question);
 }
 
 const lock::Layout& LockServer::layout() const { return state_->groups.layout(); }

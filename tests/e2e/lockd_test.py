@@ -2,6 +2,7 @@
 """`plumeria lockd`: lock servers that come, go, stop and die while two mounts and programs work."""
 import os
 import signal
+import subprocess
 
 import harness
 from harness import PLUMERIA, run
@@ -116,6 +117,15 @@ class Lockd(harness.Case):
         run(*command)
         self.assertEqual(counter.read_text().strip(), "3")
 
+    def test_the_store_by_its_folder_and_a_unix_socket(self):
+        address = f"unix:{self.world.folder}/lockd"
+        lockd = subprocess.Popen([PLUMERIA, "lockd", "--store", self.server.store, "--listen",
+                                  address, "--foreground"], stderr=subprocess.DEVNULL)
+        self.addCleanup(lockd.wait, 20)
+        self.addCleanup(lockd.terminate)
+        harness.wait_until(lambda: address in self.groups(), 30, "its share")
+        self.work(20)
+
     def test_what_cannot_be(self):
         listen = ["--foreground", "--listen", f"0.0.0.0:{harness.free_port()}"]
         done = run(PLUMERIA, "lockd", "--store", self.server.address, *listen, check=False)
@@ -125,9 +135,10 @@ class Lockd(harness.Case):
         done = run(PLUMERIA, "lockd", "--store", self.server.address, *listen, check=False)
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("--address", done.stderr)
-        done = run(PLUMERIA, "lockd", "--store", self.server.store, "--foreground", check=False)
+        done = run(PLUMERIA, "lockd", "--store", self.world.mkfs("idle"), "--foreground",
+                   check=False)
         self.assertNotEqual(done.returncode, 0)
-        self.assertIn("is a directory", done.stderr)
+        self.assertIn("is not served", done.stderr)
 
 
 if __name__ == "__main__":

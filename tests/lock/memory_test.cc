@@ -1,4 +1,4 @@
-// What a million locks take of the heap at a server with ten thousand clerks.
+// A server with ten thousand clerks: what a million locks take of the heap, many readers, lists.
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 
@@ -72,6 +72,48 @@ TEST_F(MemoryTest, SoIsALockOfAProgramWithItsName) {
     request(from, name, Mode::exclusive);
   });
   EXPECT_LE(bytes, bytes_max);
+}
+
+using ScaleTest = MemoryTest;
+
+TEST_F(ScaleTest, AWriterRevokesThousandsOfReadersWithOneMessageEach) {
+  constexpr std::uint64_t readers = clerks / 2;
+  constexpr LeaseNumber writer{readers + 1}, late_reader{readers + 2};
+  for (std::uint64_t i = 1; i <= readers; ++i) request(LeaseNumber{i}, lock_seven, Mode::shared);
+  request(writer, lock_seven, Mode::exclusive);
+  request(late_reader, lock_seven, Mode::shared);
+  EXPECT_EQ(groups_.revokes(), readers);
+  for (std::uint64_t i = 1; i <= readers; ++i) {
+    ASSERT_EQ(groups_.grants(), readers);
+    groups_.receive(LeaseNumber{i}, epoch, lock::Release{lock_seven, lock::Sequence{1}});
+  }
+  EXPECT_EQ(groups_.locks().mode_of(writer, lock_seven), Mode::exclusive);
+  EXPECT_TRUE(groups_.locks().waits(late_reader, lock_seven));
+  EXPECT_EQ(groups_.revokes(), readers + 1);
+}
+
+TEST_F(ScaleTest, PagesListEveryLockAndEveryHolderOnce) {
+  constexpr std::uint64_t locks = 20'000;
+  const auto program = [](std::uint64_t i) { return LockName{lock::LockClass::program, i}; };
+  request(LeaseNumber{1}, lock_seven, Mode::shared);  // not of a program
+  for (std::uint64_t i = 0; i < locks; ++i) request(LeaseNumber{1}, program(i), Mode::shared);
+  for (std::uint64_t i = 2; i <= clerks; ++i) request(LeaseNumber{i}, program(9), Mode::shared);
+  request(LeaseNumber{2}, program(locks - 1), Mode::exclusive);
+  using Counts = std::pair<std::size_t, std::size_t>;  // locks, holders
+  const auto count = [this](lockd::ListQuestion question) {
+    std::set<std::uint64_t> fences;
+    for (std::size_t found = 0;;) {
+      const lockd::ListPage page = list_locks(groups_, node_.world().clock.now(), question);
+      for (const lockd::ProgramLock& one : page.locks) {
+        found += !one.is_continued;
+        for (const auto& holder : one.holders) EXPECT_TRUE(fences.insert(holder.fence).second);
+      }
+      if (!page.next) return Counts(found, fences.size());
+      question.from = *page.next;
+    }
+  };
+  EXPECT_EQ(count({}), Counts(locks, locks + clerks - 1));
+  EXPECT_EQ(count({.chain_of = 9, .size_max = 10 * clerks}), Counts(2, clerks + 1));
 }
 
 }  // namespace

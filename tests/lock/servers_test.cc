@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <array>
 
 #include "base/async.h"
 #include "base/fault.h"
@@ -311,18 +312,26 @@ TEST_F(ServersTest, AServerThatIsDismissedAgainAndAgainComesBackMoreAndMoreRarel
   EXPECT_EQ(world.server().status().expired, 0u);
 }
 
-TEST_F(ServersTest, AProgramNeedsOnlyTheLead) {
-  ServiceWorld& world = make({.clients = 1, .members = 1, .programs = true});
-  world.network().cut_both("client0", "member0");
-  const LockName name{lock::LockClass::program, 17};
-  const std::uint64_t epoch = world.server().status().epoch;
-  EXPECT_TRUE(acquire(0, name, Mode::exclusive).has_value());
-  world.simulation().run_for(20s);
-  EXPECT_EQ(world.server().status().epoch, epoch);
+TEST_F(ServersTest, LocksOfProgramsAreSpreadAndTheirFencesGrowWhereverTheyMove) {
+  ServiceWorld& world = make({.clients = 2, .members = 1, .programs = true});
+  std::array<std::uint64_t, 40> fences{};
+  const auto take_all = [&](int client) {
+    clerk::Clerk& clerk = world.client(client).clerk();
+    for (std::size_t i = 0; i < fences.size(); ++i) {
+      const LockName name = clerk.program_lock({"t", std::to_string(i)});
+      ASSERT_TRUE(acquire(client, name, Mode::exclusive).has_value());
+      EXPECT_GT(clerk.fence(name), fences[i]);
+      fences[i] = clerk.fence(name);
+    }
+  };
+  take_all(0);
+  EXPECT_GT(world.member(0).program_locks({}).locks.size(), 10u);
+  EXPECT_GT(world.server().program_locks({}).locks.size(), 10u);
   world.crash_member(0);
+  take_all(1);
   world.start_member(0);
   EXPECT_TRUE(run_until([&] { return world.all_take_part(); }, 10s));
-  EXPECT_TRUE(acquire(0, name, Mode::exclusive).has_value());
+  take_all(0);
 }
 
 TEST_F(ServersTest, ARevokeFindsAClerkWhoseConnectionHasBroken) {

@@ -44,18 +44,55 @@ void disturb_a_member(ServiceWorld& world, sim::RandomStream& chance, const std:
   }
 }
 
-// Faults of every kind for a while, then none, and progress is demanded. Returns how long all took.
-Duration random_run(std::uint64_t seed, int rounds) {
-  sim::RandomStream chance(seed * 77 + 1);
+// Any of the clients and other lock servers, at one moment.
+void crash_some(ServiceWorld& world, sim::RandomStream& chance) {
+  for (int i = 0; i < world.members(); ++i) {
+    if (world.member_is_up(i) && chance.chance(1, 2)) world.crash_member(i);
+  }
+  for (int i = 0; i < world.clients(); ++i) {
+    if (chance.chance(1, 2)) continue;
+    world.crash_client(i);
+    world.start_client(i);
+  }
+}
+
+// A request stands behind one of each other clerk at most, and as many grants may be on their way
+// when it is made. An operation may need a request for each one of its own clerk before it. That
+// holds while no request is lost, so not when the servers change.
+void demand_fair_progress(ServiceWorld& world, const ServiceOptions& options, std::uint64_t epoch) {
+  world.take_most_overtaken();
+  world.demand_progress(20, 30s);
+  world.demand_answers(30s);
+  const auto bound = static_cast<std::uint64_t>((options.workers + 1) * options.clients);
+  if (world.server().status().epoch == epoch && world.take_most_overtaken() > bound) {
+    world.simulation().fail("an operation was overtaken too often");
+  }
+}
+
+// 1 to 5 lock servers and 2 to 50 clerks; many of them seldom, because they take long.
+ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& chance) {
   ServiceOptions options;
   options.seed = seed;
   options.clients = 2 + static_cast<int>(chance.below(3));
   options.members = seed % 2 == 0 ? 0 : 1 + static_cast<int>(chance.below(4));
   if (options.members > 0) options.locks = 12;
+  if (chance.chance(1, 50)) {
+    options.clients = 5 + static_cast<int>(chance.below(46));
+    options.workers = 1;
+  }
+  options.programs = chance.chance(1, 5);
+  options.wild_clocks = !options.programs && chance.chance(1, 10);
   options.network.lost = static_cast<std::uint32_t>(chance.below(20'000));
   options.network.doubled = static_cast<std::uint32_t>(chance.below(20'000));
   options.network.reordered = static_cast<std::uint32_t>(chance.below(20'000));
   options.network.delayed_long = static_cast<std::uint32_t>(chance.below(5'000));
+  return options;
+}
+
+// Faults of every kind for a while, then none, and progress is demanded. Returns how long all took.
+Duration random_run(std::uint64_t seed, int rounds) {
+  sim::RandomStream chance(seed * 77 + 1);
+  const ServiceOptions options = choose_cluster(seed, chance);
   ServiceWorld world(options);
   world.set_recovery_failures(30);
   world.start_server();
@@ -66,6 +103,7 @@ Duration random_run(std::uint64_t seed, int rounds) {
     world.simulation().run_for(chance.between(Duration(10ms), Duration(1500ms)));
     const int victim = static_cast<int>(chance.below(static_cast<std::uint64_t>(options.clients)));
     sim::Node& node = world.client(victim).node();
+    if (chance.chance(1, 20)) crash_some(world, chance);
     switch (chance.below(7)) {
       case 0:
         world.crash_client(victim);
@@ -113,13 +151,15 @@ Duration random_run(std::uint64_t seed, int rounds) {
   for (int i = 0; i < options.members; ++i) {
     if (world.member_node(i).paused()) world.member_node(i).resume();
   }
-  world.simulation().run_for(15s);
+  world.simulation().run_for(12s);
   for (int i = 0; i < options.clients; ++i) {
     if (!world.client(i).is_lost()) continue;
     world.crash_client(i);
     world.start_client(i);
   }
-  world.demand_progress(20, 30s);
+  const std::uint64_t epoch = world.server().status().epoch;
+  world.simulation().run_for(3s);
+  demand_fair_progress(world, options, epoch);
   return world.simulation().now();
 }
 
@@ -139,6 +179,9 @@ void run_planted(Fault fault) {
 
 TEST_F(PlantedFaultDeathTest, GrantingBeforeEverybodyHasReportedIsFound) {
   EXPECT_DEATH(run_planted(Fault::gainer_grants_early), "simulation failed");
+}
+TEST_F(PlantedFaultDeathTest, ADiskWithoutAFenceIsFound) {
+  EXPECT_DEATH(run_planted(Fault::no_fence), "a write of a former holder");
 }
 TEST_F(PlantedFaultDeathTest, GrantingWhileARevokeIsOnItsWayIsFound) {
   EXPECT_DEATH(run_planted(Fault::in_transition_ignored), "simulation failed");

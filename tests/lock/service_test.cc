@@ -207,7 +207,7 @@ TEST_F(ServiceTest, ReadersAndAWriterOfOneProgramLockTakeTurns) {
     EXPECT_EQ(world.client(1).clerk().held(name), Mode::shared);
     EXPECT_EQ(world.client(1).clerk().status().downgrades, round);
     EXPECT_EQ(world.client(2).clerk().status().revokes, round - 1);
-    const auto locks = world.server().program_locks();
+    const auto locks = world.server().program_locks({}).locks;
     ASSERT_EQ(locks.size(), 1u);
     EXPECT_EQ(locks[0].name, called);
     EXPECT_EQ(locks[0].holders.size(), 2u);
@@ -226,11 +226,26 @@ TEST_F(ServiceTest, FenceNumbersGrowAcrossARestartOfTheServer) {
   world.start_server();
   EXPECT_TRUE(run_until([&] { return !world.server().status().rebuilding; }, 10s));
   EXPECT_EQ(world.client(0).clerk().fence(name), before);
-  ASSERT_EQ(world.server().program_locks().size(), 1u);
-  EXPECT_EQ(world.server().program_locks()[0].name, called);  // It was told with the report.
+  ASSERT_EQ(world.server().program_locks({}).locks.size(), 1u);
+  EXPECT_EQ(world.server().program_locks({}).locks[0].name,
+            called);  // It was told with the report.
   pin->drop();
   ASSERT_TRUE(acquire(1, name, Mode::exclusive).has_value());
   EXPECT_GT(world.client(1).clerk().fence(name), before);
+}
+
+TEST_F(ServiceTest, ThousandsOfNamesAreKnownAgainAfterARestart) {
+  ServiceWorld& world = make({.clients = 1, .programs = true});
+  for (int i = 0; i < 2500; ++i) {
+    const LockName name = world.client(0).clerk().program_lock({"t", std::to_string(i)});
+    ASSERT_TRUE(acquire(0, name, Mode::shared).has_value());
+  }
+  world.crash_server();
+  world.start_server();
+  world.simulation().run_for(2s);
+  std::set<lock::ProgramName> names;
+  for (const auto& one : world.server().program_locks({}).locks) names.insert(one.name);
+  EXPECT_EQ(names.size(), 2500u);
 }
 
 TEST_F(ServiceTest, AHolderThatDoesNotGiveUpLosesItsLeaseAfterTheDeadline) {
@@ -347,7 +362,7 @@ bool believes_in_a_late_answer(ServiceWorld& world) {
   return believes;
 }
 
-TEST_F(ServiceTest, ALeaseCountsFromBeforeTheRenewalWasSent) {
+TEST_F(ServiceTest, ARenewalAnsweredAfterExpiryIsNotBelieved) {
   ServiceWorld& world = make({.clients = 2});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
   EXPECT_FALSE(believes_in_a_late_answer(world));

@@ -5,18 +5,32 @@
 #include <algorithm>
 
 #include "base/async.h"
+#include "base/fault.h"
 #include "base/number.h"
 #include "lock/view.h"
 
 namespace plumeria::lock_test {
+namespace {
+
+constexpr disk::Segment guarded{1};
+
+sim::SimulationOptions simulation_options(const ServiceOptions& options) {
+  sim::SimulationOptions simulation{.seed = options.seed};
+  if (options.wild_clocks) simulation.drift_ppm_max = 400'000;
+  return simulation;
+}
+
+}  // namespace
 
 ServiceWorld::ServiceWorld(ServiceOptions options)
     : options_(options),
-      simulation_(options.seed),
+      simulation_(simulation_options(options)),
       network_(simulation_, options.network),
       disk_(simulation_, {}),
       server_node_(simulation_.add_node("server")),
-      random_(simulation_.stream("workload")) {
+      random_(simulation_.stream("workload")),
+      fences_on_disk_(options.locks) {
+  disk_.on_change([this](auto) { check_disk(); });
   for (int i = 0; i < options_.members; ++i) {
     others_.emplace_back().node = &simulation_.add_node(absl::StrCat("member", i));
   }
@@ -46,7 +60,7 @@ Task<void> ServiceWorld::bring_up(ServiceWorld* self, bool* up) {
   auto view = lock::decode_view(self->disk_.peek_register(lock::view_register)->value);
   for (const lock::LeaseRecord& record : view->leases) {
     if (std::find(dead.begin(), dead.end(), record.slot) == dead.end()) continue;
-    if (!self->disk_.is_fenced(record.lease)) self->simulation_.fail("replayed before the fence");
+    if (self->lacks_fence(record.lease)) self->simulation_.fail("replayed before the fence");
     self->frozen_.erase(record.lease);
     self->recovered_.insert(record.lease);
   }
@@ -78,7 +92,7 @@ void ServiceWorld::crash_server() {
 }
 
 Task<Status> ServiceWorld::recover(LeaseNumber dead, std::uint32_t slot) {
-  if (!disk_.is_fenced(dead)) simulation_.fail("a log is replayed before its lease is fenced");
+  if (lacks_fence(dead)) simulation_.fail("a log is replayed before its lease is fenced");
   const auto found = disk_.peek_register(lock::view_register);
   auto view = lock::decode_view(found->value);
   const lock::LeaseRecord* record = view->find(dead);
@@ -162,10 +176,45 @@ void ServiceWorld::demand_progress(std::uint64_t more, Duration within) {
   }
 }
 
+void ServiceWorld::demand_answers(Duration within) {
+  stop_workers();
+  const auto is_idle = [](const auto& machine) { return machine->operating_ == 0; };
+  if (!simulation_.run_until([&] { return std::ranges::all_of(machines_, is_idle); }, within)) {
+    simulation_.fail("a request is never answered although the faults have ended");
+  }
+}
+
+// Where the fence is left out on purpose, check_disk() is to find that by what comes of it.
+bool ServiceWorld::lacks_fence(LeaseNumber lease) const {
+  return !disk_.is_fenced(lease) && !planted(Fault::no_fence);
+}
+
+void ServiceWorld::check_disk() {
+  const Bytes bytes = disk_.peek({guarded, 0}, 8 * options_.locks);
+  for (std::uint64_t i = 0; i < options_.locks; ++i) {
+    const auto fence = load<std::uint64_t>(bytes.data() + 8 * i);
+    if (fence < std::exchange(fences_on_disk_[i], fence)) {
+      simulation_.fail("a write of a former holder has landed on that of a later one");
+    }
+  }
+}
+
+void ServiceWorld::check_program_pin(const Machine& machine, const ProgramPin& pin) {
+  if (options_.wild_clocks || !machine.clerk_->usable()) return;
+  for (const auto& other : machines_) {
+    for (const ProgramPin& held : other->program_pins_) {
+      if (&held == &pin || held.name != pin.name || !held.range.overlaps(pin.range)) continue;
+      if (lock::compatible(held.mode, pin.mode) || !other->clerk_->usable()) continue;
+      simulation_.fail(absl::StrCat("clients ", machine.index_, " and ", other->index_,
+                                    " both hold bytes of ", to_string(pin.range)));
+    }
+  }
+}
+
 // No other client that may believe in it has a conflicting pin, and no dead one's lock is touched
 // before its log was replayed.
 void ServiceWorld::check_pin(const Machine& machine, LockName name, Mode mode) {
-  if (!machine.clerk_->usable()) return;
+  if (options_.wild_clocks || !machine.clerk_->usable()) return;
   for (const auto& other : machines_) {
     if (other.get() == &machine || !other->clerk_ || !other->joined_) continue;
     if (other->node_.paused() || !other->clerk_->usable()) continue;
@@ -202,6 +251,7 @@ void Machine::start() {
   options.has_log = !world_.options_.programs;
   clerk_ = std::make_unique<clerk::Clerk>(node_.world(), *transport_, server, options);
   clerk_->set_handler(this);
+  disk_ = world_.disk_.open(node_, sim::Attachment::outside);
   scope_ = std::make_unique<TaskScope>();
   node_.deliver(node_.life(), [this] {
     scope_->spawn(join(this));
@@ -223,6 +273,9 @@ void Machine::crash() {
   node_.crash();
   pins_.clear();  // The frames that go now drop theirs.
   scope_.reset();
+  program_pins_.clear();
+  operating_ = 0;
+  disk_.reset();
   clerk_.reset();
   transport_.reset();
   leaving_.clear();
@@ -249,8 +302,56 @@ Task<void> Machine::work(Machine* self) {
     LockName second{lock::LockClass::inode, random.below(locks)};
     if (second < first) std::swap(first, second);
     const Mode mode = random.chance(1, 2) ? Mode::shared : Mode::exclusive;
-    Task<void> operation = operate(self, first, second, mode);
+    Task<void> operation = self->world_.options_.programs
+                               ? operate_as_program(self, first.number, mode)
+                               : operate(self, first, second, mode);
+    ++self->operating_;
     co_await operation;
+    --self->operating_;
+  }
+}
+
+// Takes a lock of programs or some of its bytes, holds that a while, drops it.
+Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode mode) {
+  sim::RandomStream& random = self->world_.random_;
+  clerk::Clerk& clerk = *self->clerk_;
+  ServiceWorld::ProgramPin wanted{clerk.program_lock({"t", absl::StrCat(number)}), {}, mode};
+  const bool is_try = random.chance(1, 10);
+  Result<clerk::Pin> whole;
+  Result<clerk::RangePin> part;
+  if (random.chance(1, 4)) {
+    auto taking = is_try ? clerk.try_acquire(wanted.name, mode) : clerk.acquire(wanted.name, mode);
+    whole = co_await taking;
+  } else {
+    wanted.range.first = random.below(200'000);
+    wanted.range.last = wanted.range.first + random.below(50'000);
+    auto taking = clerk.ranges().acquire(wanted.name, wanted.range, mode, is_try);
+    part = co_await taking;
+  }
+  if (!whole || !part) {
+    const Error error = whole ? part.error() : whole.error();
+    if (error.code == Errc::lost || (error.code == Errc::again && is_try)) co_return;
+    self->world_.simulation_.fail(error.message());
+  }
+  const auto pin = self->program_pins_.insert(self->program_pins_.end(), wanted);
+  self->world_.check_program_pin(*self, *pin);
+  Task<void> holding = sleep_for(self->node_.world(), random.between(1us, 5ms));
+  co_await holding;
+  self->world_.check_program_pin(*self, *pin);
+  self->program_pins_.erase(pin);
+  ++self->operations_;
+}
+
+// Without a look at the lease: to refuse it is the disk's duty.
+Task<void> Machine::write_fence(Machine* self, LockName name, std::uint64_t fence) {
+  Writer writer;
+  writer.put(fence);
+  Task<Status> writing =
+      self->disk_->write({guarded, 8 * name.number}, SharedBytes(writer.take()),
+                         self->clerk_->membership().lease, disk::Durability::logged);
+  const Status written = co_await writing;
+  if (!written && written.error().code != Errc::fenced) {
+    self->world_.simulation_.fail(written.error().message());
   }
 }
 
@@ -262,6 +363,8 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
   if (second != first && random.chance(1, 3)) names.push_back(second);
   bool refused = false;
   for (LockName name : names) {
+    std::set<std::uint64_t>& grants = self->world_.grants_used_[name];
+    const std::uint64_t grants_before = grants.size();
     const bool is_try = random.chance(1, 10);
     Task<Result<clerk::Pin>> taking =
         is_try ? self->clerk_->try_acquire(name, mode) : self->clerk_->acquire(name, mode);
@@ -272,6 +375,9 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
     }
     refused = !pin.has_value();
     if (refused) break;
+    std::uint64_t& most = self->world_.most_overtaken_;
+    most = std::max(most, grants.size() - grants_before);
+    grants.insert(self->clerk_->fence(name));
     auto leaving = self->giving_up_.find(name);
     if (leaving != self->giving_up_.end() && !lock::covers(leaving->second, mode)) {
       self->world_.simulation_.fail("a pin was given while the lock is given up");
@@ -281,7 +387,12 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
     self->world_.check_pin(*self, name, mode);
   }
   Task<void> holding = sleep_for(self->node_.world(), random.between(1us, 5ms));
+  const std::uint64_t fence = self->clerk_->fence(first);
   if (!pins.empty()) co_await holding;
+  if (!pins.empty() && mode == Mode::exclusive && random.chance(1, 8)) {
+    Task<void> writing = write_fence(self, first, fence);
+    co_await writing;
+  }
   for (clerk::Pin& pin : pins) {
     self->world_.check_pin(*self, pin.name(), mode);
     auto& held = self->pins_[pin.name()];

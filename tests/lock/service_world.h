@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <list>
 #include <map>
 #include <memory>
 #include <set>
@@ -10,6 +11,7 @@
 #include <vector>
 
 #include "clerk/clerk.h"
+#include "clerk/ranges.h"
 #include "lockd/member.h"
 #include "lockd/server.h"
 #include "sim/disk.h"
@@ -30,7 +32,9 @@ struct ServiceOptions {
   std::uint64_t locks = 5;
   Duration lease = 2s;
   bool in_process = false;
-  bool programs = false;  // the clients have no logs
+  bool programs =
+      false;  // the clients have no logs, and work on locks of programs and their ranges
+  bool wild_clocks = false;  // far beyond the configured ratio: only the fence is promised
   sim::NetworkOptions network;
 };
 
@@ -75,6 +79,11 @@ class ServiceWorld final : public lockd::Recoverer {
   std::uint64_t operations(int index) const;
   // Runs until every client has done `more` operations from now on; fails the run otherwise.
   void demand_progress(std::uint64_t more, Duration within);
+  // Stops the workers, and runs until each of their requests is answered; fails the run otherwise.
+  void demand_answers(Duration within);
+  // The most grants of one lock that were used while one operation waited for it, since the last
+  // call.
+  std::uint64_t take_most_overtaken() { return std::exchange(most_overtaken_, 0); }
 
   sim::Simulation& simulation() { return simulation_; }
   sim::SimNetwork& network() { return network_; }
@@ -92,6 +101,14 @@ class ServiceWorld final : public lockd::Recoverer {
   const OtherServer& other(int index) const { return others_.at(static_cast<std::size_t>(index)); }
   static Task<void> bring_up(ServiceWorld* self, bool* up);
   void check_pin(const Machine& machine, LockName name, Mode mode);
+  struct ProgramPin {
+    LockName name;
+    lock::Range range;
+    Mode mode = Mode::none;
+  };
+  void check_program_pin(const Machine& machine, const ProgramPin& pin);
+  bool lacks_fence(LeaseNumber lease) const;
+  void check_disk();
 
   ServiceOptions options_;
   sim::Simulation simulation_;
@@ -110,6 +127,10 @@ class ServiceWorld final : public lockd::Recoverer {
   // Locks of clients that have died, until their lease is recovered.
   std::map<LeaseNumber, std::map<LockName, Mode>> frozen_;
   std::set<LeaseNumber> recovered_;
+  // Each lock guards eight bytes of the disk, where its exclusive holders write their fence number.
+  std::vector<std::uint64_t> fences_on_disk_;
+  std::map<LockName, std::set<std::uint64_t>> grants_used_;
+  std::uint64_t most_overtaken_ = 0;
 };
 
 class Machine final : public clerk::RevokeHandler {
@@ -140,13 +161,18 @@ class Machine final : public clerk::RevokeHandler {
   static Task<void> join(Machine* self);
   static Task<void> work(Machine* self);
   static Task<void> operate(Machine* self, LockName first, LockName second, Mode mode);
+  static Task<void> operate_as_program(Machine* self, std::uint64_t number, Mode mode);
+  static Task<void> write_fence(Machine* self, LockName name, std::uint64_t fence);
 
   ServiceWorld& world_;
   const int index_;
   sim::Node& node_;
   std::unique_ptr<sim::SimTransport> transport_;
   std::unique_ptr<clerk::Clerk> clerk_;
+  std::unique_ptr<disk::VirtualDisk> disk_;
   std::unique_ptr<TaskScope> scope_;
+  std::list<ServiceWorld::ProgramPin> program_pins_;
+  int operating_ = 0;
   std::map<LockName, std::multiset<Mode>> pins_;
   std::map<LockName, Mode> leaving_;    // revokes under way and what they keep
   std::map<LockName, Mode> giving_up_;  // of these, those that write back
