@@ -1,5 +1,6 @@
 #include "clerk/locks.h"
 
+#include <limits>
 #include <utility>
 
 #include "base/check.h"
@@ -14,6 +15,8 @@ ClerkCoreOptions core_options(const ClerkOptions& options) {
   core.linger_max = options.linger_max;
   core.locks_max = options.locks_max;
   core.unused_max = options.unused_max;
+  // Locks of programs never sleep: to look for some that could would only cost time.
+  if (!options.has_log) core.awake_max = std::numeric_limits<std::size_t>::max();
   return core;
 }
 
