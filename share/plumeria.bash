@@ -17,7 +17,7 @@ _plumeria_options() {
     "snapshot delete") echo "--tls --timeout" ;;
     "snapshot mount") echo "--tls -o --cache-size --timeout $daemon" ;;
     status) echo "--tls --json" ;;
-    lock) echo "--tls --store --table --timeout --try" ;;
+    lock) echo "--tls --store --table --range --timeout --try" ;;
     locks) echo "--tls --table --json" ;;
     who) echo "--tls --store --table" ;;
     fsck) echo "--findings --repair --snapshot" ;;
@@ -52,7 +52,7 @@ _plumeria_value() {
       ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
-      --files | --size | --threads | --count | --days) ;;
+      --files | --size | --threads | --count | --days | --range) ;;
     *) return 1 ;;
   esac
 }

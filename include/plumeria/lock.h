@@ -20,7 +20,7 @@
  * first is still true.
  *
  * Errors   Functions return 0 or a number of errno.h:
- *            EINVAL        a name, table, mode, address or TLS folder that cannot be
+ *            EINVAL        a name, table, mode, range, address or TLS folder that cannot be
  *            EBUSY         a try: somebody uses the lock
  *            ETIMEDOUT     the lock was not free in time, or nobody answered
  *            EINTR         a signal handler has run while this thread waited
@@ -84,6 +84,9 @@ typedef struct plumeria_lock_request {
   void* context;
   /* Called once when neither handler nor acquired() will be called (again), also after errors. */
   void (*forget)(void* context);
+  /* Only `length` bytes from `offset` on; length 0: all from there on. Unless set: the whole lock.
+   * Holders conflict only where their bytes overlap. */
+  uint64_t offset, length;
 } plumeria_lock_request;
 
 /* Connects to HOST:PORT or unix:PATH (NULL: the environment's PLUMERIA_STORE) and gets a lease. */
@@ -104,7 +107,7 @@ int plumeria_lock_acquire_later(plumeria_lock_client* client, const plumeria_loc
 /* Callbacks come on one thread of the client, one after the other. They may take their time, and
  * wait (also for locks); the lease is renewed meanwhile. */
 
-/* The number of this grant: greater than that of every earlier one, of whatever lock of the store.
+/* The number of this grant: greater than that of every earlier one of this lock.
  * What is written to under the lock can refuse a smaller number than it has seen. */
 uint64_t plumeria_lock_fence(const plumeria_lock* lock);
 /* 0: nobody else can have it now. Else EAGAIN (suspended) or ESTALE. */

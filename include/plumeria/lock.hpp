@@ -4,6 +4,7 @@
 //   plumeria::locks::Client client("192.0.2.1:7411");
 //   auto lock = client.acquire("nightly-backup");              // waits
 //   auto other = client.try_acquire("config", Mode::shared);   // or std::nullopt
+//   auto page = client.acquire({"index", 8192, 4096});         // 4096 bytes of it
 //   Lock third = co_await client.later("x");                   // in any kind of coroutine
 //
 // Errors: std::system_error with the numbers that plumeria/lock.h lists; "refused" and "too late"
@@ -43,6 +44,16 @@ enum class Event {
 inline std::system_error error_of(int number, const std::string& what) {
   return std::system_error(number, std::generic_category(), what);
 }
+
+// What is to be locked: a name, or `count` of its bytes from `first` on (0: all from there on).
+struct Target {
+  Target(const char* whole) : name(whole) {}
+  Target(std::string of, std::uint64_t first = 0, std::uint64_t count = 0)
+      : name(std::move(of)), offset(first), length(count) {}
+
+  std::string name;
+  std::uint64_t offset = 0, length = 0;
+};
 
 // What a callback may do with the lock that it is told of.
 class LockInUse {
@@ -90,41 +101,41 @@ class Client {
   Client& operator=(const Client&) = delete;
 
   // Waits as long as it takes, signals or not; throws ECANCELED when `stop` is requested.
-  Lock acquire(const std::string& name, Mode mode = Mode::exclusive, Handler handler = {},
+  Lock acquire(const Target& target, Mode mode = Mode::exclusive, Handler handler = {},
                std::stop_token stop = {}, const std::string& table = {}) {
     const std::unique_ptr<plumeria_lock_stop, void (*)(plumeria_lock_stop*)> ending(
         stop.stop_possible() ? plumeria_lock_stop_new() : nullptr, plumeria_lock_stop_free);
-    if (stop.stop_possible() && ending == nullptr) throw error_of(errno, name);
+    if (stop.stop_possible() && ending == nullptr) throw error_of(errno, target.name);
     const std::stop_callback on_stop(stop, [&ending] { plumeria_lock_stop_now(ending.get()); });
     plumeria_lock* lock = nullptr;
     int error = EINTR;
     while (error == EINTR) {
-      error = ask(name, mode, handler, PLUMERIA_LOCK_FOR_EVER, ending.get(), table, &lock);
+      error = ask(target, mode, handler, PLUMERIA_LOCK_FOR_EVER, ending.get(), table, &lock);
     }
-    if (error != 0) throw error_of(error, name);
+    if (error != 0) throw error_of(error, target.name);
     return Lock(lock);
   }
 
   // Nothing: somebody uses it.
-  std::optional<Lock> try_acquire(const std::string& name, Mode mode = Mode::exclusive,
+  std::optional<Lock> try_acquire(const Target& target, Mode mode = Mode::exclusive,
                                   Handler handler = {}, const std::string& table = {}) {
-    return ask_with_patience(name, mode, handler, PLUMERIA_LOCK_TRY, table);
+    return ask_with_patience(target, mode, handler, PLUMERIA_LOCK_TRY, table);
   }
 
   // Nothing: it was not to be had in time. A signal whose handler runs ends the wait: EINTR.
-  std::optional<Lock> acquire_for(std::chrono::milliseconds patience, const std::string& name,
+  std::optional<Lock> acquire_for(std::chrono::milliseconds patience, const Target& target,
                                   Mode mode = Mode::exclusive, Handler handler = {},
                                   const std::string& table = {}) {
-    if (patience.count() <= 0) return try_acquire(name, mode, std::move(handler), table);
+    if (patience.count() <= 0) return try_acquire(target, mode, std::move(handler), table);
     const auto most = std::chrono::milliseconds(std::numeric_limits<int>::max());
-    return ask_with_patience(name, mode, handler,
+    return ask_with_patience(target, mode, handler,
                              static_cast<int>(std::min(patience, most).count()), table);
   }
 
   // `co_await client.later(name)` is a Lock, or throws.
-  auto later(std::string name, Mode mode = Mode::exclusive, Handler handler = {},
+  auto later(Target target, Mode mode = Mode::exclusive, Handler handler = {},
              std::string table = {}) {
-    return Later(*this, std::move(name), mode, std::move(handler), std::move(table));
+    return Later(*this, std::move(target), mode, std::move(handler), std::move(table));
   }
 
  private:
@@ -133,10 +144,12 @@ class Client {
     std::function<void(int error, plumeria_lock* lock)> acquired;
   };
 
-  static plumeria_lock_request request_of(const std::string& name, Mode mode, int patience_ms,
+  static plumeria_lock_request request_of(const Target& target, Mode mode, int patience_ms,
                                           const std::string& table, Context* context) {
     plumeria_lock_request request{};
-    request.name = name.c_str();
+    request.name = target.name.c_str();
+    request.offset = target.offset;
+    request.length = target.length;
     request.table = table.empty() ? nullptr : table.c_str();
     request.mode = static_cast<int>(mode);
     request.patience_ms = patience_ms;
@@ -150,28 +163,28 @@ class Client {
     return request;
   }
 
-  int ask(const std::string& name, Mode mode, const Handler& handler, int patience_ms,
+  int ask(const Target& target, Mode mode, const Handler& handler, int patience_ms,
           plumeria_lock_stop* stop, const std::string& table, plumeria_lock** lock) {
     Context* const context = handler ? new Context{handler, {}} : nullptr;
-    plumeria_lock_request request = request_of(name, mode, patience_ms, table, context);
+    plumeria_lock_request request = request_of(target, mode, patience_ms, table, context);
     request.stop = stop;
     return plumeria_lock_acquire(client_, &request, lock);
   }
 
-  std::optional<Lock> ask_with_patience(const std::string& name, Mode mode, const Handler& handler,
+  std::optional<Lock> ask_with_patience(const Target& target, Mode mode, const Handler& handler,
                                         int patience_ms, const std::string& table) {
     plumeria_lock* lock = nullptr;
-    const int error = ask(name, mode, handler, patience_ms, nullptr, table, &lock);
+    const int error = ask(target, mode, handler, patience_ms, nullptr, table, &lock);
     if (error == EBUSY || error == ETIMEDOUT) return std::nullopt;
-    if (error != 0) throw error_of(error, name);
+    if (error != 0) throw error_of(error, target.name);
     return Lock(lock);
   }
 
   class Later {
    public:
-    Later(Client& client, std::string name, Mode mode, Handler handler, std::string table)
+    Later(Client& client, Target target, Mode mode, Handler handler, std::string table)
         : client_(client),
-          name_(std::move(name)),
+          target_(std::move(target)),
           table_(std::move(table)),
           mode_(mode),
           handler_(std::move(handler)) {}
@@ -185,7 +198,7 @@ class Client {
                         waiter.resume();
                       }};
       const plumeria_lock_request request =
-          request_of(name_, mode_, PLUMERIA_LOCK_FOR_EVER, table_, context);
+          request_of(target_, mode_, PLUMERIA_LOCK_FOR_EVER, table_, context);
       const int error = plumeria_lock_acquire_later(
           client_.client_, &request, [](void* which, int result, plumeria_lock* lock) {
             static_cast<Context*>(which)->acquired(result, lock);
@@ -195,13 +208,14 @@ class Client {
       return false;
     }
     Lock await_resume() {
-      if (error_ != 0) throw error_of(error_, name_);
+      if (error_ != 0) throw error_of(error_, target_.name);
       return Lock(lock_);
     }
 
    private:
     Client& client_;
-    const std::string name_, table_;
+    const Target target_;
+    const std::string table_;
     const Mode mode_;
     Handler handler_;
     int error_ = 0;

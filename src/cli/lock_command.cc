@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/number.h"
 #include "clerk/clerk.h"
+#include "clerk/program_pin.h"
 #include "cli/command.h"
 #include "cli/contact.h"
 #include "cli/lock_store.h"
@@ -30,7 +31,7 @@ constexpr Duration try_patience = 10s;  // for any answer at all
 constexpr int exit_late = 8;            // of this command alone: --timeout has passed
 
 struct Arguments {
-  std::string store, table{default_table}, name, mode;
+  std::string store, table{default_table}, name, mode, range;
   std::optional<double> patience_seconds;
   bool is_try = false;
   std::vector<std::string> command;
@@ -59,8 +60,8 @@ class Holder final : public clerk::RevokeHandler {
     Result<clerk::Membership> joined = co_await clerk_.join(join_patience);
     is_joined_ = joined.has_value();
     if (!joined) co_return static_cast<int>(complain(joined.error()));
-    Task<Result<clerk::Pin>> acquiring = acquire();
-    Result<clerk::Pin> pin = co_await acquiring;
+    Task<Result<clerk::ProgramPin>> acquiring = acquire();
+    Result<clerk::ProgramPin> pin = co_await acquiring;
     int code = 0;
     if (signal_ != 0) {
       code = 128 + signal_;
@@ -94,7 +95,7 @@ class Holder final : public clerk::RevokeHandler {
   }
   bool is_try() const { return arguments_.is_try || arguments_.patience_seconds == 0.0; }
 
-  Task<Result<clerk::Pin>> acquire() {
+  Task<Result<clerk::ProgramPin>> acquire() {
     const lock::ProgramName called{arguments_.table, arguments_.name};
     const lock::LockName name = clerk_.program_lock(called);
     const lock::Mode mode =
@@ -109,7 +110,7 @@ class Holder final : public clerk::RevokeHandler {
       co_await changed_.next();
       if (timer != TimerId::none) world_.executor.cancel(timer);
     }
-    if (answer_ && *answer_) fence_ = clerk_.fence(name);
+    if (answer_ && *answer_) fence_ = (*answer_)->fence;
     if (answer_ && !*answer_ && answer_->error().code != Errc::again) {
       co_return fail(answer_->error());
     }
@@ -120,9 +121,10 @@ class Holder final : public clerk::RevokeHandler {
   }
 
   Task<void> wait_for_lock(lock::LockName name, lock::Mode mode) {
-    Task<Result<clerk::Pin>> waiting =
-        is_try() ? clerk_.try_acquire(name, mode) : clerk_.acquire(name, mode);
-    Result<clerk::Pin> pin = co_await waiting;
+    const clerk::ProgramWish wish{name, mode, lock::parse_range(arguments_.range)};
+    Task<Result<clerk::ProgramPin>> waiting =
+        clerk::pin_for_program(clerk_, wish, is_try(), /*request=*/1);
+    Result<clerk::ProgramPin> pin = co_await waiting;
     answer_.emplace(std::move(pin));
     changed_.notify_all();
   }
@@ -209,7 +211,7 @@ class Holder final : public clerk::RevokeHandler {
   clerk::Clerk clerk_;
   os::ChildCommand child_;
   Event changed_;
-  std::optional<Result<clerk::Pin>> answer_;
+  std::optional<Result<clerk::ProgramPin>> answer_;
   std::uint64_t fence_ = 0;
   int signal_ = 0;
   bool is_joined_ = false, is_suspended_ = false, is_lost_ = false;
@@ -261,6 +263,13 @@ void add_lock(CLI::App& app, Exit& exit) {
       ->required()
       ->type_name("");
   add_lock_options(*command, arguments->store, arguments->table);
+  command
+      ->add_option("--range", arguments->range,
+                   "only these bytes of it; FIRST- is all from FIRST on")
+      ->check([](const std::string& text) {
+        return lock::parse_range(text) ? "" : "a range is written like 0-4095, or 4096-";
+      })
+      ->type_name("FIRST-LAST");
   auto* timeout = command
                       ->add_option("--timeout", arguments->patience_seconds,
                                    "how long to wait for the lock (default: for ever)")

@@ -76,6 +76,10 @@ int read_request(const plumeria_lock_request& from, const std::shared_ptr<Contex
   to.name.table = from.table != nullptr ? from.table : default_table;
   if (!lock::is_valid(to.name)) return EINVAL;
   if (from.mode == PLUMERIA_LOCK_SHARED) to.mode = lock::Mode::shared;
+  if (from.offset != 0 || from.length != 0) {
+    to.range = {from.offset, from.length == 0 ? lock::last_byte : from.offset + (from.length - 1)};
+    if (to.range->last < to.range->first) return EINVAL;
+  }
   to.patience_ms = from.patience_ms;
   if (from.handler == nullptr) return 0;
   to.handler = [context](Held& held, int event) {

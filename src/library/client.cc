@@ -11,7 +11,7 @@
 
 namespace plumeria::library {
 
-using clerk::Pin;
+using clerk::ProgramPin;
 using lock::LockName;
 using lock::Mode;
 using os::Monitor;
@@ -33,17 +33,16 @@ clerk::ClerkOptions clerk_options(const std::string& label) {
   return options;
 }
 
+int event_for(Mode keep) {
+  return keep == Mode::none ? PLUMERIA_LOCK_REVOKE : PLUMERIA_LOCK_DOWNGRADE;
+}
+
 }  // namespace
 
 // ---- One hold ----
 
-Held::Held(std::shared_ptr<Client> client, Pin pin, std::uint64_t fence, std::uint64_t term,
-           Handler handler)
-    : client_(std::move(client)),
-      pin_(std::move(pin)),
-      fence_(fence),
-      term_(term),
-      handler_(std::move(handler)) {}
+Held::Held(std::shared_ptr<Client> client, ProgramPin pin, std::uint64_t term, Handler handler)
+    : client_(std::move(client)), pin_(std::move(pin)), term_(term), handler_(std::move(handler)) {}
 
 int Held::check() {
   const Monitor::Guard guard(client_->monitor_);
@@ -54,7 +53,7 @@ int Held::check() {
 int Held::downgrade() {
   const Monitor::Guard guard(client_->monitor_);
   if (!pin_ || !client_->is_of_now(term_)) return ESTALE;
-  if (pin_.mode() == Mode::exclusive) client_->term_->clerk.weaken(pin_);
+  clerk::weaken(client_->term_->clerk, pin_);
   return 0;
 }
 
@@ -184,20 +183,24 @@ Task<void> Client::end(std::function<void()> done) {
 
 // ---- Calls ----
 
-std::shared_ptr<Held> Client::make_held(Pin pin, Handler handler) {
+std::shared_ptr<Held> Client::make_held(ProgramPin pin, Handler handler) {
   const LockName name = pin.name();
-  const Mode mode = pin.mode();
-  auto held = std::make_shared<Held>(shared_from_this(), std::move(pin), term_->clerk.fence(name),
-                                     term_->number, std::move(handler));
+  const Mode mode = pin.whole.mode();
+  auto held =
+      std::make_shared<Held>(shared_from_this(), std::move(pin), term_->number, std::move(handler));
   if (!held->handler_) return held;
   Held*& first = listening_[name];
   held->next_ = first;
   if (first != nullptr) first->previous_ = held.get();
   first = held.get();
+  if (held->pin_.part) {
+    held->pin_.part.when_wanted([this, &told = *held](Mode keep) { tell(told, event_for(keep)); });
+    return held;
+  }
   // The revoke may have come before the lock.
   const auto wanted = wanted_.find(name);
   if (wanted != wanted_.end() && !lock::covers(wanted->second, mode)) {
-    tell(*held, wanted->second == Mode::none ? PLUMERIA_LOCK_REVOKE : PLUMERIA_LOCK_DOWNGRADE);
+    tell(*held, event_for(wanted->second));
   }
   return held;
 }
@@ -219,7 +222,8 @@ std::shared_ptr<Held> Client::acquire_now(const Request& request) {
   const LockName name = lock::lock_of(request.name);
   const Monitor::Guard guard(monitor_);
   if (term_ == nullptr || is_closing_) return nullptr;
-  std::optional<Pin> pin = term_->clerk.try_local(name, request.mode);
+  std::optional<ProgramPin> pin =
+      clerk::pin_if_kept(term_->clerk, {name, request.mode, request.range});
   return pin ? make_held(std::move(*pin), request.handler) : nullptr;
 }
 
@@ -265,9 +269,9 @@ Task<void> Client::serve(std::shared_ptr<Call> call) {
     Term* const term = term_.get();
     ++term->users;
     const LockName name = term->clerk.program_lock(call->request.name);
-    Task<Result<Pin>> asking =
-        term->clerk.acquire_until_cancelled(name, call->request.mode, is_try, call->number);
-    Result<Pin> pin = co_await asking;
+    Task<Result<ProgramPin>> asking = clerk::pin_for_program(
+        term->clerk, {name, call->request.mode, call->request.range}, is_try, call->number);
+    Result<ProgramPin> pin = co_await asking;
     --term->users;
     if (term != term_.get()) {  // It was lost meanwhile, whatever the answer was.
       if (pin) pin->drop();
@@ -312,9 +316,8 @@ void Client::revoke_begins(LockName name, Mode keep) {
   wanted_[name] = keep;
   const auto first = listening_.find(name);
   if (first == listening_.end()) return;
-  const int event = keep == Mode::none ? PLUMERIA_LOCK_REVOKE : PLUMERIA_LOCK_DOWNGRADE;
   for (Held* held = first->second; held != nullptr; held = held->next_) {
-    if (!lock::covers(keep, held->pin_.mode())) tell(*held, event);
+    if (!lock::covers(keep, held->pin_.whole.mode())) tell(*held, event_for(keep));
   }
 }
 

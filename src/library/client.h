@@ -22,6 +22,7 @@
 
 #include "base/async.h"
 #include "clerk/clerk.h"
+#include "clerk/program_pin.h"
 #include "lock/program_name.h"
 #include "os/asio_transport.h"
 #include "os/guest_threads.h"
@@ -39,18 +40,18 @@ using Handler = std::function<void(Held& held, int event)>;
 struct Request {
   lock::ProgramName name;
   lock::Mode mode = lock::Mode::exclusive;
-  int patience_ms = 0;  // as in lock.h
-  Handler handler;      // or none
+  std::optional<lock::Range> range;  // none: the lock as a whole
+  int patience_ms = 0;               // as in lock.h
+  Handler handler;                   // or none
 };
 
 // One hold on one lock, also after its end. Made by the client.
 class Held : public std::enable_shared_from_this<Held> {
  public:
-  Held(std::shared_ptr<Client> client, clerk::Pin pin, std::uint64_t fence, std::uint64_t term,
-       Handler handler);
+  Held(std::shared_ptr<Client> client, clerk::ProgramPin pin, std::uint64_t term, Handler handler);
   ~Held() { (void)release(); }
 
-  std::uint64_t fence() const { return fence_; }
+  std::uint64_t fence() const { return pin_.fence; }
   int check();
   int downgrade();
   int release();
@@ -58,9 +59,9 @@ class Held : public std::enable_shared_from_this<Held> {
  private:
   friend class Client;
   const std::shared_ptr<Client> client_;
-  clerk::Pin pin_;                              // this and the links under the monitor
+  clerk::ProgramPin pin_;                       // this and the links under the monitor
   Held *next_ = nullptr, *previous_ = nullptr;  // of those who listen
-  const std::uint64_t fence_, term_;
+  const std::uint64_t term_;
   const Handler handler_;
   std::atomic<bool> is_released_ = false;
 };
@@ -115,7 +116,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   Task<void> end(std::function<void()> done);
   Task<void> serve(std::shared_ptr<Call> call);
   void answer(Call& call, int error, std::shared_ptr<Held> held);
-  std::shared_ptr<Held> make_held(clerk::Pin pin, Handler handler);
+  std::shared_ptr<Held> make_held(clerk::ProgramPin pin, Handler handler);
   void cancel_under_monitor(Call& call, int error);
   void tell(Held& held, int event);
   void tell_all(int event);

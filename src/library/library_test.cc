@@ -144,6 +144,44 @@ TEST_F(LibraryTest, ATryGetsWhatIsOnlyKept) {
   EXPECT_TRUE(a.try_acquire("x", Mode::shared).has_value());
 }
 
+TEST_F(LibraryTest, RangesConflictWhereTheyOverlapAndWithTheWholeLock) {
+  {
+    const Lock front = a.acquire({"x", 0, 100}), back = b.acquire({"x", 100, 0});
+    EXPECT_TRUE(front.is_held());
+    for (Client* client : {&a, &b}) {
+      EXPECT_FALSE(client->try_acquire({"x", 99, 1}, Mode::shared).has_value());
+      EXPECT_FALSE(client->try_acquire("x", Mode::shared).has_value());
+    }
+  }
+  const Lock whole = a.acquire("x", Mode::shared);
+  EXPECT_FALSE(a.try_acquire({"x", 5, 1}).has_value());
+  EXPECT_TRUE(b.acquire({"x", 5, 1}, Mode::shared).is_held());
+  EXPECT_FALSE(b.acquire_for(20ms, {"x", 5, 1}).has_value());
+  wait_until([&] { return service.waiting() == 0; });
+  EXPECT_THROW(a.acquire({"x", ~0ull, 2}), std::system_error);
+}
+
+TEST_F(LibraryTest, OneGrantServesAllRangesUntilSomebodyAsks) {
+  for (std::uint64_t i = 0; i < 100; ++i) a.acquire({"x", i * 4096, 4096});
+  EXPECT_EQ(service.grants(), 1u);
+}
+
+TEST_F(LibraryTest, OnlyTheRangeThatIsInTheWayIsAsked) {
+  Events asked, beside;
+  const Lock other = a.acquire({"x", 100, 100}, Mode::exclusive, beside.handler());
+  Lock held = a.acquire({"x", 0, 100}, Mode::exclusive, asked.handler());
+  std::thread asker([&] {
+    b.acquire({"x", 90, 10}, Mode::shared);
+    EXPECT_GT(b.acquire({"x", 0, 10}).fence(), held.fence());
+  });
+  asked.wait_for(1);
+  EXPECT_TRUE(held.downgrade());
+  EXPECT_THAT(asked.wait_for(2), ElementsAre(Event::downgrade, Event::revoke));
+  EXPECT_TRUE(held.release());
+  asker.join();
+  EXPECT_THAT(beside.wait_for(0), ElementsAre());
+}
+
 TEST_F(LibraryTest, AWaitThatWasTooLongLeavesNothing) {
   const Lock held = a.acquire("x");
   EXPECT_FALSE(b.acquire_for(50ms, "x").has_value());

@@ -109,6 +109,23 @@ class Locks(harness.Case):
         self.assertLess(fence, int(second.stdout.readline()))
         self.assertEqual(self.server.status()["server"]["expired"], 0)
 
+    def test_ranges(self):
+        front = self.holder("exclusive", "n", "sleep 100", "--range", "0-99")
+        self.assertEqual([h["range"] for h in self.lock("n")["holders"]], ["0-"])
+        back = self.holder("exclusive", "n", "sleep 100", "--range", "100-199")
+        self.assertEqual([h["range"] for h in self.lock("n")["holders"]], ["0-99", "100-"])
+        for options, code in ([], 3), (["--range", "199-"], 3), (["--range", "200-"], 0):
+            done = self.run_lock("shared", "n", *options, "--try", "--", "true")
+            self.assertEqual(done.returncode, code, options)
+        for wrong in "", "5", "5-4", "1-2-3", "a-", f"0-{2 ** 64}":
+            done = self.run_lock("shared", "n", "--range", wrong, "--", "true")
+            self.assertEqual(done.returncode, 2, wrong)
+        waiter = self.waiter("shared", "n", "true", "--range", "50-59")
+        self.assertIn("waits shared bytes 50-59 ", self.who("n"))
+        front.terminate()
+        self.assertGreater(int(waiter.stdout.readline()), back.fence)
+        self.assertIsNone(back.poll())
+
     def test_patience(self):
         holder = self.holder("exclusive", "n")
         began = time.monotonic()

@@ -2,6 +2,7 @@
 """libplumeria-lock in real processes that are stopped, and with a server that dies."""
 import ctypes
 import errno
+import json
 import os
 import pathlib
 import signal
@@ -20,7 +21,8 @@ HANDLER = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int)
 class Request(ctypes.Structure):
     _fields_ = [("name", ctypes.c_char_p), ("table", ctypes.c_char_p), ("mode", ctypes.c_int),
                 ("patience_ms", ctypes.c_int), ("stop", ctypes.c_void_p), ("handler", HANDLER),
-                ("context", ctypes.c_void_p), ("forget", ctypes.c_void_p)]
+                ("context", ctypes.c_void_p), ("forget", ctypes.c_void_p),
+                ("offset", ctypes.c_uint64), ("length", ctypes.c_uint64)]
 
 
 def say(*words):
@@ -94,6 +96,21 @@ class Library(harness.Case):
     def check(self, process, name):
         self.tell(process, f"check {name}")
         return self.hear(process, name, "check")
+
+    def test_many_locks_of_two_servers_are_listed(self):
+        other = harness.LockServer(self.world, self.server, "other")
+        program, names = self.program(), sorted(f"n{i}" for i in range(10000))
+        for name in names:
+            self.acquire(program, name)
+        self.assertGreater(json.loads(self.ask("status", other.address, "--json"))
+                           ["member"]["locks"], 4000)
+        listed = json.loads(self.ask("locks", self.server.address, "--json"))["locks"]
+        self.assertEqual([lock["name"] for lock in listed], names)
+        for name in names[-6:]:
+            self.assertIn(f":{program.pid} ", self.ask("who", name, "--store", self.server.address))
+
+    def ask(self, *words):
+        return harness.run(harness.PLUMERIA, *words).stdout
 
     def test_reader_writer_reader(self):
         """Whoever is in the way is asked, makes room and goes on; nobody is started again."""
