@@ -14,3 +14,11 @@ add_program_test(NAME lock.seeds
   VARIANTS release LABELS lock TIMEOUT 7200 COST 500 BUILDS lock_service_test)
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
   LABELS planted BUILDS lock_service_test)
+
+# The figures of docs/benchmarks.md. The test only shows that the small cases still run.
+find_package(benchmark REQUIRED)
+add_executable(lock_benchmark revocation_benchmark.cc service_benchmark.cc)
+target_link_libraries(lock_benchmark PRIVATE clerk lockd os benchmark::benchmark)
+add_program_test(NAME lock.benchmark
+  COMMAND lock_benchmark "--benchmark_filter=sticky|:420/|/10/" --benchmark_min_time=0.05
+  LABELS lock BUILDS lock_benchmark)
