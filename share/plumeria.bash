@@ -20,7 +20,7 @@ _plumeria_options() {
     lock) echo "--tls --store --table --range --timeout --try" ;;
     locks) echo "--tls --table --json" ;;
     who) echo "--tls --store --table" ;;
-    fsck) echo "--findings --repair --snapshot" ;;
+    fsck) echo "--tls --findings --repair --snapshot" ;;
     logdump) echo "--slot --block --verbose -v --json" ;;
     bench) echo "--files --size --threads --quick --json" ;;
     "bench lock") echo "--tls --count --json" ;;

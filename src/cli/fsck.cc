@@ -11,6 +11,7 @@
 #include "cli/contact.h"
 #include "cli/mount_source.h"
 #include "cli/runtime.h"
+#include "cli/security.h"
 #include "cli/snapshot_place.h"
 #include "cli/store.h"
 #include "disk/snapshot_view.h"
@@ -123,7 +124,7 @@ Exit run_check(Runtime& runtime, const Arguments& arguments, const std::string& 
 Exit run_check_of_snapshot(Runtime& runtime, const Arguments& arguments) {
   const auto place = find_snapshot_place(arguments.store);
   if (!place) return complain(place.error());
-  os::AsioTransport transport(runtime.executor, runtime.random, {});
+  os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
   auto below = open_snapshot_disk(runtime, transport, *place);
   if (!below) return complain(below.error());
   if (below->remote != nullptr) {

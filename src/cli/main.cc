@@ -45,7 +45,8 @@ int main(int argc, char** argv) {
   add_bench(app, exit);
   add_cert(app, exit);
   add_version(app, exit);
-  add_tls_options(app, {"mount", "serve", "lockd", "snapshot", "status", "lock", "locks", "who"});
+  add_tls_options(
+      app, {"mount", "serve", "fsck", "lockd", "snapshot", "status", "lock", "locks", "who"});
   add_tls_options(*app.get_subcommand("bench"), {"lock"});
   try {
     app.parse(argc, argv);

@@ -48,6 +48,11 @@ class Security(harness.Case):
             self.assertGreater(server.messages().count(reason), before)
         self.assertEqual(self.lock(server.address, "client").returncode, 0)
 
+    def test_a_snapshot_is_checked_through_its_server(self):
+        server = self.serve()
+        run(PLUMERIA, "snapshot", "create", server.address, "monday")
+        run(PLUMERIA, "fsck", "--snapshot", "monday", server.address)
+
     def test_who_speaks_tls_needs_a_certificate_all_the_same(self):
         server = self.serve()
         before = server.messages().count("TLS: ")
