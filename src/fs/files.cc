@@ -345,10 +345,13 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   WriteReply reply;
   if (data.empty()) co_return reply;
   Status has_space;
-  // Not while the lease runs out: the disk may be what does not answer.
-  const bool is_last_write = access == Access::under_revoke && kind != WriteKind::mapped &&
-                             core_.clerk.giving_up(inode_lock(inode));
-  if (access == Access::normal || is_last_write) {
+  // Under a revoke the disk is asked only if it may be full, and not while the lease runs out: the
+  // kernel's pages stay until it answers.
+  const bool under_revoke = access == Access::under_revoke;
+  if (under_revoke && data.size() <= space_) {
+    space_ -= data.size();
+  } else if (!under_revoke ||
+             (kind != WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode)))) {
     has_space = co_await take_space(data.size());
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
   }

@@ -120,19 +120,18 @@ Task<void> DataRequests::let_writers_in(Request request) {
     if (!now) {
       const bool repeat = co_await to_be_repeated(inode, data, access, now.error().code);
       if (repeat) continue;
-    } else if (!sizes.is_sure_of_size(inode, now->value.size)) {
-      const bool may_cut = sizes.may_believe_in_more(inode, now->value.size) &&
-                           cuts++ < size_attempts && keeps_writers_out(request.thread) == true;
+    } else if (sizes.may_believe_in_more(inode, now->value.size) && cuts++ < size_attempts) {
+      const bool may_cut =
+          keeps_writers_out(request.thread).value_or(!cache_.writers().are_let_in(inode));
       if (may_cut) (void)co_await sizes.make_sure_of_size(now->value, true);
-      co_await sizes.make_at_least(inode, now->value.size);
     }
+    if (now) co_await sizes.catch_up(inode, now->value.size);
     cache_.replying(inode, data, access);
     if (now && sizes.cutting(inode)) {
       now->pins.clear();
       co_await sizes.wait_while_cutting(inode);
       continue;
     }
-    if (now) (void)sizes.take_changed_elsewhere(inode);
     cache_.let_writers_in(inode);  // After an error too: then the WRITE is told of it.
     co_return;
   }
@@ -149,9 +148,9 @@ Task<void> DataRequests::while_writers_wait(Request request, Task<Status> operat
 }
 
 Task<void> DataRequests::catch_up(fs::InodeNumber inode) {
-  if (!cache_.sizes().take_changed_elsewhere(inode)) co_return;
+  if (!cache_.sizes().may_be_behind(inode)) co_return;
   const auto now = co_await operations_.getattr_under_revoke(inode);
-  if (now) co_await cache_.sizes().make_at_least(inode, now->value.size);
+  if (now) co_await cache_.sizes().catch_up(inode, now->value.size);
 }
 
 Task<void> DataRequests::getattr(Request request) {
@@ -189,11 +188,14 @@ Task<void> DataRequests::getattr(Request request) {
     };
     if (!is_sure() && !cache_.settling(request.inode)) {
       is_alone = sizes.may_believe_in_more(request.inode, found->value.size) &&
-                 keeps_writers_out(request.thread).value_or(is_last(times));
+                 keeps_writers_out(request.thread)
+                     .value_or(is_last(times) && !cache_.writers().are_let_in(request.inode));
       const bool may_ask = is_alone || (is_last(times) && !cache_.writers().any(request.inode));
       (void)co_await sizes.make_sure_of_size(found->value, may_ask);
       ++times;
     }
+    if (found && cache_.lookups().has_other_rights(found->value))
+      co_await sizes.refresh(found->value);
     const bool cuts = is_alone && sizes.cutting(request.inode);
     if (!cache_.settling(request.inode) && !cuts && (is_sure() || times >= size_attempts)) {
       if (found && !is_alone) cache_.protect_writers_from(found->value);
@@ -521,8 +523,8 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
         co_await cache_.invalidate_own(request.inode, data, where);
         settling_writes_.erase(request.inode);
       }
-      // Its caller's next write(2) may get ahead of a barrier that the last lock did not wait for.
-      if (cache_.writers().has_barrier(request.inode)) co_await catch_up(request.inode);
+      // The last lock may have gone without waiting for the barrier, or with a lease.
+      if (cache_.writers().are_let_in(request.inode)) co_await catch_up(request.inode);
     }
     cache_.replying(request.inode, data, access);
     if (!written) {

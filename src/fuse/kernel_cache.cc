@@ -195,9 +195,10 @@ Task<void> KernelCache::wait_for_readers(fs::InodeNumber inode) {
 
 Task<void> KernelCache::shut_writers_out(fs::InodeNumber inode) {
   if (!writers_.are_let_in(inode) || planted(Fault::fuse_write_range_not_invalidated)) co_return;
-  answer_under_revoke(inode, gates_[inode].pass_all());
-  co_await writers_.shut_out(inode, lookups_.generation(inode));
-  gates_[inode].end_passing();
+  PageGate& pages = gates_[inode];  // It stays where it is, because drop() goes on.
+  answer_under_revoke(inode, pages.pass_all());
+  co_await writers_.shut_out(inode, lookups_.generation(inode), pages);
+  pages.end_passing();
 }
 
 void KernelCache::let_writers_in(fs::InodeNumber inode) {
@@ -254,7 +255,8 @@ Task<void> KernelCache::drop_late_listings(fs::InodeNumber directory) {
 // chmod(2) and others compare the caller with the owner that the kernel knows without asking us,
 // but a name that is looked up again tells the present one.
 Task<void> KernelCache::drop_owners() {
-  (void)co_await untaken_listings_.wait({});
+  const bool taken = co_await untaken_listings_.wait({});
+  if (!taken) tasks_.spawn(drop_owners());  // Once more when they have been.
   if (!has_epoch_) co_return;
   ++statistics_.epochs;
   device_.notify(new_epoch());
@@ -532,10 +534,6 @@ Task<void> KernelCache::forget_created(fs::InodeNumber inode) {
   log_warning(absl::StrCat("the thread that made inode ", raw(inode), " does not take our reply"));
   (void)co_await untaken_creations_.wait(inode, TimePoint::max(), 1ms);
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
-}
-
-void KernelCache::mode_changed(fs::InodeNumber inode) {
-  (void)device_.notify(forget_attributes(raw(inode)));
 }
 
 Task<void> KernelCache::drop_batch(std::vector<Bytes> messages) {

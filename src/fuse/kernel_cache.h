@@ -119,7 +119,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   bool forgotten(fs::InodeNumber inode, std::uint64_t count);
   // A request whose reply has no attributes has cleared set-id bits. Unless it is told before that
   // reply, the kernel goes on showing them. Never waits, as the file is open.
-  void mode_changed(fs::InodeNumber inode);
+  void mode_changed(fs::InodeNumber inode) { make_ignored(inode); }
 
   // The kernel was told attributes that it may believe until they are invalidated.
   void attributes_told(fs::InodeNumber inode) { told_.insert(inode); }

@@ -115,6 +115,11 @@ Task<bool> KernelSizes::make_sure_of_size(fs::Attributes attributes, bool may_as
   co_return stopped_ || is_sure_of_size(inode, attributes.size);
 }
 
+Task<void> KernelSizes::refresh(fs::Attributes attributes) {
+  if (stopped_ || !is_sure_of_size(attributes.inode, attributes.size)) co_return;
+  (void)co_await set_size(attributes, true);
+}
+
 Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t end) {
   co_await wait_for_setter(inode);
   if (may_believe_in_less(inode, end)) co_await make_longer(inode, end);
@@ -250,12 +255,13 @@ void KernelSizes::answering(fs::InodeNumber inode, std::uint32_t thread, std::ui
 
 void KernelSizes::may_change_elsewhere(fs::InodeNumber inode) {
   if (sizes_.contains(inode)) changed_elsewhere_.insert(inode);
+  ++locks_gone_;
 }
 
-bool KernelSizes::take_changed_elsewhere(fs::InodeNumber inode) {
-  if (!changed_elsewhere_.contains(inode)) return false;
-  changed_elsewhere_.erase(inode);
-  return true;
+Task<void> KernelSizes::catch_up(fs::InodeNumber inode, std::uint64_t size) {
+  const std::uint64_t before = locks_gone_;
+  if (may_believe_in_less(inode, size)) co_await make_at_least(inode, size);
+  if (locks_gone_ == before) changed_elsewhere_.erase(inode);
 }
 
 void KernelSizes::forgotten(fs::InodeNumber inode) {

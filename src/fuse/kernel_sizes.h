@@ -70,6 +70,9 @@ class KernelSizes {
   // has still to see that it is not wanted any more. `may_ask`: it is that request which keeps the
   // others out; nobody can be writing.
   Task<bool> make_sure_of_size(fs::Attributes attributes, bool may_ask);
+  // To be made to believe in a size makes the kernel ignore the reply that this was for, and check
+  // permissions by what it knew. So it is made to ask again, if that cuts nothing off.
+  Task<void> refresh(fs::Attributes attributes);
   // Before a reply that fills pages up to `end`. It may already be more than the file has, if that
   // was cut meanwhile.
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t end);
@@ -94,9 +97,10 @@ class KernelSizes {
   }
   void answering(fs::InodeNumber inode, std::uint32_t thread, std::uint64_t size);
 
-  // The lock is gone; the second tells whether it has been since it was last called.
+  // The lock is gone, and the kernel may know too little of the file until it has caught up.
   void may_change_elsewhere(fs::InodeNumber inode);
-  bool take_changed_elsewhere(fs::InodeNumber inode);
+  bool may_be_behind(fs::InodeNumber inode) const { return changed_elsewhere_.contains(inode); }
+  Task<void> catch_up(fs::InodeNumber inode, std::uint64_t size);
 
   // While a lock goes: nobody is about to set the size, or to cut pages off, on account of our
   // replies.
@@ -146,6 +150,7 @@ class KernelSizes {
   bool stopped_ = false;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
   NumberSet<fs::InodeNumber> changed_elsewhere_;
+  std::uint64_t locks_gone_ = 0;
   std::map<fs::InodeNumber, std::shared_ptr<Setting>> settings_;
   std::set<std::shared_ptr<Setting>> given_up_;  // their threads do not get what they ask for
   // Last, so that their threads end first. Those that are given up must not be in the way of those

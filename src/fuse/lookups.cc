@@ -1,15 +1,20 @@
 #include "fuse/lookups.h"
 
+#include <absl/hash/hash.h>
 #include <sys/stat.h>
 
 namespace plumeria::fuse {
+
+static std::uint64_t rights_of(const fs::Attributes& attributes) {
+  return absl::HashOf(attributes.mode, attributes.uid, attributes.gid);
+}
 
 std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const Known& known) {
   constexpr std::uint64_t most = UINT32_MAX;
   if (known.directory || known.is_reused) return {};
   if (known.count > most || known.generation > most) return {};
   return Packed{inode, static_cast<std::uint32_t>(known.count),
-                static_cast<std::uint32_t>(known.generation)};
+                static_cast<std::uint32_t>(known.generation), known.rights};
 }
 
 bool Lookups::add(const fs::Attributes& attributes) {
@@ -17,6 +22,7 @@ bool Lookups::add(const fs::Attributes& attributes) {
   const bool is_new = known.count == 0 || known.generation != attributes.generation;
   known.is_reused = known.is_reused || (is_new && known.count > 0);
   known.generation = attributes.generation;
+  known.rights = rights_of(attributes);
   known.directory =
       S_ISDIR(attributes.mode) ? std::make_unique<fs::Attributes>(attributes) : nullptr;
   ++known.count;
@@ -35,8 +41,16 @@ bool Lookups::remove(fs::InodeNumber inode, std::uint64_t count) {
 }
 
 void Lookups::told(const fs::Attributes& attributes) {
-  const Known* known = inodes_.find(attributes.inode);
-  if (known != nullptr && known->directory != nullptr) *known->directory = attributes;
+  Known* known = inodes_.find(attributes.inode);
+  if (known == nullptr) return;
+  known->rights = rights_of(attributes);
+  if (known->directory != nullptr) *known->directory = attributes;
+}
+
+bool Lookups::has_other_rights(const fs::Attributes& attributes) const {
+  const Known* known = S_ISREG(attributes.mode) ? inodes_.find(attributes.inode) : nullptr;
+  return known != nullptr && known->generation == attributes.generation &&
+         known->rights != rights_of(attributes);
 }
 
 std::vector<fs::InodeNumber> Lookups::all() const {

@@ -2,7 +2,7 @@
 //
 // Invariant   An inode is here exactly as long as its lookups are above 0.
 // Threads     The executor's.
-// Memory      16 bytes an inode that is no directory, while nothing happens to it.
+// Memory      24 bytes an inode that is no directory, while nothing happens to it.
 #pragma once
 
 #include <cstddef>
@@ -24,6 +24,8 @@ class Lookups {
   bool remove(fs::InodeNumber inode, std::uint64_t count);
   // Other attributes than a lookup's were told.
   void told(const fs::Attributes& attributes);
+  // Whether mode, owner or group of a known regular file are not those that were told last.
+  bool has_other_rights(const fs::Attributes& attributes) const;
 
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   std::vector<fs::InodeNumber> all() const;
@@ -46,6 +48,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
+    std::uint64_t rights = 0;                   // a hash
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };
@@ -53,10 +56,11 @@ class Lookups {
   struct Packed {
     fs::InodeNumber inode{};
     std::uint32_t count = 0, generation = 0;
+    std::uint64_t rights = 0;
 
     static std::optional<Packed> of(fs::InodeNumber inode, const Known& known);
     fs::InodeNumber key() const { return inode; }
-    Known value() const { return {count, generation, nullptr, false}; }
+    Known value() const { return {count, generation, rights, nullptr, false}; }
   };
   PackedMap<fs::InodeNumber, Known, Packed> inodes_;
 };

@@ -51,6 +51,9 @@ Task<Result<fs::Operations::LookupReply>> NameRequests::find(fs::InodeNumber par
     }
     found = co_await operations_.lookup(parent, name);
   }
+  if (found && found->attributes && cache_.lookups().has_other_rights(*found->attributes)) {
+    co_await cache_.sizes().refresh(*found->attributes);
+  }
   co_return found;
 }
 

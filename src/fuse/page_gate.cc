@@ -89,12 +89,15 @@ PageGate::Verdict PageGate::arrives(const DataRequest& request) {
   }
   if (request.kind == DataKind::read && is_after_a_write(request)) {
     kept_.push_back(request);
-    kept_.back().is_due = passing_;
+    kept_.back().is_due = passing();
     return Verdict::keep;
   }
   if (!keeps_back()) return Verdict::run;
-  const bool at_once = passing_ || request.kind == DataKind::writepage ||
+  const bool at_once = passing() || request.kind == DataKind::writepage ||
                        (request.kind == DataKind::attributes && !request.waits);
+  if (request.kind == DataKind::write || request.kind == DataKind::direct_write) {
+    passing_bytes_ -= std::min(passing_bytes_, request.range.end - request.range.begin);
+  }
   if (drops_ > 0 && at_once) return Verdict::run_under_revoke;
   kept_.push_back(request);
   return Verdict::keep;
@@ -151,7 +154,7 @@ std::vector<std::uint64_t> PageGate::begin_drop(bool reads, bool changes) {
 
 std::vector<std::uint64_t> PageGate::pass_all() {
   CHECK(drops_ > 0 && may_read_ && may_change_);
-  passing_ = true;
+  passing_bytes_ = passing_bytes_max;
   return take({});
 }
 

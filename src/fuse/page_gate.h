@@ -101,10 +101,12 @@ class PageGate {
   // into. `changes`: the lock that goes is held exclusively, so that what changes the file may be
   // answered under it as well.
   std::vector<std::uint64_t> begin_drop(bool reads, bool changes);
-  // Between these two, everything is answered under the exclusive lock that goes. Returns what was
-  // kept.
+  // Between these two, everything is answered under the exclusive lock that goes, until so many
+  // bytes were written: nothing else bounds them there. Returns what was kept.
+  static constexpr std::uint64_t passing_bytes_max = 8u << 20;
   std::vector<std::uint64_t> pass_all();
-  void end_passing() { passing_ = false; }
+  void end_passing() { passing_bytes_ = 0; }
+  bool passing() const { return passing_bytes_ > 0; }
   // WRITEs that came since, whose pages others may have read until they were invalidated.
   std::vector<std::uint64_t> seen_writes();
   // Those have been answered. The ranges to invalidate: `everything`, or what they touched.
@@ -169,7 +171,8 @@ class PageGate {
   std::uint32_t drops_ = 0;
   // Arrived and not yet replied, the kept ones included; and those but GETATTRs.
   std::uint32_t under_way_ = 0, data_under_way_ = 0;
-  bool dropping_everything_ = false, may_read_ = false, may_change_ = false, passing_ = false;
+  bool dropping_everything_ = false, may_read_ = false, may_change_ = false;
+  std::uint64_t passing_bytes_ = 0;  // that may still be written
   bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply
 };

@@ -351,5 +351,15 @@ TEST(PageGate, EverythingIsAnsweredUntilTheBarrierOfWritersIsPassed) {
   EXPECT_TRUE(gate.blocked().empty());
 }
 
+TEST(PageGate, ALongWriteDoesNotPassForEver) {
+  PageGate gate;
+  gate.hold();
+  gate.begin_drop(true, true);
+  gate.pass_all();
+  EXPECT_EQ(gate.arrives({1, DataKind::write, {0, PageGate::passing_bytes_max}}),
+            PageGate::Verdict::run_under_revoke);
+  EXPECT_EQ(gate.arrives({2, DataKind::write, {0, 1}}), PageGate::Verdict::keep);
+}
+
 }  // namespace
 }  // namespace plumeria::fuse

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <string>
 
 namespace plumeria::fuse {
@@ -74,7 +75,9 @@ std::optional<bool> keeps_writers_out(std::uint32_t thread) {
   ProcFile stack(thread, "stack");
   const std::string_view where = stack.read();
   if (!is_in(where, "fuse_")) return {};
-  return is_in(where, "fuse_file_llseek") || is_in(where, "fuse_file_write_iter");
+  const auto calls = {"fuse_file_llseek", "fuse_file_write_iter", "fuse_file_fallocate",
+                      "fuse_fsync"};
+  return std::ranges::any_of(calls, [where](const char* call) { return is_in(where, call); });
 }
 
 Taken has_taken_reply(std::uint32_t thread) {

@@ -46,7 +46,7 @@ Lister look_at_lister(std::uint32_t thread);
 // How long it has had a processor; zero if that cannot be seen.
 Duration time_run(std::uint32_t thread);
 
-// Whether a thread that has sent a request is in lseek(2) or write(2), and so keeps everybody out
+// Whether a thread that has sent a request is in a call like write(2) that keeps everybody out
 // who would change the file. Nothing: it cannot be seen, or is not asleep yet.
 std::optional<bool> keeps_writers_out(std::uint32_t thread);
 

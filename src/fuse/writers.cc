@@ -61,7 +61,8 @@ void Writers::set_barrier(fs::InodeNumber inode, std::uint64_t generation) {
   });
 }
 
-Task<void> Writers::shut_out(fs::InodeNumber inode, std::uint64_t generation) {
+Task<void> Writers::shut_out(fs::InodeNumber inode, std::uint64_t generation,
+                             const PageGate& gate) {
   if (!has_barrier(inode)) set_barrier(inode, generation);
   const TimePoint patience = executor_.now() + barrier_patience;
   while (has_barrier(inode) && !barriers_.at(inode)->overdue) {
@@ -69,7 +70,7 @@ Task<void> Writers::shut_out(fs::InodeNumber inode, std::uint64_t generation) {
     const TimerId timer = executor_.at(look_at, [this] { changed_.notify_all(); });
     while (has_barrier(inode) && executor_.now() < look_at) co_await changed_.next();
     executor_.cancel(timer);
-    if (!has_barrier(inode) || parked_.contains(inode)) break;
+    if (!has_barrier(inode) || parked_.contains(inode) || !gate.passing()) break;
     barriers_.at(inode)->overdue = executor_.now() > patience;
   }
 }

@@ -20,6 +20,7 @@
 #include "base/task.h"
 #include "fs/operations.h"
 #include "fuse/notifier.h"
+#include "fuse/page_gate.h"
 
 namespace plumeria::fuse {
 
@@ -37,10 +38,10 @@ class Writers {
   // From now on a write(2) may begin unannounced. Requires: the lock is held exclusively.
   void let_in(fs::InodeNumber inode);
   bool are_let_in(fs::InodeNumber inode) const;
-  // Sets the barrier, and waits until it is passed; all requests of the file must be answered
-  // meanwhile. It is left to be passed later if it stands behind a request that is parked, or
+  // Sets the barrier, and waits until it is passed, as long as `gate` lets all requests
+  // pass. It is left to be passed later if it stands behind a request that is parked, or
   // behind somebody who takes long: he may wait for whoever wants this lock.
-  Task<void> shut_out(fs::InodeNumber inode, std::uint64_t generation);
+  Task<void> shut_out(fs::InodeNumber inode, std::uint64_t generation, const PageGate& gate);
   bool has_barrier(fs::InodeNumber inode) const { return barriers_.contains(inode); }
   bool is_barrier(std::uint32_t thread) const;
   // The barrier's SETATTR is answered.
