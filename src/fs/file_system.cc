@@ -12,7 +12,7 @@ namespace plumeria::fs {
 namespace {
 
 // How many files' data go to the disk side by side in the background: their flushes are shared.
-constexpr std::size_t commits_in_flight = 32;
+constexpr std::size_t commits_in_flight = 256;
 // Before the barrier of a snapshot is taken: all at once, and again until little is left.
 constexpr std::size_t commits_before_barrier = 512;
 constexpr int preparations_max = 8;

@@ -12,7 +12,7 @@ if(PLUMERIA_SANITIZE MATCHES thread)
   target_compile_options(os PRIVATE -Wno-tsan)
 endif()
 add_unit_tests(os SOURCES asio_transport_test.cc tls_test.cc host_store_test.cc kept_ranges_test.cc real_world_test.cc
-  snapshots_test.cc spin_policy_test.cc)
+  shared_syncs_test.cc snapshots_test.cc spin_policy_test.cc)
 # Apart from `os`, because nothing else needs spdlog.
 find_package(spdlog REQUIRED)
 add_layer(daemon SOURCES daemon.cc LINKS base absl::strings spdlog::spdlog)

@@ -446,7 +446,7 @@ Task<Status> HostStore::State::sync_dirty() {
     syncs.push_back(pool.run([file = file] { return sync_segment(*file, file->path); }));
   }
   for (const auto& [folder, version] : synced_folders) {
-    syncs.push_back(sync_folder(folder, version));
+    syncs.push_back(folder_syncs.sync(folder));
   }
   co_return first_error(co_await gather(executor, std::move(syncs)));
 }
@@ -458,22 +458,27 @@ Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
   std::vector<Task<Status>> syncs;
   std::set<int> folders;
   for (const Segment segment : segments) {
-    CO_TRY(SegmentFilePointer file, files.find(segment));
-    if (file) {
-      syncs.push_back(
-          pool.run([file = std::move(file)] { return sync_segment(*file, file->path); }));
-    }
+    syncs.push_back(segment_syncs.sync(segment));
     folders.insert(folder_of(segment));
   }
   for (const int folder : folders) {
-    const auto changed = dirty_folders.find(folder);
-    if (changed != dirty_folders.end()) syncs.push_back(sync_folder(folder, changed->second));
+    if (dirty_folders.contains(folder)) syncs.push_back(folder_syncs.sync(folder));
   }
   if (syncs.size() == 1) co_return co_await std::move(syncs.front());
   co_return first_error(co_await gather(executor, std::move(syncs)));
 }
 
-Task<Status> HostStore::State::sync_folder(int folder, std::uint64_t version) {
+Task<Status> HostStore::State::sync_file(Segment segment) {
+  CO_TRY(const SegmentFilePointer file, files.find(segment));
+  if (!file) co_return Status();
+  Task<Status> syncing = pool.run([file] { return sync_segment(*file, file->path); });
+  co_return co_await std::move(syncing);
+}
+
+Task<Status> HostStore::State::sync_folder(int folder) {
+  const auto changed = dirty_folders.find(folder);
+  if (changed == dirty_folders.end()) co_return Status();
+  const std::uint64_t version = changed->second;
   Task<Status> syncing = pool.run(
       [folder_path = segment_folder(path, folder)] { return sync_directory(folder_path); });
   CO_TRY_STATUS(co_await std::move(syncing));

@@ -15,6 +15,7 @@
 #include "base/number.h"
 #include "os/host_store.h"
 #include "os/segment_files.h"
+#include "os/shared_syncs.h"
 #include "os/snapshot_files.h"
 #include "os/store_directory.h"
 
@@ -107,7 +108,8 @@ struct HostStore::State {
   Task<Status> flush();
   Task<Status> sync_dirty();
   Task<Status> sync_segments(std::vector<Segment> segments);
-  Task<Status> sync_folder(int folder, std::uint64_t version);
+  Task<Status> sync_file(Segment segment);
+  Task<Status> sync_folder(int folder);
   Task<Status> persist_leases();
 
   // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
@@ -138,6 +140,8 @@ struct HostStore::State {
   const Options options;
   StoreDirectory directory;
   SnapshotFiles snapshots;
+  SharedSyncs<Segment> segment_syncs{executor, [this](Segment one) { return sync_file(one); }};
+  SharedSyncs<int> folder_syncs{executor, [this](int one) { return sync_folder(one); }};
   SegmentFiles files;
   std::optional<Error> broken;
   std::function<void(const Error&)> broken_handler;
