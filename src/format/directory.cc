@@ -283,7 +283,7 @@ void inner_split(MutableByteView from, MutableByteView to, std::size_t index) {
   store(to.data() + 44, static_cast<std::uint32_t>(count - index));
 }
 
-Status check_directory_block(ByteView block, BlockId id, std::uint64_t directory) {
+Status check_directory_owner(ByteView block, BlockId id, std::uint64_t directory) {
   const BlockType type = type_of(block);
   if (type != BlockType::directory_leaf && type != BlockType::directory_inner) {
     return fail(Errc::corrupt, absl::StrCat(to_string(id), " (is a ", type_name(type),
@@ -293,7 +293,12 @@ Status check_directory_block(ByteView block, BlockId id, std::uint64_t directory
     return fail(Errc::corrupt, absl::StrCat(to_string(id), " (belongs to directory ",
                                             owner_of(block), ", expected ", directory, ")"));
   }
-  if (type == BlockType::directory_leaf) {
+  return {};
+}
+
+Status check_directory_block(ByteView block, BlockId id, std::uint64_t directory) {
+  TRY_STATUS(check_directory_owner(block, id, directory));
+  if (type_of(block) == BlockType::directory_leaf) {
     Status entries = check_entries(leaf_area(block));
     if (!entries) {
       return fail(Errc::corrupt, absl::StrCat(to_string(id), " (", entries.error().what, ")"));

@@ -89,5 +89,7 @@ void inner_split(MutableByteView from, MutableByteView to, std::size_t index);
 
 // A block that verify() passed, as a block of the index of `directory`.
 Status check_directory_block(ByteView block, BlockId id, std::uint64_t directory);
+// Of that, only that it is a part of this directory.
+Status check_directory_owner(ByteView block, BlockId id, std::uint64_t directory);
 
 }  // namespace plumeria::format

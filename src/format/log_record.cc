@@ -21,15 +21,12 @@ std::uint64_t difference(ByteView a, ByteView b, std::size_t at) {
   return load<std::uint64_t>(a.data() + at) ^ load<std::uint64_t>(b.data() + at);
 }
 
+// Most of a block is unchanged, or zeros: it is passed over by memcmp, which uses wide registers.
+constexpr std::size_t stride = 32 * word;
+
 // The first word from `at` on that differs, or `end`. All are multiples of a word.
 std::size_t next_difference(ByteView a, ByteView b, std::size_t at, std::size_t end) {
-  constexpr std::size_t step = 8 * word;
-  while (at + step <= end) {
-    std::uint64_t any = 0;
-    for (std::size_t i = 0; i < step; i += word) any |= difference(a, b, at + i);
-    if (any != 0) break;
-    at += step;
-  }
+  while (at + stride <= end && std::memcmp(&a[at], &b[at], stride) == 0) at += stride;
   while (at < end && difference(a, b, at) == 0) at += word;
   return at;
 }
@@ -59,7 +56,9 @@ void put_differences(Bytes& to, ByteView before, ByteView after, std::size_t at,
 }
 
 std::size_t without_zero_tail(ByteView block) {
+  static constexpr std::byte zeros[stride] = {};
   std::size_t size = block.size();
+  while (size >= stride && std::memcmp(&block[size - stride], zeros, stride) == 0) size -= stride;
   while (size >= word && load<std::uint64_t>(block.data() + size - word) == 0) size -= word;
   while (size > 0 && block[size - 1] == std::byte{0}) --size;
   return size;

@@ -16,7 +16,8 @@ Task<Result<BlockRef>> load_block(Core& core, std::uint64_t number, std::uint64_
   const format::BlockId id = format::directory_block(number);
   auto block = co_await core.cache.get(id, inode_lock(InodeNumber{directory}));
   if (!block) co_return fail(std::move(block).error());
-  Status status = format::check_directory_block(block->bytes(), id, directory);
+  // The cache has checked its contents when it read them.
+  Status status = format::check_directory_owner(block->bytes(), id, directory);
   if (!status) co_return fail(std::move(status).error());
   co_return std::move(*block);
 }

@@ -1,5 +1,6 @@
 #include "fuse/name_requests.h"
 
+#include <absl/container/flat_hash_set.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
@@ -12,6 +13,16 @@
 #include "fuse/thread_state.h"
 
 namespace plumeria::fuse {
+
+static absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& pins) {
+  absl::flat_hash_set<fs::InodeNumber> covered(pins.size());
+  for (const clerk::Pin& pin : pins) {
+    if (pin.holds() && pin.name().lock_class == lock::LockClass::inode) {
+      covered.insert(fs::InodeNumber{pin.name().number});
+    }
+  }
+  return covered;
+}
 
 NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Replies& replies,
                            DataRequests& data)
@@ -225,7 +236,8 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
 }
 
 Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
-  constexpr std::size_t smallest_entry = 32;
+  const std::size_t smallest_entry =
+      FUSE_DIRENT_ALIGN((plus ? FUSE_NAME_OFFSET_DIRENTPLUS : FUSE_NAME_OFFSET) + 1);
   const std::size_t limit = std::min<std::size_t>(in.size, fs::io_size_max);
   auto listing =
       co_await operations_.readdir(request.inode, in.offset, limit / smallest_entry, plus);
@@ -234,6 +246,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     co_return;
   }
   const bool may_cache = may_cache_names(listing->pins, request.inode);
+  const auto covered = covered_by(listing->pins);
   Bytes out;
   out.reserve(limit);
   std::vector<const fs::Attributes*> told;
@@ -250,7 +263,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
       Validity validity;
       validity.name = may_cache;
       validity.attributes =
-          covers(listing->pins, entry.inode) && !cache_.lookups().is_reused(*entry.attributes);
+          covered.contains(entry.inode) && !cache_.lookups().is_reused(*entry.attributes);
       head = encode_entry(*entry.attributes, validity);
       if (validity.attributes) cache_.attributes_told(entry.inode);
     }
