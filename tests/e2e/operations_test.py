@@ -339,7 +339,10 @@ class Stopping(harness.Case):
             with self.assertRaises(OSError):
                 os.fstatvfs(fd)
             with self.assertRaises(OSError):
-                os.close(fd)
+                os.pwrite(fd, b"late", 0)
+            with self.assertRaises(OSError):
+                os.fsync(fd)
+            os.close(fd)  # It tells an embedded mount nothing, and promises nothing.
             self.world.fsck(store)
             mount = self.world.mount(store, f"m{signals}")
             self.assertEqual((mount / "f").read_bytes(), b"newer")
