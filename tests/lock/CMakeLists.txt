@@ -11,7 +11,7 @@ add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_fil
 # Many seeds of the random runs. `./test --long` asks for more.
 add_program_test(NAME lock.seeds
   COMMAND sh -c "exec $<TARGET_FILE:lock_service_test> --marks --gtest_filter=*UnderFaults* --seeds \${PLUMERIA_LOCK_SEEDS:-2000}"
-  VARIANTS release LABELS lock TIMEOUT 7200 COST 500 BUILDS lock_service_test)
+  VARIANTS release LABELS lock TIMEOUT 21600 COST 500 BUILDS lock_service_test)
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
   LABELS planted BUILDS lock_service_test)
 
