@@ -70,6 +70,13 @@ void LockServers::send_name(LockName name) {
 
 void LockServers::send_to(std::size_t place, const lock::Item& item) {
   servers_[place].outbox.add(item);
+  // Of a program with many requests, the server works on the first while the rest are made.
+  constexpr std::size_t program_requests_max = 64;
+  const auto* request = std::get_if<lock::Request>(&item);
+  if (request != nullptr && request->name.lock_class == lock::LockClass::program &&
+      ++program_requests_ == program_requests_max) {
+    return flush();
+  }
   if (flush_posted_) return;
   flush_posted_ = true;
   std::weak_ptr<bool> guard = alive_;
@@ -80,6 +87,7 @@ void LockServers::send_to(std::size_t place, const lock::Item& item) {
 
 void LockServers::flush() {
   flush_posted_ = false;
+  program_requests_ = 0;
   if (stopped_) return;
   for (Server& server : servers_) {
     if (server.outbox.empty()) continue;

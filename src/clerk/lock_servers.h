@@ -102,6 +102,7 @@ class LockServers {
   lock::Layout layout_;
   lock::ProgramNames names_;
   bool flush_posted_ = false, stopped_ = false;
+  std::size_t program_requests_ = 0;  // since the last flush
   std::uint64_t messages_sent_ = 0;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

@@ -245,6 +245,15 @@ void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
                     std::move(payload)};
   queued_ += outgoing.size();
   outgoing_.push_back(std::move(outgoing));
+  // So many locks are worth a system call of their own: the peer can begin with them. An error is
+  // met again in the later turn.
+  constexpr std::size_t many_locks = 2048;  // bytes
+  if (channel == Channel::lock && !tls_ && outgoing_.size() == 1 && queued_ >= many_locks) {
+    std::vector<asio::const_buffer> buffers;
+    gather(buffers);
+    asio::error_code ignored;
+    consume(socket_.write_some(buffers, ignored));
+  }
   schedule_write();
 }
 
