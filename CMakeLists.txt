@@ -33,6 +33,10 @@ if(PLUMERIA_SANITIZE)
   target_compile_options(plumeria_options INTERFACE -fsanitize=${PLUMERIA_SANITIZE}
     -fno-sanitize-recover=all)
   target_link_options(plumeria_options INTERFACE -fsanitize=${PLUMERIA_SANITIZE})
+  # Its tests are short: optimizing would take longer than it saves.
+  if(PLUMERIA_SANITIZE STREQUAL thread)
+    target_compile_options(plumeria_options INTERFACE -O0)
+  endif()
   # Sanitizer instrumentation makes GCC warn about variables that coroutines do initialize.
   target_compile_options(plumeria_options INTERFACE -Wno-maybe-uninitialized)
 endif()
