@@ -17,7 +17,7 @@ if(PLUMERIA_SANITIZE MATCHES thread)
   target_compile_options(plumeria-lock PRIVATE -Wno-tsan)  # as for os
 endif()
 set_target_properties(plumeria-lock PROPERTIES
-  VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR}
+  VERSION 1.0.0 SOVERSION 1  # Raised whenever a structure of plumeria/lock.h changes.
   CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON
   LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}
   LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/exports.map)

@@ -138,7 +138,7 @@ class Package(unittest.TestCase):
                   "/usr/include/plumeria/lock.h": "-rw-r--r--",
                   "/usr/include/plumeria/lock.hpp": "-rw-r--r--",
                   "/usr/lib/libplumeria-lock.so": "lrwxrwxrwx",
-                  "/usr/lib/libplumeria-lock.so.0": "lrwxrwxrwx"}
+                  "/usr/lib/libplumeria-lock.so.1": "lrwxrwxrwx"}
         for page in (TREE / "man").iterdir():
             wanted[f"/usr/share/man/man{page.suffix[1:]}/{page.name}"] = "-rw-r--r--"
         for path, mode in wanted.items():
