@@ -301,9 +301,7 @@ void Session::handle_data(Request request, Arguments& arguments) {
     }
     case FUSE_FLUSH: {
       const auto in = arguments.get<fuse_flush_in>();
-      if (options_.keeps_locks) {
-        replies_.failed(request, ENOSYS);  // It is for them alone; the kernel sends no more.
-      } else if (parts_->locks.had_any(request.inode, in.lock_owner)) {
+      if (parts_->locks.had_any(request.inode, in.lock_owner)) {
         tasks_.spawn(parts_->locks.flush(request, in));
       } else {
         replies_.done(request);

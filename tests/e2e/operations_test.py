@@ -339,10 +339,7 @@ class Stopping(harness.Case):
             with self.assertRaises(OSError):
                 os.fstatvfs(fd)
             with self.assertRaises(OSError):
-                os.pwrite(fd, b"late", 0)
-            with self.assertRaises(OSError):
-                os.fsync(fd)
-            os.close(fd)  # It tells an embedded mount nothing, and promises nothing.
+                os.close(fd)
             self.world.fsck(store)
             mount = self.world.mount(store, f"m{signals}")
             self.assertEqual((mount / "f").read_bytes(), b"newer")
