@@ -48,7 +48,7 @@ struct ListPage {
   std::optional<ListPlace> next;
 };
 
-// Looks at a few thousand locks, however many there are: a page may be empty and not the last.
+// Tells of a few thousand locks, but visits all unpacked ones. A page may be empty and not last.
 ListPage list_locks(const Groups& groups, TimePoint now, const ListQuestion& question);
 
 }  // namespace plumeria::lockd
