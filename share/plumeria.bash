@@ -5,7 +5,7 @@ _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
   case $1 in
     "") echo "mkfs mount umount serve lockd snapshot status lock locks who cert fsck logdump bench version --version" ;;
-    mkfs) echo "--label --log-size --lease" ;;
+    mkfs) echo "--label --log-size --inode-size --lease" ;;
     mount) echo "--tls -o --cache-size --timeout $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --listen --lease $daemon" ;;
@@ -51,7 +51,7 @@ _plumeria_value() {
       mapfile -t COMPREPLY < <(compgen -W "inode: piece: directory: orphans:" -- "$current")
       ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
-    --label | --log-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
+    --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
       --files | --size | --threads | --count | --days | --range) ;;
     *) return 1 ;;
   esac

@@ -148,6 +148,7 @@ void Cluster::format() {
   mount::FormatOptions format;
   format.label = "simulated";
   format.log_size = options_.log_size;
+  format.geometry = options_.geometry;
   format.lease_duration = options_.lease;
   format.lease = maker;
   format.now = inspector_->world().clock.wall();
@@ -184,6 +185,7 @@ void Cluster::start_server() {
   serve::ServerOptions server_options;
   server_options.lease_duration = options_.lease;
   server_options.log_size = options_.log_size;
+  server_options.geometry = options_.geometry;
   server_options.incarnation = ++incarnation_;
   server_.process = std::make_unique<ServerProcess>(*this, *server_.node, server_options);
   ServerProcess* process = server_.process.get();
@@ -259,6 +261,7 @@ void Cluster::start_mount(std::size_t mount) {
     serve::ServerOptions server_options;
     server_options.lease_duration = options_.lease;
     server_options.log_size = options_.log_size;
+    server_options.geometry = options_.geometry;
     server_options.in_process = true;
     slot.process = std::make_unique<MountProcess>(*this, *slot.node, std::move(mount_options),
                                                   server_options, seed);

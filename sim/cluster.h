@@ -39,6 +39,7 @@ struct ClusterOptions {
   std::size_t lock_servers = 0;  // beside the server; embedded: none
   Duration lease = 2s;
   std::uint64_t log_size = wal::log_size_min;
+  format::Geometry geometry;
   std::uint64_t cache_size = 16ull << 20;
   double trim_log_above = wal::trim_above_default;
   std::uint64_t event_budget = 50'000'000;

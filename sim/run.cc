@@ -29,6 +29,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   // And often a log that is trimmed so soon that a crash finds little of it.
   if (random.chance(1, 3)) cluster.trim_log_above = random.chance(1, 2) ? 0.02 : 0.1;
   if (options.trim_log_above) cluster.trim_log_above = *options.trim_log_above;
+  if (random.chance(1, 3)) cluster.geometry.inode_size = format::inode_size_min << random.below(3);
   return cluster;
 }
 
@@ -89,8 +90,7 @@ class Snapshots {
         cluster_.simulation().run(cluster_.inspector(), cluster_.inspection().list_snapshots());
     for (const disk::Snapshot& snapshot : *all) {
       rarely<"world: a snapshot was made among clients and faults">();
-      const SnapshotLook look =
-          look_at_snapshot(cluster_.disk(), snapshot.id, ClusterOptions{}.log_size);
+      const SnapshotLook look = look_at_snapshot(cluster_.disk(), snapshot.id);
       if (look.problems.empty() && look.tree.find("error") == std::string::npos) continue;
       return absl::StrCat("snapshot ", snapshot.name, ": ", absl::StrJoin(look.problems, "\n"),
                           "\n", look.tree);

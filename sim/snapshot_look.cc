@@ -4,6 +4,7 @@
 
 #include "check/check.h"
 #include "disk/snapshot_view.h"
+#include "format/superblock.h"
 #include "mount/mount.h"
 #include "net/loopback.h"
 #include "serve/server.h"
@@ -19,19 +20,21 @@ mount::MountOptions mount_options() {
   return options;
 }
 
-serve::ServerOptions server_options(std::uint64_t log_size) {
+serve::ServerOptions server_options(const format::Superblock& superblock) {
   serve::ServerOptions options;
-  options.log_size = log_size;
+  options.log_size = superblock.log_size;
+  options.geometry = superblock.geometry;
   options.in_process = true;
   return options;
 }
 
 // As the command `snapshot mount` puts it together.
 struct Looker {
-  Looker(Node& node, disk::VirtualDisk& disk, disk::SnapshotId id, std::uint64_t log_size)
+  Looker(Node& node, disk::VirtualDisk& disk, disk::SnapshotId id,
+         const format::Superblock& superblock)
       : view(disk, id),
         loopback(node.world().executor),
-        server(node.world(), view, loopback.server(), server_options(log_size)),
+        server(node.world(), view, loopback.server(), server_options(superblock)),
         kernel(node, KernelOptions{}, 1, applications),
         mount(node.world(), view, loopback.client(), loopback.client().connect("server"), kernel,
               mount_options()) {
@@ -55,7 +58,7 @@ struct Looker {
 
 }  // namespace
 
-SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id, std::uint64_t log_size) {
+SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id) {
   SnapshotLook look;
   Simulation elsewhere(1);
   Node& node = elsewhere.add_node("looker");
@@ -69,7 +72,8 @@ SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id, std::uin
   } else {
     look.problems.push_back(absl::StrCat("the check is impossible: ", report.error().message()));
   }
-  Looker looker(node, *below, id, log_size);
+  const Bytes first = copy.peek({disk::Segment{format::superblock_segment}, 0}, format::block_size);
+  Looker looker(node, *below, id, format::decode_superblock(first).value());
   look.tree = elsewhere.run(node, looker.look());
   node.crash();
   return look;

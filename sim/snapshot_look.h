@@ -13,7 +13,6 @@ struct SnapshotLook {
   std::vector<std::string> problems;  // that fsck finds
 };
 
-// `log_size`: of the store.
-SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id, std::uint64_t log_size);
+SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id);
 
 }  // namespace plumeria::sim

@@ -27,13 +27,14 @@ BlockRef::~BlockRef() {
 }
 
 BlockCache::BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, clerk::Clerk& clerk,
-                       std::uint64_t capacity)
+                       std::uint64_t capacity, format::Geometry geometry)
     : world_(world),
       disk_(disk),
       log_(log),
       clerk_(clerk),
       lease_(clerk.membership().lease),
       capacity_(std::max<std::uint64_t>(capacity, 64)),
+      geometry_(geometry),
       memory_({.max_blocks_per_chunk = 256, .largest_required_pool_block = format::block_size}),
       progress_(world.executor),
       checkpointing_(world.executor) {
@@ -180,8 +181,9 @@ Task<void> BlockCache::read_ahead(std::vector<Wanted> wanted) {
 Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
   counters_.reads += run.size();
   const BlockId first = run.front()->id();
-  const disk::Address from{disk::Segment{first.segment}, first.offset()};
-  auto bytes = co_await disk_.read(from, run.size() * format::block_size);
+  const disk::Address from{disk::Segment{first.segment}, geometry_.offset(first)};
+  auto bytes = co_await disk_.read(from, run.size() * geometry_.stride(first.segment));
+  if (bytes) bytes = geometry_.unpack(first.segment, *std::move(bytes));
   Status status = co_await confirm_lease();
   if (!bytes) status = fail(std::move(bytes).error());
   Status result = status;
@@ -192,6 +194,7 @@ Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
     if (good) {
       const ByteView one = ByteView(*bytes).subspan(i * format::block_size, format::block_size);
       good = format::verify(one, block->id_);
+      if (good) good = geometry_.check_size(one, block->id_);
       if (good) good = format::check_contents(one, block->id_);
       if (good) std::memcpy(MutableByteView(block->bytes_).data(), one.data(), one.size());
     }
@@ -351,9 +354,9 @@ Task<Status> BlockCache::write_copies(std::vector<std::pair<BlockId, Bytes>> cop
   std::vector<Task<Status>> writes;
   for (auto& [first, run] : copies) {
     counters_.writes += run.size() / format::block_size;
-    const disk::Address to{disk::Segment{first.segment}, first.offset()};
-    writes.push_back(
-        disk_.write(to, SharedBytes(std::move(run)), lease_, disk::Durability::logged));
+    const disk::Address to{disk::Segment{first.segment}, geometry_.offset(first)};
+    SharedBytes stored(geometry_.pack(first.segment, std::move(run)));
+    writes.push_back(disk_.write(to, std::move(stored), lease_, disk::Durability::logged));
   }
   auto results = co_await gather(world_.executor, std::move(writes));
   for (Status& result : results) {

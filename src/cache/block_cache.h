@@ -35,6 +35,7 @@
 #include "clerk/clerk.h"
 #include "disk/disk.h"
 #include "format/block.h"
+#include "format/geometry.h"
 #include "format/log_record.h"
 #include "lock/name.h"
 #include "wal/log.h"
@@ -146,7 +147,7 @@ class BlockCache {
  public:
   // `capacity` in blocks: clean ones are evicted beyond it; see pressure() for the others.
   BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, clerk::Clerk& clerk,
-             std::uint64_t capacity);
+             std::uint64_t capacity, format::Geometry geometry);
   ~BlockCache();
   BlockCache(const BlockCache&) = delete;
   BlockCache& operator=(const BlockCache&) = delete;
@@ -220,6 +221,7 @@ class BlockCache {
   clerk::Clerk& clerk_;
   lock::LeaseNumber lease_;
   std::uint64_t capacity_;
+  format::Geometry geometry_;
   // Of the blocks' bytes: blocks live long, and what is allocated between them would keep the heap
   // from ever shrinking. Before what holds blocks, because it dies after them.
   std::pmr::unsynchronized_pool_resource memory_;

@@ -36,7 +36,7 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
   wal::Log log{world, disk, 0, wal::log_size_min, lock::LeaseNumber{7}};
   net::Loopback loopback{executor};
   clerk::Clerk clerk{world, loopback.client(), net::PeerId{1}, {}};
-  BlockCache cache{world, disk, log, clerk, 1000};
+  BlockCache cache{world, disk, log, clerk, 1000, format::Geometry()};
   std::uint8_t changes = 0;
 };
 

@@ -20,8 +20,8 @@ Status BlockWriter::go_on() const {
 
 Task<Status> BlockWriter::write(format::BlockId id, Bytes block) {
   format::seal(block, id);
-  SharedBytes bytes(std::move(block));
-  const disk::Address to{disk::Segment{id.segment}, id.offset()};
+  SharedBytes bytes(geometry_.pack(id.segment, std::move(block)));
+  const disk::Address to{disk::Segment{id.segment}, geometry_.offset(id)};
   CO_TRY_STATUS(co_await disk_.write(to, std::move(bytes), lease_, disk::Durability::retain));
   ++written_;
   unflushed_ = true;

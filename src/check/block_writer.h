@@ -19,14 +19,16 @@
 #include "check/observer.h"
 #include "disk/disk.h"
 #include "format/block.h"
+#include "format/geometry.h"
 #include "wal/log.h"
 
 namespace plumeria::check {
 
 class BlockWriter {
  public:
-  BlockWriter(disk::VirtualDisk& disk, wal::Log& log, lock::LeaseNumber lease, Observer* observer)
-      : disk_(disk), log_(log), lease_(lease), observer_(observer) {}
+  BlockWriter(disk::VirtualDisk& disk, format::Geometry geometry, wal::Log& log,
+              lock::LeaseNumber lease, Observer* observer)
+      : disk_(disk), geometry_(geometry), log_(log), lease_(lease), observer_(observer) {}
 
   // The block's next content, with the version that it has on the disk; it gets the next one. At
   // most one change of a block between two settle().
@@ -46,6 +48,7 @@ class BlockWriter {
   Status go_on() const;
 
   disk::VirtualDisk& disk_;
+  const format::Geometry geometry_;
   wal::Log& log_;
   const lock::LeaseNumber lease_;
   Observer* const observer_;

@@ -57,8 +57,9 @@ bool Census::is_marked(Unit unit, std::uint64_t number) const {
   return piece != pieces_.end() && format::PieceView(piece->second).is_used(unit, number);
 }
 
-void Census::add_inode(BlockId id, ByteView block) {
+void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
   Status status = format::verify(block, id);
+  if (status) status = geometry.check_size(block, id);
   if (status) status = format::check_inode(block, id.number);
   if (!status) {
     damaged_inodes_.insert(id.number);

@@ -17,6 +17,7 @@
 #include "check/findings.h"
 #include "format/block.h"
 #include "format/directory.h"
+#include "format/geometry.h"
 #include "format/inode.h"
 #include "format/piece.h"
 
@@ -43,7 +44,7 @@ class Census {
 
   // Blocks of their regions, whatever they hold. Ascending.
   void add_piece(format::BlockId id, ByteView block);
-  void add_inode(format::BlockId id, ByteView block);
+  void add_inode(format::BlockId id, ByteView block, format::Geometry geometry);
   void add_directory_block(format::BlockId id, ByteView block);  // in use or not
   void add_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
 

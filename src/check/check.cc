@@ -58,7 +58,7 @@ class Checker {
   }
 
   Task<Status> read_logs() {
-    StoreReader bare(world_, disk_, {});
+    StoreReader bare(world_, disk_, superblock_.geometry, {});
     CO_TRY(const auto segments,
            co_await bare.segments(format::log_segment_base,
                                   format::log_segment_base + format::slot_limit));
@@ -82,10 +82,11 @@ class Checker {
     }
     recovery::ReplayOptions options;
     options.log_size = superblock_.log_size;
+    options.geometry = superblock_.geometry;
     options.all_logs = true;
     CO_TRY(auto replayed, co_await recovery::preview(world_, disk_, slots, options));
     report_.replayed_blocks = replayed.size();
-    reader_.emplace(world_, disk_, std::move(replayed));
+    reader_.emplace(world_, disk_, superblock_.geometry, std::move(replayed));
     co_return Status{};
   }
 
@@ -122,7 +123,7 @@ class Checker {
     CO_TRY_STATUS(co_await reader_->each_block(format::piece_segment, std::move(add_piece)));
     auto add_inode = [this](BlockId id, ByteView block) {
       show_progress("inodes", id.number);
-      census_.add_inode(id, block);
+      census_.add_inode(id, block, superblock_.geometry);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
     auto add_other = [this](BlockId id, ByteView block) {

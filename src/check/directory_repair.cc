@@ -194,7 +194,8 @@ Task<Status> DirectoryRepair::edit_lists(Node& node, DirectoryContents before, V
 // The new blocks are in place before the inode leads to them; the old ones are free when the
 // allocation pieces say so.
 Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) {
-  const DirectoryTree tree(std::move(entries));
+  const std::size_t inline_room = parts_.reader.geometry().inode_size - format::inline_at;
+  const DirectoryTree tree(std::move(entries), inline_room);
   std::vector<DirectoryTree::Place> places(tree.blocks());
   for (DirectoryTree::Place& place : places) {
     CO_TRY(place.number, parts_.inventory.take(Unit::directory_block));

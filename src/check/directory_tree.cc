@@ -76,10 +76,11 @@ SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed) 
   return sorted;
 }
 
-DirectoryTree::DirectoryTree(std::vector<Entry> entries) : entries_(std::move(entries)) {
+DirectoryTree::DirectoryTree(std::vector<Entry> entries, std::size_t inline_room)
+    : entries_(std::move(entries)), inline_room_(inline_room) {
   std::size_t bytes = 0;
   for (const Entry& entry : entries_) bytes += size_of(entry);
-  if (bytes <= format::inline_max) return;
+  if (bytes <= inline_room_) return;
   fill_leaves();
   sizes_.push_back(leaf_begins_.size());
   while (sizes_.back() > 1) {
@@ -111,7 +112,7 @@ std::size_t DirectoryTree::blocks() const {
 
 Bytes DirectoryTree::inline_area() const {
   CHECK(sizes_.empty());
-  Bytes area(format::inline_max);
+  Bytes area(inline_room_);
   for (const Entry& entry : entries_) CHECK(format::insert_entry(area, view_of(entry)));
   return area;
 }

@@ -62,7 +62,7 @@ Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
   if (attempts_ == attempts_max) return fail(status.error());
   ++attempts_;
   std::optional<Bytes> right = without_flipped_bit(block, id);
-  if (!right) return fail(status.error());
+  if (!right || !reader_.geometry().fits(*right, id)) return fail(status.error());
   account_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
   return put_right_.emplace(id, *std::move(right)).first->second;
 }
@@ -109,7 +109,8 @@ void Inventory::see_inode(BlockId id, ByteView block) {
   const std::uint64_t piece = format::piece_of(Unit::inode, id.number);
   untouched_piece_ = std::max(untouched_piece_, piece + 1);
   const Result<ByteView> good = whole(id, block);
-  const Status status = good ? check_inode(*good, id.number) : fail(good.error());
+  Status status = good ? check_inode(*good, id.number) : fail(good.error());
+  if (status) status = reader_.geometry().check_size(*good, id);
   if (!status) {
     damaged_inodes_.emplace(id.number, claimed_version(block));
     if (pieces_.contains(piece) && !is_marked(Unit::inode, id.number)) {

@@ -77,6 +77,7 @@ Bytes TreeRepair::new_directory(std::uint64_t number, std::uint64_t version,
   Bytes block(format::block_size);
   format::format_block(block, BlockType::inode, number, version);
   InodeEditor inode(block);
+  inode.stored_size(parts_.reader.geometry().inode_size);
   inode.generation(version);
   inode.mode(directory_type | permissions);
   inode.links(2);
@@ -252,15 +253,15 @@ Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk) {
   co_return superblock;
 }
 
-Task<Status> repair_with(World world, disk::VirtualDisk& disk, Observer* observer, Account& account,
-                         SoleOwner& owner, RepairReport& report) {
-  CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
+Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Superblock& superblock,
+                         Observer* observer, Account& account, SoleOwner& owner,
+                         RepairReport& report) {
   CO_TRY_STATUS(co_await owner.claim());
   CO_TRY_STATUS(co_await owner.put_flipped_bit_right(format::superblock_id));
   if (observer != nullptr) observer->progress("logs", 0);
   CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
-  StoreReader reader(world, disk, {});
-  BlockWriter writer(disk, owner.log(), owner.lease(), observer);
+  StoreReader reader(world, disk, superblock.geometry, {});
+  BlockWriter writer(disk, superblock.geometry, owner.log(), owner.lease(), observer);
   Inventory inventory(reader, account, observer);
   RepairParts parts{world, reader, writer, inventory, account, observer, superblock.hash_seed};
   TreeRepair tree(parts);
@@ -273,10 +274,12 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, Observer* observe
 }  // namespace
 
 Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOptions options) {
+  CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
   Account account(std::move(options.tell));
-  SoleOwner owner(world, disk, account);
+  SoleOwner owner(world, disk, superblock.geometry, account);
   RepairReport report;
-  const Status status = co_await repair_with(world, disk, options.observer, account, owner, report);
+  const Status status =
+      co_await repair_with(world, disk, superblock, options.observer, account, owner, report);
   co_await owner.settled();
   if (!status) co_return fail(status.error());
   report.repairs = account.repairs();

@@ -633,7 +633,7 @@ TEST_F(RepairTest, ATreeOfManyNamesIsWhole) {
   for (std::uint64_t i = 0; i < count; ++i) {
     entries.push_back({0, linked, file_mode >> 12, absl::StrCat(std::string(200, 'n'), i)});
   }
-  const DirectoryTree tree(sort_entries(std::move(entries), hash_seed).entries);
+  const DirectoryTree tree(sort_entries(std::move(entries), hash_seed).entries, format::inline_max);
   ASSERT_EQ(tree.levels(), 3u);
   std::vector<DirectoryTree::Place> places;
   edit_piece([&](format::PieceEditor& piece) {

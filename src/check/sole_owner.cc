@@ -21,8 +21,6 @@ using format::BlockId;
 using lock::LeaseRecord;
 using lock::LeaseState;
 
-disk::Address address_of(BlockId id) { return {disk::Segment{id.segment}, id.offset()}; }
-
 }  // namespace
 
 // ---- Lease ----
@@ -92,12 +90,13 @@ Task<void> SoleOwner::settled() {
 // ---- Logs ----
 
 Task<Result<bool>> SoleOwner::put_flipped_bit_right(BlockId id) {
-  CO_TRY(const Bytes block, co_await disk_.read(address_of(id), format::block_size));
+  CO_TRY(Bytes stored, co_await disk_.read(address_of(id), geometry_.stride(id.segment)));
+  const Bytes block = geometry_.unpack(id.segment, std::move(stored));
   if (format::verify(block, id)) co_return false;
   std::optional<Bytes> whole = without_flipped_bit(block, id);
-  if (!whole) co_return false;
+  if (!whole || !geometry_.fits(*whole, id)) co_return false;
   account_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
-  SharedBytes bytes(*std::move(whole));
+  SharedBytes bytes(geometry_.pack(id.segment, *std::move(whole)));
   CO_TRY_STATUS(
       co_await disk_.write(address_of(id), std::move(bytes), lease_, disk::Durability::retain));
   CO_TRY_STATUS(co_await disk_.flush());
@@ -152,6 +151,7 @@ Task<Result<std::vector<std::uint32_t>>> SoleOwner::logs_that_count(
 Task<Status> SoleOwner::replay(std::vector<std::uint32_t> slots, std::uint64_t log_size) {
   recovery::ReplayOptions options;
   options.log_size = log_size;
+  options.geometry = geometry_;
   options.lease = lease_;
   options.all_logs = true;
   options.salvage = true;
@@ -183,7 +183,7 @@ Task<Status> SoleOwner::discard_damaged(const std::vector<std::uint32_t>& slots)
 }
 
 Task<Status> SoleOwner::take_over_logs(std::uint64_t log_size) {
-  StoreReader reader(world_, disk_, {});
+  StoreReader reader(world_, disk_, geometry_, {});
   CO_TRY(const auto segments,
          co_await reader.segments(format::log_segment_base,
                                   format::log_segment_base + format::slot_limit));

@@ -19,6 +19,7 @@
 #include "base/world.h"
 #include "check/account.h"
 #include "disk/disk.h"
+#include "format/geometry.h"
 #include "lock/view.h"
 #include "wal/log.h"
 
@@ -26,8 +27,8 @@ namespace plumeria::check {
 
 class SoleOwner {
  public:
-  SoleOwner(World world, disk::VirtualDisk& disk, Account& account)
-      : world_(world), disk_(disk), account_(account) {}
+  SoleOwner(World world, disk::VirtualDisk& disk, format::Geometry geometry, Account& account)
+      : world_(world), disk_(disk), geometry_(geometry), account_(account) {}
 
   // Mounts that wait for their server to come back lose what they have not written.
   Task<Status> claim();
@@ -54,9 +55,13 @@ class SoleOwner {
   Task<Status> replay(std::vector<std::uint32_t> slots, std::uint64_t log_size);
   Task<Status> discard_damaged(const std::vector<std::uint32_t>& slots);
   const lock::LeaseRecord* owner_of(std::uint32_t slot) const;
+  disk::Address address_of(format::BlockId id) const {
+    return {disk::Segment{id.segment}, geometry_.offset(id)};
+  }
 
   World world_;
   disk::VirtualDisk& disk_;
+  const format::Geometry geometry_;
   Account& account_;
   lock::View view_;
   std::uint64_t view_version_ = 0, end_version_ = 0;

@@ -15,17 +15,22 @@ using format::BlockId;
 constexpr std::uint64_t read_blocks = 256;  // 1 MiB at a time
 constexpr std::size_t segments_at_once = 1024;
 
-disk::Address address_of(BlockId id) { return {disk::Segment{id.segment}, id.offset()}; }
-
 }  // namespace
 
-StoreReader::StoreReader(World world, disk::VirtualDisk& disk, std::map<BlockId, Bytes> replayed)
-    : world_(world), disk_(disk), replayed_(std::move(replayed)) {}
+StoreReader::StoreReader(World world, disk::VirtualDisk& disk, format::Geometry geometry,
+                         std::map<BlockId, Bytes> replayed)
+    : world_(world), disk_(disk), geometry_(geometry), replayed_(std::move(replayed)) {}
+
+Task<Result<Bytes>> StoreReader::in_place(BlockId first, std::uint64_t count) {
+  const disk::Address from{disk::Segment{first.segment}, geometry_.offset(first)};
+  CO_TRY(Bytes stored, co_await disk_.read(from, count * geometry_.stride(first.segment)));
+  co_return geometry_.unpack(first.segment, std::move(stored));
+}
 
 Task<Result<Bytes>> StoreReader::block(BlockId id) {
   const auto replayed = replayed_.find(id);
   if (replayed != replayed_.end()) co_return replayed->second;
-  co_return co_await disk_.read(address_of(id), block_size);
+  co_return co_await in_place(id, 1);
 }
 
 Task<Result<std::vector<Bytes>>> StoreReader::blocks(std::vector<BlockId> ids) {
@@ -43,12 +48,13 @@ Task<Result<std::vector<Bytes>>> StoreReader::blocks(std::vector<BlockId> ids) {
 // What the disk knows as written, with what a replay would write there.
 Task<Result<std::vector<StoreReader::Range>>> StoreReader::written_ranges(std::uint64_t segment) {
   std::vector<Range> ranges;
+  const std::uint64_t stride = geometry_.stride(segment);
   std::uint64_t from = 0;
   while (true) {
     CO_TRY(const auto extent, co_await disk_.next_extent(disk::Segment{segment}, from));
     if (!extent) break;
     from = extent->offset + extent->length;
-    ranges.push_back({extent->offset / block_size, (from + block_size - 1) / block_size});
+    ranges.push_back({extent->offset / stride, (from + stride - 1) / stride});
   }
   const auto first = replayed_.lower_bound(BlockId{segment, 0});
   for (auto at = first; at != replayed_.end() && at->first.segment == segment; ++at) {
@@ -72,8 +78,8 @@ Task<Status> StoreReader::each_block(std::uint64_t segment, Visitor visit) {
   for (const Range& range : ranges) {
     for (std::uint64_t first = range.first; first < range.end; first += read_blocks) {
       const std::uint64_t count = std::min(read_blocks, range.end - first);
-      CO_TRY(const Bytes bytes,
-             co_await disk_.read(address_of({segment, first}), count * block_size));
+      const BlockId begin{segment, first};
+      CO_TRY(const Bytes bytes, co_await in_place(begin, count));
       for (std::uint64_t i = 0; i < count; ++i) {
         const BlockId id{segment, first + i};
         const auto replayed = replayed_.find(id);

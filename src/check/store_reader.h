@@ -16,6 +16,7 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/block.h"
+#include "format/geometry.h"
 
 namespace plumeria::check {
 
@@ -24,7 +25,10 @@ class StoreReader {
   using Visitor = absl::AnyInvocable<void(format::BlockId, ByteView)>;
 
   // `replayed`: what a replay would write (recovery/replay.h, preview()).
-  StoreReader(World world, disk::VirtualDisk& disk, std::map<format::BlockId, Bytes> replayed);
+  StoreReader(World world, disk::VirtualDisk& disk, format::Geometry geometry,
+              std::map<format::BlockId, Bytes> replayed);
+
+  format::Geometry geometry() const { return geometry_; }
 
   // In the order of the ids.
   Task<Result<std::vector<Bytes>>> blocks(std::vector<format::BlockId> ids);
@@ -39,10 +43,12 @@ class StoreReader {
     std::uint64_t first = 0, end = 0;
   };
   Task<Result<std::vector<Range>>> written_ranges(std::uint64_t segment);
+  Task<Result<Bytes>> in_place(format::BlockId first, std::uint64_t count);
   Task<Result<Bytes>> block(format::BlockId id);
 
   World world_;
   disk::VirtualDisk& disk_;
+  const format::Geometry geometry_;
   const std::map<format::BlockId, Bytes> replayed_;
 };
 

@@ -234,7 +234,7 @@ class LogDump {
       slots.push_back(*options_.slot);
       co_return slots;
     }
-    check::StoreReader reader(world_, disk_, {});
+    check::StoreReader reader(world_, disk_, superblock_.geometry, {});
     const std::uint64_t base = format::log_segment_base;
     CO_TRY(const auto segments, co_await reader.segments(base, base + format::slot_limit));
     for (const std::uint64_t segment : segments) {

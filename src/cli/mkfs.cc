@@ -16,6 +16,7 @@ namespace {
 struct Arguments {
   std::string store, label;
   std::uint64_t log_size = wal::log_size_default;
+  format::Geometry geometry;
   double lease_seconds = 10;
 };
 
@@ -37,6 +38,7 @@ Exit run(const Arguments& arguments) {
   mount::FormatOptions options;
   options.label = arguments.label;
   options.log_size = arguments.log_size;
+  options.geometry = arguments.geometry;
   options.lease_duration =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.lease_seconds * 1000));
   options.lease = maker;
@@ -79,6 +81,14 @@ void add_mkfs(CLI::App& app, Exit& exit) {
       ->transform(size_between(wal::log_size_min, std::uint64_t{1} << 40, format::block_size))
       ->type_name("SIZE")
       ->default_str("64M");
+  command
+      ->add_option("--inode-size", arguments->geometry.inode_size,
+                   "bytes of each inode: 512, 1K, 2K or 4K; all but 320 of them hold the data of a "
+                   "small file or directory")
+      ->transform(size_between(format::inode_size_min, format::block_size, format::inode_size_min))
+      ->check(CLI::IsMember({512, 1024, 2048, 4096}).description(""))
+      ->type_name("SIZE")
+      ->default_str("4K");
   command
       ->add_option("--lease", arguments->lease_seconds,
                    "how long a mount may be silent before it is given up, 1 to 3600")

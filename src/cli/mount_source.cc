@@ -23,6 +23,7 @@ namespace {
 serve::ServerOptions options_of_embedded(const format::Superblock& superblock) {
   serve::ServerOptions options;
   options.log_size = superblock.log_size;
+  options.geometry = superblock.geometry;
   options.lease_duration = std::chrono::milliseconds(superblock.lease_milliseconds);
   options.in_process = true;
   return options;

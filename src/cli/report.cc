@@ -229,6 +229,7 @@ json report(const os::HostStore& store, const format::Superblock& superblock) {
   return {{"path", store.path()},
           {"label", superblock.label},
           {"log_size", superblock.log_size},
+          {"inode_size", superblock.geometry.inode_size},
           {"lease_ms", superblock.lease_milliseconds},
           {"incarnation", store.incarnation()},
           {"was_clean", store.was_clean()},

@@ -57,6 +57,7 @@ struct Service {
   static serve::ServerOptions options(const OpenStore& store, const Arguments& arguments) {
     serve::ServerOptions options;
     options.log_size = store.superblock.log_size;
+    options.geometry = store.superblock.geometry;
     options.incarnation = store.disk->incarnation();
     options.lease_duration = std::chrono::milliseconds(store.superblock.lease_milliseconds);
     if (arguments.lease_seconds > 0) {

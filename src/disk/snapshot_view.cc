@@ -77,6 +77,9 @@ Task<Status> SnapshotView::put(Address to, ByteView data) {
     Bytes bytes;
     if (part < block_size) {
       CO_TRY(bytes, co_await block(to.segment, number));
+      // Another part of the block may have been written meanwhile.
+      const auto& blocks = changed_[to.segment].blocks;
+      if (const auto now = blocks.find(number); now != blocks.end()) bytes = now->second;
     }
     bytes.resize(block_size);
     std::copy_n(data.begin(), part, bytes.begin() + static_cast<std::ptrdiff_t>(inside));

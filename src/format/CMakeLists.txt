@@ -1,5 +1,6 @@
 add_layer(format
-  SOURCES block.cc contents.cc directory.cc inode.cc log_chunk.cc log_record.cc piece.cc superblock.cc xattrs.cc
+  SOURCES block.cc contents.cc directory.cc geometry.cc inode.cc log_chunk.cc log_record.cc piece.cc
+    superblock.cc xattrs.cc
   LINKS base absl::strings)
 
 # The examples in docs/format.md are tested.

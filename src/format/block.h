@@ -44,7 +44,8 @@ struct BlockId {
   std::uint64_t segment = 0;
   std::uint64_t number = 0;
 
-  std::uint64_t offset() const { return number * block_size; }  // bytes, within the segment
+  // Bytes, within the segment. For inodes see format/geometry.h.
+  std::uint64_t offset() const { return number * block_size; }
   friend auto operator<=>(const BlockId&, const BlockId&) = default;
   template <typename H>
   friend H AbslHashValue(H h, const BlockId& b) {

@@ -1,10 +1,10 @@
-// The inode: one 4 KiB block a file, under the lock inode:<number> (docs/format.md, "Inode").
+// The inode: one block a file, under the lock inode:<number> (docs/format.md, "Inode").
 //
 //  32  u64 generation          differs each time the number is used again
 //  40  u32 mode                type and permission bits as in st_mode; 0: free
 //  44  u32 links
 //  48  u32 uid      52  u32 gid
-//  56  u32 rdev     60  u32 flags (0)
+//  56  u32 rdev     60  u32 left_out      bytes at the block's end that the store does not keep
 //  64  u64 size                bytes
 //  72  i64 atime    80  i64 mtime    88  i64 ctime    96  i64 btime      ns since 1970-01-01 UTC
 // 104  u64 xattr_block         directory block with the extended attributes; 0: none
@@ -18,7 +18,7 @@
 // 152  u64 segment_bytes       space of the data segment at the last commit; for st_blocks alone
 // 160  u64 small[16]           small block of each of the first 16 pages; 0: none
 // 288  reserved to 320
-// 320  inline area
+// 320  inline area, up to the inode's size
 //
 // A page (4 KiB) of a regular file is in the inline area if inline_length > 0 or nothing else holds
 // data; else in small[page] if that is not 0; else in the data segment at the file's own offset if
@@ -33,7 +33,7 @@
 namespace plumeria::format {
 
 constexpr std::size_t inline_at = 320;
-constexpr std::size_t inline_max = block_size - inline_at;  // 3776 bytes
+constexpr std::size_t inline_max = block_size - inline_at;  // 3776 bytes, in the largest inodes
 constexpr std::size_t small_count = 16;
 constexpr std::uint64_t small_limit =
     small_count * block_size;  // bytes of a file that small blocks can hold
@@ -65,7 +65,9 @@ class InodeView {
   std::uint64_t directory_entries() const { return at<std::uint64_t>(144); }
   std::uint64_t segment_bytes() const { return at<std::uint64_t>(152); }
   std::uint64_t small(std::size_t page) const { return at<std::uint64_t>(160 + 8 * page); }
-  ByteView inline_area() const { return block_.subspan(inline_at); }
+  std::uint64_t stored_size() const { return block_size - at<std::uint32_t>(60); }  // bytes
+  std::uint64_t inline_room() const { return stored_size() - inline_at; }           // bytes
+  ByteView inline_area() const { return block_.subspan(inline_at, inline_room()); }
   ByteView inline_data() const { return block_.subspan(inline_at, inline_length()); }
 
   bool is_free() const { return mode() == 0; }
@@ -111,7 +113,10 @@ class InodeEditor {
   void directory_entries(std::uint64_t v) { put(144, v); }
   void segment_bytes(std::uint64_t v) { put(152, v); }
   void small(std::size_t page, std::uint64_t v) { put(160 + 8 * page, v); }
-  MutableByteView inline_area() { return block_.subspan(inline_at); }
+  void stored_size(std::uint64_t v) { put(60, static_cast<std::uint32_t>(block_size - v)); }
+  MutableByteView inline_area() {
+    return block_.subspan(inline_at, InodeView(block_).inline_room());
+  }
 
  private:
   template <class T>

@@ -9,6 +9,10 @@ Bytes encode_superblock(const Superblock& superblock) {
   Bytes block(block_size);
   format_block(block, BlockType::superblock, 0, 1);
   store(block.data() + 32, format_version);
+  const auto inode_size = static_cast<std::uint32_t>(superblock.geometry.inode_size);
+  const bool has_small_inodes = (superblock.features & feature_small_inodes) != 0;
+  CHECK(has_small_inodes == (inode_size < block_size));
+  if (has_small_inodes) store(block.data() + 36, inode_size);
   store(block.data() + 40, superblock.features);
   store(block.data() + 48, superblock.log_size);
   store(block.data() + 56, superblock.lease_milliseconds);
@@ -37,6 +41,13 @@ Result<Superblock> decode_superblock(ByteView block) {
                 absl::StrCat("the store has format ", version, " with features ",
                              absl::Hex(superblock.features), ", this program knows format ",
                              format_version, " with features ", absl::Hex(known_features)));
+  }
+  if ((superblock.features & feature_small_inodes) != 0) {
+    const auto inode_size = load<std::uint32_t>(block.data() + 36);
+    if (!is_inode_size(inode_size) || inode_size == block_size) {
+      return fail(Errc::corrupt, "superblock (impossible inode size)");
+    }
+    superblock.geometry.inode_size = inode_size;
   }
   superblock.log_size = load<std::uint64_t>(block.data() + 48);
   superblock.lease_milliseconds = load<std::uint64_t>(block.data() + 56);

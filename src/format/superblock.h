@@ -1,7 +1,7 @@
 // The superblock: the parameters of a store, written once by mkfs (docs/format.md, "Superblock").
 //
 //  32  u32 format_version        readers refuse another one
-//  36  u32 reserved
+//  36  u32 inode_size            bytes; 0 without feature_small_inodes
 //  40  u64 features              bits; a reader refuses those that it does not know
 //  48  u64 log_size              bytes of each slot's log
 //  56  u64 lease_milliseconds
@@ -18,6 +18,7 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "format/block.h"
+#include "format/geometry.h"
 
 namespace plumeria::format {
 
@@ -26,7 +27,10 @@ constexpr std::uint32_t format_version = 1;
 constexpr std::uint64_t feature_long_links = 1;
 // Log records may hold data of small files.
 constexpr std::uint64_t feature_logged_data = 2;
-constexpr std::uint64_t known_features = feature_long_links | feature_logged_data;
+// Inodes take less than a block.
+constexpr std::uint64_t feature_small_inodes = 4;
+constexpr std::uint64_t known_features =
+    feature_long_links | feature_logged_data | feature_small_inodes;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {
@@ -37,6 +41,7 @@ struct Superblock {
   std::int64_t created = 0;
   std::array<std::uint64_t, 2> uuid{};
   std::string label;
+  Geometry geometry;
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};

@@ -86,7 +86,8 @@ Task<Result<bool>> Allocator::was_touched(std::uint64_t piece) {
       {Unit::directory_block, format::directory_segment},
       {Unit::small_block, format::small_segment}};
   for (const auto& [unit, segment] : regions) {
-    const std::uint64_t bytes = format::units_per_piece(unit) * format::block_size;
+    const std::uint64_t bytes =
+        format::units_per_piece(unit) * core_.superblock.geometry.stride(segment);
     auto extent = co_await core_.disk.next_extent(disk::Segment{segment}, piece * bytes);
     if (!extent) co_return fail(std::move(extent).error());
     if (*extent && (*extent)->offset < (piece + 1) * bytes) co_return true;

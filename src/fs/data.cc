@@ -80,7 +80,7 @@ std::vector<std::pair<std::uint64_t, SharedBytes>> joined_runs(const cache::Dirt
 }
 
 bool fits_inline(const InodeView& view, const FileState& file) {
-  return (file.size ? *file.size : view.size()) <= format::inline_max && !view.has_small_blocks() &&
+  return (file.size ? *file.size : view.size()) <= view.inline_room() && !view.has_small_blocks() &&
          view.data_segment() == 0 && file.segment == 0 && !file.left_inline;
 }
 
@@ -429,7 +429,7 @@ std::uint64_t whole_blocks(std::uint64_t bytes) {
 std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64_t size) {
   if (!view.is_regular()) return view.is_directory() ? whole_blocks(size) : 0;
   std::uint64_t space = view.xattr_block() != 0 ? block_size : 0;
-  if (view.inline_length() > 0) space += block_size;
+  if (view.inline_length() > 0) space += view.stored_size();
   for (std::size_t page = 0; page < small_count; ++page) {
     if (view.small(page) != 0) space += block_size;
   }

@@ -26,7 +26,7 @@ constexpr std::uint64_t space_reserve = 16u << 20;
 // inode or in blocks.
 bool has_places(const InodeView& view, std::uint64_t size, std::uint64_t begin, std::uint64_t end) {
   if (!view.has_small_blocks() && view.data_segment() == 0) {
-    return std::max(end, size) <= format::inline_max;
+    return std::max(end, size) <= view.inline_room();
   }
   for (std::uint64_t page = begin / format::block_size; page * format::block_size < end; ++page) {
     if (page >= format::small_count || view.small(page) == 0) return false;

@@ -208,6 +208,7 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
   if (inherits_group && directory) mode |= S_ISGID;
   const std::int64_t now = core_.now();
   InodeEditor editor(bytes);
+  editor.stored_size(parent.stored_size());
   editor.generation(version);
   editor.mode(mode);
   editor.links(directory ? 2 : kind.has_name ? 1 : 0);
@@ -220,7 +221,7 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
   editor.btime(now);
   if (directory) editor.parent(parent.number());
   if (S_ISLNK(kind.mode)) {
-    const std::size_t length = std::min(kind.target.size(), format::inline_max);
+    const std::size_t length = std::min(kind.target.size(), parent.inline_room());
     std::memcpy(editor.inline_area().data(), kind.target.data(), length);
     editor.inline_length(static_cast<std::uint32_t>(length));
     editor.size(kind.target.size());
@@ -249,9 +250,9 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     CO_TRY(Inheritance inherited, co_await inheritance(*directory, kind));
     // A directory inherits a long list twice.
     if (!format::fits(inherited.xattrs)) co_return fail(Errc::no_space);
-    if (kind.target.size() > format::inline_max) {
+    if (kind.target.size() > parent_view.inline_room()) {
       inherited.xattrs.emplace(format::target_end_name,
-                               to_bytes(as_bytes(kind.target).subspan(format::inline_max)));
+                               to_bytes(as_bytes(kind.target).subspan(parent_view.inline_room())));
     }
     Needs needs;
     needs.inodes = 1;

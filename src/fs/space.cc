@@ -73,7 +73,7 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
   FileState& file = core.file(inode);
   const std::uint64_t size = size_of(block.bytes(), &file);
   touch(core, file, InodeView(block.bytes()).mtime());
-  if (size > format::inline_max) leave_inline(core, file, block.bytes());
+  if (size > InodeView(block.bytes()).inline_room()) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
   const auto zero = [&](std::uint64_t from, std::uint64_t to) {
     to = std::min(to, size);
@@ -111,10 +111,11 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState& file = core.file(inode);
   const std::uint64_t before = size_of(block.bytes(), &file);
+  const std::uint64_t inline_room = InodeView(block.bytes()).inline_room();
   const std::uint64_t after = keep_size ? before : std::max(before, end);
   touch(core, file, InodeView(block.bytes()).mtime());
   if (end > before) CO_TRY_STATUS(co_await clear_tail(core, file, block));
-  if (std::max(end, before) > format::inline_max) leave_inline(core, file, block.bytes());
+  if (std::max(end, before) > inline_room) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
   if (map.segment() != 0 || std::max(end, before) > small_limit) {
     if (map.segment() == 0) {
@@ -126,7 +127,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
     file.space_changed = true;
     CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
     co_await ask_for_space(core, file, map.segment());
-  } else if (after > format::inline_max) {
+  } else if (after > inline_room) {
     const std::uint64_t last = std::min(end, after);
     const std::uint64_t first = offset < last ? page_down(offset) : last;
     for (std::uint64_t page = first; page < last; page += block_size) {

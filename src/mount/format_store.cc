@@ -9,16 +9,18 @@ namespace plumeria::mount {
 namespace {
 
 Task<Status> write_block(disk::VirtualDisk& disk, format::BlockId id, Bytes block,
-                         lock::LeaseNumber lease) {
+                         const FormatOptions& options) {
   format::seal(block, id);
-  const disk::Address to{disk::Segment{id.segment}, id.offset()};
-  return disk.write(to, SharedBytes(std::move(block)), lease, disk::Durability::retain);
+  const disk::Address to{disk::Segment{id.segment}, options.geometry.offset(id)};
+  SharedBytes stored(options.geometry.pack(id.segment, std::move(block)));
+  return disk.write(to, std::move(stored), options.lease, disk::Durability::retain);
 }
 
 Bytes root_directory(const FormatOptions& options) {
   Bytes block(format::block_size);
   format::format_block(block, format::BlockType::inode, raw(fs::root_inode), 1);
   format::InodeEditor root(block);
+  root.stored_size(options.geometry.inode_size);
   root.generation(1);
   root.mode(S_IFDIR | 0755);
   root.links(2);
@@ -42,19 +44,25 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
                    absl::StrCat("log size ", options.log_size, " is not a multiple of ",
                                 format::block_size, " of at least ", wal::log_size_min, " bytes"));
   }
+  const std::uint64_t inode_size = options.geometry.inode_size;
+  if (!format::is_inode_size(inode_size)) {
+    co_return fail(Errc::invalid,
+                   absl::StrCat("inode size ", inode_size, " is not 512, 1024, 2048 or 4096"));
+  }
   auto old = co_await disk.read({disk::Segment{format::superblock_segment}, 0}, format::block_size);
   if (!old) co_return fail(std::move(old).error());
   if (!all_zero(*old)) co_return fail(Errc::exist, "the store already holds a file system");
   Bytes piece(format::block_size);
   format::format_piece(piece, 0, 1);
   format::PieceEditor(piece).set_used(format::Unit::inode, raw(fs::root_inode), true);
-  CO_TRY_STATUS(
-      co_await write_block(disk, format::piece_block(0), std::move(piece), options.lease));
+  CO_TRY_STATUS(co_await write_block(disk, format::piece_block(0), std::move(piece), options));
   CO_TRY_STATUS(co_await write_block(disk, format::inode_block(raw(fs::root_inode)),
-                                     root_directory(options), options.lease));
+                                     root_directory(options), options));
   CO_TRY_STATUS(co_await disk.flush());
   format::Superblock superblock;
   superblock.features = format::known_features;
+  if (inode_size == format::block_size) superblock.features &= ~format::feature_small_inodes;
+  superblock.geometry = options.geometry;
   superblock.log_size = options.log_size;
   superblock.lease_milliseconds = static_cast<std::uint64_t>(
       std::chrono::duration_cast<std::chrono::milliseconds>(options.lease_duration).count());

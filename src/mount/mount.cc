@@ -129,8 +129,8 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
     co_return fail(begun.error());
   }
   const std::uint64_t blocks = options.cache_size * 3 / 4 / (format::block_size + 256);
-  fresh->cache =
-      std::make_unique<cache::BlockCache>(world, disk, *fresh->log, *fresh->clerk, blocks);
+  fresh->cache = std::make_unique<cache::BlockCache>(world, disk, *fresh->log, *fresh->clerk,
+                                                     blocks, superblock.geometry);
   fs::FileSystemOptions fs_options;
   fs_options.dirty_data_max = std::max<std::uint64_t>(options.cache_size / 4, 4u << 20);
   fs_options.write_back_interval = options.write_back_interval;

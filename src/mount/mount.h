@@ -19,6 +19,7 @@
 #include "base/world.h"
 #include "clerk/clerk.h"
 #include "disk/disk.h"
+#include "format/geometry.h"
 #include "fs/operations.h"
 #include "mount/kernel_cache.h"
 #include "mount/snapshot.h"
@@ -82,6 +83,7 @@ class Mount {
 struct FormatOptions {
   std::string label;
   std::uint64_t log_size = wal::log_size_default;
+  format::Geometry geometry;
   Duration lease_duration = 10s;
   lock::LeaseNumber lease{};  // admitted, for the writes
   WallTime now{};

@@ -47,8 +47,6 @@ struct Batch {
 
 Error damaged(std::string what) { return Error{Errc::corrupt, std::move(what)}; }
 
-disk::Address address_of(BlockId id) { return {disk::Segment{id.segment}, id.offset()}; }
-
 // The last image, or nothing.
 const LoggedChange* last_image(std::span<const LoggedChange> changes) {
   for (auto at = changes.rbegin(); at != changes.rend(); ++at) {
@@ -265,9 +263,11 @@ class Replayer {
   }
 
   Task<Status> replay_batch(Batch batch) {
+    const std::uint64_t segment = batch.blocks.front().id.segment;
     CO_TRY(Bytes bytes, co_await disk_.read(address_of(batch.blocks.front().id),
-                                            batch.count() * format::block_size));
+                                            batch.count() * options_.geometry.stride(segment)));
     report_.bytes_read += bytes.size();
+    bytes = options_.geometry.unpack(segment, std::move(bytes));
     std::vector<std::uint64_t> changed;  // block numbers, ascending
     for (const BlockChanges& block : batch.blocks) {
       const std::uint64_t at = (block.id.number - batch.first()) * format::block_size;
@@ -275,12 +275,14 @@ class Replayer {
       const auto written = bring_up_to_date(place, block);
       if (!written) {
         note_error(block.id, written.error());
+        std::ranges::fill(place, std::byte{0});  // It is packed with the others, but not written.
       } else if (*written && only_look_) {
         seen_.emplace(block.id, to_bytes(place));
       } else if (*written) {
         changed.push_back(block.id.number);
       }
     }
+    bytes = options_.geometry.pack(segment, std::move(bytes));
     CO_TRY_STATUS(co_await write_back(batch, SharedBytes(std::move(bytes)), std::move(changed)));
     co_return Status{};
   }
@@ -295,6 +297,9 @@ class Replayer {
     TRY(const auto needed, needed_changes(block, changes.id, options_, changes.changes));
     if (needed.empty()) return false;
     TRY_STATUS(apply_in_order(block, changes.id, needed));
+    if (!options_.geometry.fits(block, changes.id)) {
+      return fail(damaged(absl::StrCat(format::to_string(changes.id), " (too long after replay)")));
+    }
     return true;
   }
 
@@ -305,8 +310,9 @@ class Replayer {
       to = from + 1;
       while (to < changed.size() && changed[to] == changed[to - 1] + 1) ++to;
       const BlockId first{batch.blocks.front().id.segment, changed[from]};
-      const SharedBytes run = bytes.slice((first.number - batch.first()) * format::block_size,
-                                          (to - from) * format::block_size);
+      const std::uint64_t stride = options_.geometry.stride(first.segment);
+      const SharedBytes run =
+          bytes.slice((first.number - batch.first()) * stride, (to - from) * stride);
       CO_TRY_STATUS(
           co_await disk_.write(address_of(first), run, options_.lease, disk::Durability::logged));
       report_.blocks_written += to - from;
@@ -322,6 +328,10 @@ class Replayer {
       CO_TRY_STATUS(co_await wal::mark_empty(disk_, log->second, options_.lease));
     }
     co_return co_await disk_.flush();
+  }
+
+  disk::Address address_of(BlockId id) const {
+    return {disk::Segment{id.segment}, options_.geometry.offset(id)};
   }
 
   void note_error(BlockId id, const Error& error) { errors_.emplace(id, error); }

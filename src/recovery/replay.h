@@ -28,6 +28,7 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/block.h"
+#include "format/geometry.h"
 #include "lock/lease.h"
 
 namespace plumeria::recovery {
@@ -43,6 +44,7 @@ struct ReplayReport {
 
 struct ReplayOptions {
   std::uint64_t log_size = 0;  // of the store
+  format::Geometry geometry;   // of the store
   lock::LeaseNumber lease{};   // of the replayer, for its writes
   bool all_logs = false;       // every log of the store is among the slots
   // Of the replayed slots, those whose owner is gone: marked empty after the flush.

@@ -1,1 +1,1 @@
-add_layer(serve SOURCES server.cc LINKS base disk diskd lock lockd net recovery absl::strings)
+add_layer(serve SOURCES server.cc LINKS base disk diskd format lock lockd net recovery absl::strings)

@@ -67,7 +67,8 @@ Task<Status> Server::State::mark(ServerEnd end) {
 }
 
 Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
-  recovery::ReplayOptions replay{.log_size = options.log_size, .lease = lock_server.own_lease()};
+  recovery::ReplayOptions replay{
+      .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = lock_server.slots_of_the_dead();
   replay.all_logs = !counters.was_clean;
   std::vector<std::uint32_t> slots = replay.trim;
@@ -110,7 +111,8 @@ Task<Status> Server::State::stop() {
 
 Task<Status> Server::State::recover(lock::LeaseNumber dead, std::uint32_t slot) {
   auto guard = co_await replaying.lock();
-  recovery::ReplayOptions replay{.log_size = options.log_size, .lease = lock_server.own_lease()};
+  recovery::ReplayOptions replay{
+      .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = {slot};
   std::vector<std::uint32_t> slots = {slot};
   auto report = co_await recovery::replay(world, disk, std::move(slots), std::move(replay));

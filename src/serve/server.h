@@ -27,6 +27,7 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "diskd/server.h"
+#include "format/geometry.h"
 #include "lockd/server.h"
 #include "net/transport.h"
 #include "recovery/replay.h"
@@ -36,6 +37,7 @@ namespace plumeria::serve {
 struct ServerOptions {
   Duration lease_duration = 10s;
   std::uint64_t log_size = 0;     // bytes, from the store's superblock
+  format::Geometry geometry;      // from there too
   std::uint64_t incarnation = 0;  // of the store, larger after each start; unused if in_process
   // The only client is the mount in this very process, which uses the disk directly: no disk server
   // is started, and clerks of an earlier process are known to be dead.

@@ -1,0 +1,42 @@
+// How much of the disk a block takes, and where (docs/format.md, "Size of inodes").
+//
+// In memory, in the log and for its checksum every block has 4 KiB. A store may keep less of each
+// inode: the rest is zero, always, and has no place on the disk. Whoever reads or writes a block
+// that may be an inode goes through here.
+#pragma once
+
+#include <bit>
+#include <cstdint>
+
+#include "base/bytes.h"
+#include "base/result.h"
+#include "format/block.h"
+
+namespace plumeria::format {
+
+constexpr std::uint64_t inode_size_min = 512;  // A write is not torn within so many bytes.
+
+constexpr bool is_inode_size(std::uint64_t bytes) {
+  return bytes >= inode_size_min && bytes <= block_size && std::has_single_bit(bytes);
+}
+
+struct Geometry {
+  std::uint64_t inode_size = block_size;  // bytes
+
+  // Bytes of the disk for each block of that segment.
+  std::uint64_t stride(std::uint64_t segment) const {
+    return segment == inode_segment ? inode_size : block_size;
+  }
+  std::uint64_t offset(BlockId id) const { return id.number * stride(id.segment); }
+
+  // Of blocks that follow each other: from what the disk has to whole blocks, and back. Packing
+  // requires that what is left out is zero.
+  Bytes unpack(std::uint64_t segment, Bytes stored) const;
+  Bytes pack(std::uint64_t segment, Bytes blocks) const;
+  // Whether nothing but zeros would be left out.
+  bool fits(ByteView block, BlockId id) const;
+  // Errc::corrupt for an inode that claims another size than the store's.
+  Status check_size(ByteView block, BlockId id) const;
+};
+
+}  // namespace plumeria::format
