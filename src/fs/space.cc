@@ -123,7 +123,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
       file.data_written = true;  // The next commit tells whose segment it is.
     }
     const disk::Address where{disk::Segment{map.segment()}, page_down(offset)};
-    const std::uint64_t length = page_up(end) - where.offset;
+    const std::uint64_t length = std::min(page_up(end), disk::segment_limit) - where.offset;
     file.space_changed = true;
     CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
     co_await ask_for_space(core, file, map.segment());

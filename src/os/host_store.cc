@@ -130,7 +130,6 @@ Result<std::vector<Segment>> scan_segments(const std::string& store) {
     }
     ::closedir(directory);
   }
-  std::sort(segments.begin(), segments.end());
   return segments;
 }
 
@@ -152,7 +151,7 @@ HostStore::State::State(RealExecutor& e, ThreadPool& p, std::string store_path, 
       directory(std::move(d)),
       snapshots(std::move(s)),
       files(path, o.read_only, choose_open_files_max(o.open_files_max)) {
-  if (!options.read_only) segment_max = longest_file(path);
+  if (!options.read_only) far = FarParts(longest_file(path));
 }
 
 void HostStore::State::mark_dirty(const SegmentFilePointer& file) {
@@ -217,8 +216,13 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
   if (!options.read_only && !snapshots.any()) {
     TRY_STATUS(directory.set_format(host_store_format_plain));
   }
-  return std::make_unique<State>(executor, pool, std::move(path), options, std::move(directory),
-                                 std::move(snapshots));
+  auto state = std::make_unique<State>(executor, pool, std::move(path), options,
+                                       std::move(directory), std::move(snapshots));
+  const auto& registers = state->directory.registers;
+  if (const auto table = registers.find(far_parts_register); table != registers.end()) {
+    TRY(state->far, FarParts::decode(table->second.content.value));
+  }
+  return state;
 }
 
 Task<Status> HostStore::reopen() {
@@ -266,6 +270,10 @@ Task<Status> HostStore::close() {
 
 Task<Result<Bytes>> HostStore::read(Address from, std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
+  if (end_of(from, length) > state_->far.reach() && state_->far.has(from.segment)) {
+    const State::Runs runs = state_->far.runs(from, end_of(from, length));
+    co_return co_await State::read_runs(*this, disk::SnapshotId::none, runs, from.offset, length);
+  }
   CO_TRY(const SegmentFilePointer file, state_->find(from.segment));
   Bytes bytes(length);
   if (!file || from.offset >= file->length) co_return bytes;
@@ -288,9 +296,10 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(to, data.size());
-  if (end > state.segment_max) {
+  if (end > disk::segment_limit) {
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(to)));
   }
+  if (end > state.far.reach()) co_return co_await state.write_far(*this, to, data, lease);
   std::optional<State::UnderWay> guard;
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
@@ -311,6 +320,10 @@ Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber 
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(from, length);
+  if (state.far.has(from.segment)) {
+    CO_TRY_STATUS(co_await state.discard_far(*this, from, end, lease));
+    CO_TRY_STATUS(state.may_change(lease));
+  }
   if (from.offset == 0 && end == no_end) {
     const State::UnderWay guard(state, lease);
     while (state.snapshot_waits) {
@@ -361,12 +374,13 @@ Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNum
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(from, length);
   if (length == 0) co_return Status();
-  if (end > state.segment_max) {
+  if (end > disk::segment_limit) {
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(from)));
   }
   // Else the host fills the disk before it says that there is not enough, and others get nothing.
   CO_TRY(const disk::Usage room, co_await usage());
   if (room.available < length) co_return fail(Errc::no_space, state.path);
+  if (end > state.far.reach()) co_return co_await state.preallocate_far(*this, from, end, lease);
   CO_TRY(const SegmentFilePointer file, state.find_or_make(from.segment));
   const std::uint64_t length_before = file->length;
   const State::UnderWay guard(state, lease);
@@ -420,6 +434,9 @@ Task<Status> HostStore::flush_segments(std::vector<Segment> segments) {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
   if (state.broken) co_return fail(*state.broken);
+  for (const Segment segment : segments) {
+    if (state.far.has(segment)) co_return co_await state.flush();  // It has many files.
+  }
   const Status synced = co_await state.sync_segments(std::move(segments));
   if (!synced) co_return state.break_down(synced.error());
   if (state.broken) co_return fail(*state.broken);  // What it was to cover may be lost.
@@ -489,10 +506,12 @@ Task<Status> HostStore::State::sync_folder(int folder) {
 Task<Result<std::optional<Extent>>> HostStore::next_extent(Segment segment, std::uint64_t from) {
   std::optional<Extent> extent;
   CO_TRY(const SegmentFilePointer file, state_->find(segment));
-  if (!file || from >= file->length) co_return extent;
-  const int fd = file->file.get();
-  const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
-  if (begin < 0 && errno == ENXIO) co_return extent;
+  const int fd = file && from < file->length ? file->file.get() : -1;
+  const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
+  if (fd < 0 || (begin < 0 && errno == ENXIO)) {
+    const State::Runs runs = state_->far.far_runs({segment, from});
+    co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
+  }
   if (begin < 0) co_return fail(host_error(errno, "seek", place_in(*file, from)));
   const off_t end = ::lseek(fd, begin, SEEK_HOLE);
   if (end < 0) co_return fail(host_error(errno, "seek", place_in(*file, from)));
@@ -501,13 +520,19 @@ Task<Result<std::optional<Extent>>> HostStore::next_extent(Segment segment, std:
 }
 
 Task<Result<std::uint64_t>> HostStore::allocated(Segment segment) {
+  std::uint64_t far_bytes = 0;
+  const State::Runs runs = state_->far.far_runs({segment, 0});
+  for (const FarParts::Run& run : runs) {
+    CO_TRY(const std::uint64_t bytes, co_await allocated(run.place.segment));
+    far_bytes += bytes;
+  }
   CO_TRY(const SegmentFilePointer file, state_->find(segment));
-  if (!file) co_return 0;
+  if (!file) co_return far_bytes;
   struct stat found {};
   if (::fstat(file->file.get(), &found) != 0) {
     co_return fail(host_error(errno, "stat", place_in(*file, 0)));
   }
-  co_return static_cast<std::uint64_t>(found.st_blocks) * 512;
+  co_return far_bytes + static_cast<std::uint64_t>(found.st_blocks) * 512;
 }
 
 Task<Result<std::vector<Segment>>> HostStore::list_segments(Segment first, std::size_t limit) {
@@ -518,7 +543,7 @@ Task<Result<std::vector<Segment>>> HostStore::list_segments(Segment first, std::
         state.pool.run([store = state.path] { return scan_segments(store); });
     Result<std::vector<Segment>> scanned = co_await scanning;
     if (!scanned) co_return fail(scanned.error());
-    state.listed = *std::move(scanned);
+    state.listed = state.far.visible(*std::move(scanned));
     state.listed_version = version;
   }
   const auto begin = std::lower_bound(state.listed.begin(), state.listed.end(), first);
@@ -534,7 +559,6 @@ Task<Result<disk::Usage>> HostStore::usage() {
   disk::Usage usage;
   usage.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
   usage.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
-  usage.segment_max = state_->segment_max;
   if (state_->snapshots.any()) {
     const std::uint64_t reserve = state_->snapshot_reserve();
     usage.available -= std::min(usage.available, reserve);

@@ -5,6 +5,8 @@
 // (a hand-off to another CPU costs more than they do); what must wait for the device goes to the
 // pool.
 //
+// Length      What lies beyond the longest file of the host has files of its own (os/far_parts.h).
+//             Segments whose highest byte is 0x7f are taken for that.
 // Snapshots   What is about to be changed is copied away first, while there are any
 //             (os/snapshot_files.h); without, they cost nothing.
 //

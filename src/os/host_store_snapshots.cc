@@ -178,8 +178,9 @@ Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, Wall
                                 " MiB of its disk to begin with"));
   }
   // A program that knows no snapshots keeps nothing for them.
-  Task<Status> marking = state.pool.run(
-      [directory = &state.directory] { return directory->set_format(host_store_format); });
+  Task<Status> marking = state.pool.run([directory = &state.directory] {
+    return directory->set_format(host_store_format_snapshots);
+  });
   CO_TRY_STATUS(co_await marking);
   CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
   co_return state.snapshots.newest()->id;
@@ -307,6 +308,11 @@ Result<std::vector<HostStore::State::Part>> HostStore::State::parts_of(disk::Sna
 Task<Result<Bytes>> HostStore::read_snapshot(disk::SnapshotId id, Address from,
                                              std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
+  CO_TRY(const FarParts far, state_->far_parts_of(id));
+  if (end_of(from, length) > far.reach() && far.has(from.segment)) {
+    const State::Runs runs = far.runs(from, end_of(from, length));
+    co_return co_await State::read_runs(*this, id, runs, from.offset, length);
+  }
   for (;;) {
     CO_TRY(std::vector<State::Part> parts, state_->parts_of(id, from, length));
     if (parts.empty()) co_return Bytes(length);
@@ -376,19 +382,24 @@ Task<Result<std::optional<Extent>>> HostStore::next_snapshot_extent(disk::Snapsh
     }
     at = end;
   }
-  co_return extent;
+  if (extent) co_return extent;
+  CO_TRY(const FarParts far, state.far_parts_of(id));
+  const State::Runs runs = far.far_runs({segment, from});
+  co_return co_await State::first_extent(*this, id, runs);
 }
 
 Task<Result<std::vector<Segment>>> HostStore::list_snapshot_segments(disk::SnapshotId id,
                                                                      Segment first,
                                                                      std::size_t limit) {
   State& state = *state_;
-  if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
+  CO_TRY(const FarParts far, state.far_parts_of(id));
   CO_TRY(const std::vector<Segment> present, co_await list_segments(first, no_end));
-  absl::btree_set<Segment> all = state.snapshots.segments_since(id);
-  all.insert(present.begin(), present.end());
+  absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
+  with_files.insert(present.begin(), present.end());
+  const std::vector<Segment> all = far.visible({with_files.begin(), with_files.end()});
   std::vector<Segment> found;
-  for (auto it = all.lower_bound(first); it != all.end() && found.size() < limit; ++it) {
+  for (auto it = std::ranges::lower_bound(all, first); it != all.end() && found.size() < limit;
+       ++it) {
     CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
     if (extent) found.push_back(*it);
   }

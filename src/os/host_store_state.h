@@ -13,6 +13,7 @@
 
 #include "base/async.h"
 #include "base/number.h"
+#include "os/far_parts.h"
 #include "os/host_store.h"
 #include "os/segment_files.h"
 #include "os/shared_syncs.h"
@@ -134,6 +135,22 @@ struct HostStore::State {
     return Error{Errc::stale, absl::StrCat(path, ": snapshot ", raw(id))};
   }
 
+  // Beyond the longest file of the host (os/far_parts.h). SnapshotId::none is the present.
+  using Runs = std::vector<FarParts::Run>;
+  Result<FarParts> far_parts_of(disk::SnapshotId id) const;
+  Task<Status> save_far_parts(HostStore& store, FarParts next, LeaseNumber lease);
+  Task<Result<Runs>> place_far(HostStore& store, Address from, std::uint64_t end,
+                               LeaseNumber lease);
+  Task<Status> write_far(HostStore& store, Address to, SharedBytes data, LeaseNumber lease);
+  Task<Status> preallocate_far(HostStore& store, Address from, std::uint64_t end,
+                               LeaseNumber lease);
+  // Leaves the segment's own file to the caller.
+  Task<Status> discard_far(HostStore& store, Address from, std::uint64_t end, LeaseNumber lease);
+  static Task<Result<Bytes>> read_runs(HostStore& store, disk::SnapshotId id, Runs runs,
+                                       std::uint64_t from, std::uint64_t length);
+  static Task<Result<std::optional<Extent>>> first_extent(HostStore& store, disk::SnapshotId id,
+                                                          Runs runs);
+
   RealExecutor& executor;
   ThreadPool& pool;
   const std::string path;
@@ -149,7 +166,7 @@ struct HostStore::State {
   std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
   bool too_many_dirty = false;                        // then of all files
   std::map<int, std::uint64_t> dirty_folders;         // → segments_version of the last change
-  std::uint64_t segment_max = disk::segment_limit;
+  FarParts far;
   std::uint64_t flushes_begun = 0, flushes_ended = 0;
   bool flushing = false;
   Event flush_ended{executor};

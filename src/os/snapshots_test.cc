@@ -263,5 +263,32 @@ TEST_F(SnapshotsTest, AReaderOfTheStoreSeesThem) {
   EXPECT_EQ(wait(store->delete_snapshot(id, me)).error().code, Errc::read_only);
 }
 
+// On ext4 the first bytes lie in two files, and the last ones in a third.
+TEST_F(SnapshotsTest, WhatIsBeyondTheLongestFileOfTheHostIsKeptLikeAllElse) {
+  constexpr Segment segment{0x8000'0000'0000'0077};
+  const disk::Address across{segment, (std::uint64_t{1} << 44) - 8192};
+  const disk::Address last{segment, disk::segment_limit - 4095};
+  write(across, filled(16384, 1));
+  write(last, filled(4095, 2));
+  const SnapshotId id = make("one");
+  write(last, filled(4095, 3));
+  ASSERT_TRUE(wait(store->flush_segments({segment})));
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(*wait(store->read(across, 16384)), filled(16384, 1));
+  EXPECT_EQ(*wait(store->read(last, 4095)), filled(4095, 3));
+  EXPECT_GE(*wait(store->allocated(segment)), 16384u + 4096);
+  EXPECT_EQ(*wait(store->list_segments(Segment{0}, 10)), std::vector{segment});
+
+  ASSERT_TRUE(wait(store->discard({segment, 0}, to_the_end, me)));
+  ASSERT_TRUE(reopen(true));
+  EXPECT_TRUE(all_zero(*wait(store->read(last, 4095))));
+  EXPECT_TRUE(wait(store->list_segments(Segment{0}, 10))->empty());
+  EXPECT_EQ(read(id, across, 16384), filled(16384, 1));
+  EXPECT_EQ(read(id, last, 4095), filled(4095, 2));
+  EXPECT_EQ(*wait(store->list_snapshot_segments(id, Segment{0}, 10)), std::vector{segment});
+  const auto extent = *wait(store->next_snapshot_extent(id, segment, std::uint64_t{1} << 50));
+  EXPECT_EQ(extent.value().offset, last.offset);
+}
+
 }  // namespace
 }  // namespace plumeria::os

@@ -18,6 +18,7 @@
 
 #include "base/checksum.h"
 #include "base/number.h"
+#include "os/far_parts.h"
 #include "os/real_world.h"
 
 namespace plumeria::os {
@@ -88,7 +89,7 @@ std::string segment_folder(const std::string& store, int folder) {
 }
 
 int folder_of(disk::Segment segment) {
-  if ((raw(segment) & data_segment_bit) == 0) return regions_folder;
+  if ((raw(segment) & data_segment_bit) == 0 && !is_stand_in(segment)) return regions_folder;
   return static_cast<int>(raw(segment) & 0xff);
 }
 
@@ -227,7 +228,7 @@ Status StoreDirectory::read_identity() {
 }
 
 Status StoreDirectory::set_format(std::uint32_t format) {
-  if (format == format_) return {};
+  if (format == format_ || format_ == host_store_format_far) return {};
   TRY_STATUS(replace_file(path_, "store", as_bytes(identity_text(identity_, format))));
   format_ = format;
   return {};

@@ -26,8 +26,11 @@ namespace plumeria::os {
 
 // 1: without snapshots, which a program that knows none would damage. A store has it until the
 // first snapshot is made, and again when the last one is gone.
-constexpr std::uint32_t host_store_format = 2;
 constexpr std::uint32_t host_store_format_plain = 1;
+constexpr std::uint32_t host_store_format_snapshots = 2;
+// From the first far part on (os/far_parts.h), for ever, with or without snapshots.
+constexpr std::uint32_t host_store_format_far = 3;
+constexpr std::uint32_t host_store_format = host_store_format_far;  // the latest
 constexpr int regions_folder = 256;  // after the 256 folders of data segments
 constexpr int segment_folders = 257;
 
@@ -70,7 +73,7 @@ class StoreDirectory {
   Status mark_clean();
   // Lets go of the store without a word, so that it can be opened anew.
   void release() { lock_.reset(); }
-  // Durable when it returns.
+  // Durable when it returns. host_store_format_far is never left.
   Status set_format(std::uint32_t format);
 
   disk::Admission admission;  // as it was when the store was opened

@@ -66,14 +66,25 @@ class TwoMounts(harness.Case):
         self.assertEqual((self.a / "f").read_bytes()[9000:], wanted)
         self.assertEqual((self.b / "f").read_bytes()[9000:], wanted)
 
-    def test_a_write_beyond_what_the_host_can_hold_is_refused_at_once(self):
-        with open(self.a / "sparse", "wb", buffering=0) as file:
-            os.pwrite(file.fileno(), b"x", 1 << 40)
-            with self.assertRaises(OSError) as caught:
-                os.pwrite(file.fileno(), b"x", (1 << 63) - 2)
-            self.assertEqual(caught.exception.errno, errno.EFBIG)
-            os.fsync(file.fileno())
-        self.assertEqual(os.stat(self.b / "sparse").st_size, (1 << 40) + 1)
+    def test_a_file_is_longer_than_any_of_the_host(self):
+        longest = (1 << 63) - 1
+        places = (1 << 40, (1 << 44) - 4098, 1 << 50, 1 << 62, longest - 4)
+        with open(self.a / "sparse", "w+b", buffering=0) as ours, \
+                open(self.b / "sparse", "r+b", buffering=0) as theirs:
+            a, b = ours.fileno(), theirs.fileno()
+            for number, place in enumerate(places):
+                self.assertEqual(os.pwrite(a, b"at %d" % number, place), 4)
+            os.fsync(a)
+            self.assertEqual(os.fstat(b).st_size, longest)
+            self.assertEqual(os.fstat(b).st_blocks * 512, 6 * 4096)
+            for number, place in enumerate(places):
+                self.assertEqual(os.pread(b, 5, place - 1), b"\0at %d" % number)
+            self.assertEqual(os.lseek(b, 1 << 45, os.SEEK_DATA), 1 << 50)
+            self.assertEqual(os.lseek(b, 1 << 50, os.SEEK_HOLE), (1 << 50) + 4096)
+            os.ftruncate(b, (1 << 50) + 2)
+            os.posix_fallocate(b, longest - 10, 10)
+            self.assertEqual([os.pread(a, 4, place) for place in places[2:]],
+                             [b"at\0\0", bytes(4), bytes(4)])
 
     def test_directories_links_and_renames(self):
         os.mkdir(self.a / "d")

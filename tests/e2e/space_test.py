@@ -66,7 +66,7 @@ class Space(harness.SharedCase):
         fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR)
         self.fails(errno.EOPNOTSUPP, fallocate, fd, COLLAPSE, 0, PAGE)
         self.fails(errno.EINVAL, fallocate, fd, 0, 0, 0)
-        self.fails(errno.EFBIG, fallocate, fd, 0, (1 << 63) - 2 * PAGE, PAGE)
+        self.fails(errno.EFBIG, fallocate, fd, 0, (1 << 63) - PAGE, PAGE)
         self.fails(errno.ENOSPC, fallocate, fd, 0, 0, 1 << 43)
         self.assertEqual(os.fstat(fd).st_size, 0)
         self.fails(errno.EBADF, fallocate, self.open(self.b / "f", os.O_RDONLY), 0, 0, 1)
