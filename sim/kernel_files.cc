@@ -237,7 +237,7 @@ Task<Status> Kernel::write_through(InodeNumber number, std::uint64_t offset, Byt
     const fs::Access access = co_await turn(number, RequestKind::write, &kept);
     trace("sends WRITE", number, offset);
     ++inode.writes_sent;
-    auto reply = co_await operations_->write(number, offset, bytes, append, false, false, access);
+    auto reply = co_await operations_->write(number, offset, bytes, append, nullptr, false, access);
     trace(access == fs::Access::normal ? "WRITE" : "WRITE under revoke", number, offset);
     if (!reply && reply.error().code == Errc::again) {
       turn_over(kept);
@@ -335,7 +335,7 @@ Task<Status> Kernel::change_space(InodeNumber number, std::uint64_t offset, std:
     co_await request_time();
     std::shared_ptr<Kept> kept;
     const fs::Access access = co_await turn(number, RequestKind::truncate, &kept);
-    auto done = co_await operations_->fallocate(number, offset, length, mode, false, access);
+    auto done = co_await operations_->fallocate(number, offset, length, mode, nullptr, access);
     trace(access == fs::Access::normal ? "fallocate" : "fallocate under revoke", number, offset);
     const bool again = !done && done.error().code == Errc::again;
     if (done) {
@@ -485,7 +485,7 @@ Task<Status> Kernel::write_back_page(InodeNumber number, std::uint64_t index) {
     const fs::Access access = co_await turn(number, RequestKind::write_page, &kept);
     ++inode.writes_sent;
     trace("sends page", number, start);
-    auto reply = co_await operations_->write_mapped(number, start, bytes, false, access);
+    auto reply = co_await operations_->write_mapped(number, start, bytes, nullptr, access);
     trace(access == fs::Access::normal ? "page written" : "page written under revoke", number,
           start);
     turn_over(kept);

@@ -181,9 +181,9 @@ TEST(LossTest, ADurableWriteNeedsNoFsync) {
   const auto file = cluster.run(0, cluster.kernel(0).stat("file"));
   ASSERT_TRUE(file);
   const SharedBytes data(filled(9000, 'b'));
-  ASSERT_TRUE(cluster.run(0, cluster.mount(0).operations().write(
-                                 file->inode, 0, data, /*append=*/true, /*kill_suid=*/false,
-                                 /*durable=*/true, fs::Access::normal)));
+  ASSERT_TRUE(cluster.run(
+      0, cluster.mount(0).operations().write(file->inode, 0, data, /*append=*/true, /*by=*/nullptr,
+                                             /*durable=*/true, fs::Access::normal)));
   cluster.crash_mount(0);
   const auto content = cluster.run(1, read_file(&cluster.kernel(1), "file", 10'000));
   ASSERT_TRUE(content);
@@ -198,10 +198,9 @@ TEST(LossTest, ADurableWriteThatCannotBeMadeDurableFails) {
   ASSERT_TRUE(file);
   const SharedBytes data(filled(9000, 'b'));
   cluster.disk().fail_next(DiskOperation::write, Errc::io, 2);
-  const auto written =
-      cluster.run(0, cluster.mount(0).operations().write(file->inode, 0, data, /*append=*/true,
-                                                         /*kill_suid=*/false, /*durable=*/true,
-                                                         fs::Access::normal));
+  const auto written = cluster.run(
+      0, cluster.mount(0).operations().write(file->inode, 0, data, /*append=*/true,
+                                             /*by=*/nullptr, /*durable=*/true, fs::Access::normal));
   EXPECT_EQ(written.error().code, Errc::io);
   const auto content = cluster.run(1, read_file(&cluster.kernel(1), "file", 10'000));
   ASSERT_TRUE(content);

@@ -25,8 +25,8 @@ class NamelessTest : public testing::Test {
     handle_ = made->handle;
     made->entry.pins.clear();  // The reply is sent.
     SharedBytes data(Bytes(100'000, std::byte{7}));
-    EXPECT_TRUE(cluster_.run(0, operations().write(inode_, 0, std::move(data), false, false, false,
-                                                   fs::Access::normal)));
+    EXPECT_TRUE(cluster_.run(0, operations().write(inode_, 0, std::move(data), false, nullptr,
+                                                   false, fs::Access::normal)));
   }
   Result<fs::Attributes> link(const char* name) {
     auto linked = cluster_.run(0, operations().link(inode_, fs::root_inode, name));

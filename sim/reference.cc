@@ -311,7 +311,8 @@ Task<Result<Bytes>> ReferenceFileSystem::read(InodeNumber inode, std::uint64_t o
 
 Task<Result<fs::WriteReply>> ReferenceFileSystem::write(InodeNumber inode, std::uint64_t offset,
                                                         SharedBytes data, bool append,
-                                                        bool kill_suid, bool, fs::Access) {
+                                                        const fs::Unprivileged* by, bool,
+                                                        fs::Access) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   if (append) offset = node->data.size();
@@ -319,20 +320,21 @@ Task<Result<fs::WriteReply>> ReferenceFileSystem::write(InodeNumber inode, std::
   std::copy(data.view().begin(), data.view().end(),
             node->data.begin() + static_cast<std::ptrdiff_t>(offset));
   node->attributes.size = node->data.size();
-  if (kill_suid) clear_set_ids(node->attributes);
+  if (by != nullptr) clear_set_ids(node->attributes);
   const fs::WriteReply written{offset, data.size()};
   co_return written;
 }
 
 Task<Result<fs::WriteReply>> ReferenceFileSystem::write_mapped(InodeNumber inode,
                                                                std::uint64_t offset,
-                                                               SharedBytes data, bool kill_suid,
+                                                               SharedBytes data,
+                                                               const fs::Unprivileged* by,
                                                                fs::Access access) {
   const Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = std::max<std::uint64_t>(node->data.size(), offset);
   data = data.slice(0, std::min<std::uint64_t>(data.size(), end - offset));
-  auto written = co_await write(inode, offset, std::move(data), false, kill_suid, false, access);
+  auto written = co_await write(inode, offset, std::move(data), false, by, false, access);
   co_return written;
 }
 
@@ -361,8 +363,8 @@ Task<Result<fs::FileSystemStatistics>> ReferenceFileSystem::statfs() {
   co_return fs::FileSystemStatistics{};
 }
 Task<Status> ReferenceFileSystem::fallocate(InodeNumber inode, std::uint64_t offset,
-                                            std::uint64_t length, std::uint32_t mode, bool,
-                                            fs::Access) {
+                                            std::uint64_t length, std::uint32_t mode,
+                                            const fs::Unprivileged*, fs::Access) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = offset + length;

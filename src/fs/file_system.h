@@ -79,11 +79,12 @@ class FileSystem : public Operations {
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            Access access) override;
   Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                 bool append, bool kill_suid, bool durable, Access access) override;
+                                 bool append, const Unprivileged* by, bool durable,
+                                 Access access) override;
   Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                        bool kill_suid, Access access) override;
+                                        const Unprivileged* by, Access access) override;
   Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                         std::uint32_t mode, bool kill_suid, Access access) override;
+                         std::uint32_t mode, const Unprivileged* by, Access access) override;
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                    Access access) override;
   Task<Status> fsync(InodeNumber inode, bool data_only) override;
@@ -134,7 +135,8 @@ class FileSystem : public Operations {
  private:
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
-                                    SharedBytes data, bool kill_suid, bool durable, Access access);
+                                    SharedBytes data, const Unprivileged* by, bool durable,
+                                    Access access);
   Task<Status> commit_written(InodeNumber inode);
   void file_locks_dropped(InodeNumber inode);
   struct NewInode {
@@ -158,8 +160,8 @@ class FileSystem : public Operations {
   };
   Task<Result<std::optional<Bytes>>> find_xattr(InodeNumber inode, std::string name);
   // What a change of a file's data takes away: its capabilities always, its set-id bits if
-  // `kill_suid`.
-  Task<Status> kill_privileges(InodeNumber inode, BlockRef block, bool kill_suid);
+  // `by`.
+  Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
   Task<Result<Inheritance>> inheritance(BlockRef parent, NewInode kind);
   // In one transaction. The edit may change attributes and mode, or fail, and then nothing changes.
   using XattrEdit = std::function<Status(format::Xattrs&, std::uint32_t& mode)>;

@@ -233,14 +233,14 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.
   const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
-  if (changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller)) {
-    // The write itself does not tell who makes it. Who may write could clear it anyway.
-    CO_TRY(const bool may_write, co_await may_open(*block, caller, false, true));
-    if (!only_kills || may_write || caller.uid == view.uid()) {
-      changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
-    }
+  const bool kills_sgid = changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller);
+  if (only_kills && caller.uid != 0 && caller.uid != view.uid()) {
+    const bool changes_mode = kills_sgid || without_suid(view.mode()) != view.mode();
+    if (changes.is_chown && changes_mode) co_return fail(Errc::not_permitted);
+    changes.kill_suid = false;
+  } else if (kills_sgid) {
+    changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
   }
-  if (only_kills && caller.uid != 0 && caller.uid != view.uid()) changes.kill_suid = false;
   if (changes.size) {
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
@@ -327,20 +327,21 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
 }
 
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,
-                                           SharedBytes data, bool append, bool kill_suid,
+                                           SharedBytes data, bool append, const Unprivileged* by,
                                            bool durable, Access access) {
   return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
-                  kill_suid, durable, access);
+                  by, durable, access);
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                  SharedBytes data, bool kill_suid, Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), kill_suid, false, access);
+                                                  SharedBytes data, const Unprivileged* by,
+                                                  Access access) {
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), by, false, access);
 }
 
 Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
                                               std::uint64_t offset, SharedBytes data,
-                                              bool kill_suid, bool durable, Access access) {
+                                              const Unprivileged* by, bool durable, Access access) {
   CO_TRY_STATUS(check_lost(inode));
   WriteReply reply;
   if (data.empty()) co_return reply;
@@ -395,9 +396,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   if (!was_dirty) wake_.notify_all();
   // Most files have no attributes, so this is decided here.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
-  if (kill_suid || (kind != WriteKind::mapped && has_attributes)) {
+  if (by != nullptr || (kind != WriteKind::mapped && has_attributes)) {
     const std::uint32_t mode = InodeView(block->bytes()).mode();
-    CO_TRY_STATUS(co_await kill_privileges(inode, *block, kill_suid));
+    CO_TRY_STATUS(co_await kill_privileges(inode, *block, by));
     reply.changed_mode = InodeView(block->bytes()).mode() != mode;
   }
   if (durable) CO_TRY_STATUS(co_await commit_written(inode));
@@ -417,7 +418,7 @@ Task<Status> FileSystem::commit_written(InodeNumber inode) {
 }
 
 Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                                   std::uint32_t mode, bool kill_suid, Access access) {
+                                   std::uint32_t mode, const Unprivileged* by, Access access) {
   constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
                           zero = FALLOC_FL_ZERO_RANGE;
   CO_TRY_STATUS(check_lost(inode));
@@ -445,7 +446,7 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (reserves) {
     CO_TRY_STATUS(co_await reserve_data(core_, inode, offset, end, (mode & keep) != 0, true));
   }
-  CO_TRY_STATUS(co_await kill_privileges(inode, block, kill_suid));
+  CO_TRY_STATUS(co_await kill_privileges(inode, block, by));
   wake_.notify_all();
   co_return Status();
 }
@@ -461,14 +462,19 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
 }
 
 // Requires: the inode is held exclusively.
-Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block, bool kill_suid) {
+Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
+                                         const Unprivileged* by) {
   const InodeView view(block.bytes());
-  const bool kills_ids = kill_suid && without_suid(view.mode()) != view.mode();
+  std::uint32_t mode = by != nullptr ? without_suid(view.mode()) : view.mode();
+  if (by != nullptr && (mode & S_ISGID) != 0 && !by->is_in_group(view.gid())) {
+    mode &= ~std::uint32_t{S_ISGID};
+  }
+  const bool kills_ids = mode != view.mode();
   if (!kills_ids && view.xattr_block() == 0) co_return Status();
   CO_TRY(const XattrBlock all, co_await load_xattrs(core_, block));
   if (!kills_ids && !all.xattrs.contains(capability_name)) co_return Status();
   Changes changes;
-  changes.kill_suid = kill_suid;
+  if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;
   CO_TRY(wal::Reservation room, co_await core_.log.reserve(operation_log_bytes, true));
   co_return co_await set_attributes(inode, changes, room);

@@ -66,6 +66,17 @@ struct Caller {
   std::vector<std::uint32_t> groups;  // besides gid; only where an operation says so
 };
 
+// Somebody whose changes of a file's data cost it its set-id bits: set-user-id, and set-group-id if
+// the group may execute the file or he is not in that group.
+class Unprivileged {
+ public:
+  // Asked only if it matters, because it may take long.
+  virtual bool is_in_group(std::uint32_t gid) const = 0;
+
+ protected:
+  ~Unprivileged() = default;
+};
+
 enum class Access { normal, under_revoke };
 
 template <class T>
@@ -84,6 +95,8 @@ struct Changes {
   // FATTR_KILL_SUIDGID: clear suid, and sgid if group-executable, and the file's capabilities.
   bool kill_suid = false;
   bool kill_capabilities = false;  // those alone; follows from `size`
+  // With `kill_suid` alone: it is known to come from chown(2), and not ahead of a write.
+  bool is_chown = false;
 };
 
 struct DirectoryEntry {
@@ -180,22 +193,22 @@ class Operations {
   // Fewer bytes than asked for mean the end of the file.
   virtual Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                    Access access) = 0;
-  // `append`: at the end of the file as this mount knows it under the lock. `kill_suid` as in
-  // Changes. `durable`: survives a crash when this returns, as after fsync(), for which the kernel
-  // would have to wait until it has the reply.
+  // `append`: at the end of the file as this mount knows it under the lock. `by`: null for
+  // one who may keep set-id bits; it outlives the call. `durable`: survives a crash when this
+  // returns, as after fsync(), for which the kernel would have to wait until it has the reply.
   virtual Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                         bool append, bool kill_suid, bool durable,
+                                         bool append, const Unprivileged* by, bool durable,
                                          Access access) = 0;
   // The same for bytes of a shared mapping. Stores into a mapping make no file longer: what lies
   // beyond the end is dropped (the kernel may believe in a longer file, and sends whole pages).
   virtual Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                SharedBytes data, bool kill_suid,
+                                                SharedBytes data, const Unprivileged* by,
                                                 Access access) = 0;
   // Space of a regular file. `mode` as fallocate(2): 0 or FALLOC_FL_KEEP_SIZE makes room,
   // PUNCH_HOLE (with KEEP_SIZE) makes a hole, ZERO_RANGE zeroes; others Errc::not_supported.
-  // `kill_suid` as in Changes.
+  // `by` as for write().
   virtual Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                                 std::uint32_t mode, bool kill_suid, Access access) = 0;
+                                 std::uint32_t mode, const Unprivileged* by, Access access) = 0;
   // SEEK_HOLE or SEEK_DATA. Errc::no_device (ENXIO) as lseek(2).
   virtual Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                            Access access) = 0;

@@ -18,6 +18,7 @@ namespace {
 
 constexpr Duration repeat_interval = 50us;
 constexpr Duration read_patience = 500ms, held_up_patience = 20ms, writer_patience = 3ms;
+constexpr std::uint32_t looks_at_caller_max = 64;  // about 100 ms
 
 bool is_writable(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
 
@@ -39,6 +40,17 @@ Range range_of(std::uint64_t offset, std::uint64_t length) {
 DataRequest for_attributes(const Request& request, bool waits = false) {
   return {request.unique, DataKind::attributes, {0, 0}, waits};
 }
+
+class Sender final : public fs::Unprivileged {
+ public:
+  explicit Sender(const Request& request) : gid_(request.caller.gid), thread_(request.thread) {}
+  bool is_in_group(std::uint32_t gid) const override {
+    return gid == gid_ || std::ranges::count(groups_of(thread_), gid) > 0;
+  }
+
+ private:
+  std::uint32_t gid_, thread_;
+};
 
 }  // namespace
 
@@ -258,8 +270,17 @@ Task<bool> DataRequests::to_be_repeated(fs::InodeNumber inode, DataRequest data,
   co_return true;
 }
 
+// The kernel sends the same empty SETATTR for chown(2) without owner and group as ahead of a write.
+Task<bool> DataRequests::comes_from_chown(std::uint32_t thread) {
+  for (std::uint32_t times = 0; times < looks_at_caller_max; ++times) {
+    if (const std::optional<bool> seen = is_in_chown(thread)) co_return *seen;
+    co_await back_off(times);
+  }
+  co_return false;
+}
+
 Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
-  const fs::Changes changes = decode_changes(in);
+  fs::Changes changes = decode_changes(in);
   if (changes.kill_suid && request.caller.uid != 0)
     request.caller.groups = groups_of(request.thread);
   cache_.sizes().changes_file(request.inode);
@@ -270,6 +291,9 @@ Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
   if (cache_.sizes().is_ours(request.thread)) {
     co_await tell_size(request);
     co_return;
+  }
+  if (in.valid == 0 && request.caller.uid != 0) {
+    changes.is_chown = co_await comes_from_chown(request.thread);
   }
   DataRequest data;
   data.unique = request.unique;
@@ -461,17 +485,18 @@ SharedBytes DataRequests::with_settling_write(fs::InodeNumber inode, std::uint64
 Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_write_in in,
                                                       SharedBytes bytes, fs::Access access) {
   const bool kill_suid = (in.write_flags & write_kill_suidgid) != 0;
+  const Sender sender(request);
+  const Sender* by = kill_suid ? &sender : nullptr;
   if (kind_of(in) == DataKind::writepage) {
     bytes = with_settling_write(request.inode, in.offset, std::move(bytes));
-    auto done =
-        co_await operations_.write_mapped(request.inode, in.offset, bytes, kill_suid, access);
+    auto done = co_await operations_.write_mapped(request.inode, in.offset, bytes, by, access);
     if (done) done->written = in.size;
     co_return done;
   }
   // The kernel syncs what it has written through its pages, but nothing that it has sent directly.
   const bool durable = direct_handles_.contains(in.fh) && (in.flags & O_DSYNC) != 0;
-  auto done = co_await operations_.write(request.inode, in.offset, bytes, appends(in), kill_suid,
-                                         durable, access);
+  auto done =
+      co_await operations_.write(request.inode, in.offset, bytes, appends(in), by, durable, access);
   // One that fails may have come as far as that.
   if (done ? done->changed_mode : kill_suid && done.error().code != Errc::again) {
     cache_.mode_changed(request.inode);
@@ -549,8 +574,10 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   data.range = range_of(in.offset, in.length);
   cache_.sizes().changes_file(request.inode);
   const bool kill_suid = request.caller.uid != 0;
-  auto call = [this, request, in, kill_suid](fs::Access access) {
-    return operations_.fallocate(request.inode, in.offset, in.length, in.mode, kill_suid, access);
+  const Sender sender(request);
+  const Sender* by = kill_suid ? &sender : nullptr;
+  auto call = [this, request, in, by](fs::Access access) {
+    return operations_.fallocate(request.inode, in.offset, in.length, in.mode, by, access);
   };
   auto done = co_await in_turn<Status>(request.inode, data, std::move(call));
   if (done && (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {

@@ -94,6 +94,7 @@ class DataRequests {
   void count_attempt(fs::InodeNumber inode, SizeAttempts& attempts) const;
   bool may_try_again(fs::InodeNumber inode, const SizeAttempts& attempts) const;
   Task<void> back_off(std::uint32_t times);
+  Task<bool> comes_from_chown(std::uint32_t thread);
   Task<Result<fs::WriteReply>> write_once(Request request, fuse_write_in in, SharedBytes bytes,
                                           fs::Access access);
   Task<void> flush_before_append(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -48,6 +49,17 @@ std::vector<std::uint32_t> groups_of(std::uint32_t thread) {
     groups.push_back(static_cast<std::uint32_t>(group));
     next = end;
   }
+}
+
+std::optional<bool> is_in_chown(std::uint32_t thread) {
+  const std::string text(ProcFile(thread, "syscall").read());
+  if (text.empty()) return false;
+  if (text[0] == 'r') return {};  // "running"
+  const long call = ::strtol(text.c_str(), nullptr, 10);
+#ifdef SYS_chown
+  if (call == SYS_chown || call == SYS_lchown) return true;
+#endif
+  return call == SYS_fchown || call == SYS_fchownat;
 }
 
 Lister look_at_lister(std::uint32_t thread) {

@@ -35,6 +35,10 @@ char state_in(std::string_view stat);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 
+// Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
+// seen. Nothing: it is not asleep yet.
+std::optional<bool> is_in_chown(std::uint32_t thread);
+
 // Where a thread is that was sent a part of a directory's listing.
 enum class Lister {
   inside,            // It may be putting it into the kernel's caches.

@@ -157,31 +157,29 @@ Result<fs::WriteReply> Front::refuse(InodeNumber inode) {
 
 // Never repeated under the next lease: what the page holds may be older than what others wrote.
 Task<Result<fs::WriteReply>> Front::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                 SharedBytes data, bool kill_suid, Access access) {
+                                                 SharedBytes data, const fs::Unprivileged* by,
+                                                 Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
   FileSystem* const before = file_system_;
   ++running_;
-  auto written = co_await before->write_mapped(inode, offset, std::move(data), kill_suid, access);
+  auto written = co_await before->write_mapped(inode, offset, std::move(data), by, access);
   --running_;
   if (running_ == 0) changed_.notify_all();
   if (!written && written.error().code == Errc::lost) co_return refuse(inode);
   co_return written;
 }
 Task<Result<fs::WriteReply>> Front::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                          bool append, bool kill_suid, bool durable,
+                                          bool append, const fs::Unprivileged* by, bool durable,
                                           Access access) {
   return run<Result<fs::WriteReply>>(
-      [=](FileSystem& f) {
-        return f.write(inode, offset, data, append, kill_suid, durable, access);
-      },
+      [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
       access);
 }
 Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                              std::uint32_t mode, bool kill_suid, Access access) {
+                              std::uint32_t mode, const fs::Unprivileged* by, Access access) {
   return run<Status>(
-      [=](FileSystem& f) { return f.fallocate(inode, offset, length, mode, kill_suid, access); },
-      access);
+      [=](FileSystem& f) { return f.fallocate(inode, offset, length, mode, by, access); }, access);
 }
 Task<Result<std::uint64_t>> Front::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                         Access access) {

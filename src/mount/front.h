@@ -67,13 +67,14 @@ class Front : public fs::Operations {
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                     bool append, bool kill_suid, bool durable,
+                                     bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
-                                            SharedBytes data, bool kill_suid,
+                                            SharedBytes data, const fs::Unprivileged* by,
                                             fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                         std::uint32_t mode, bool kill_suid, fs::Access access) override;
+                         std::uint32_t mode, const fs::Unprivileged* by,
+                         fs::Access access) override;
   Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
                                    fs::Access access) override;
   Task<Status> fsync(fs::InodeNumber inode, bool data_only) override;

@@ -134,8 +134,7 @@ def owners(t):
             for uid, gid in ((-1, -1), (OWNER, -1), (-1, OWNER), (-1, MEMBER), (STRANGER, -1),
                              (-1, STRANGER), (OWNER, MEMBER), (0, 0)):
                 if kind != "link":
-                    # FUSE does not tell a chown(2) that changes nothing from the start of a write.
-                    t.chmod("f", 0o555 if (user, uid, gid) == (STRANGER, -1, -1) else 0o6555)
+                    t.chmod("f", 0o6555)
                 with t.user(user, user, *groups):
                     t.touching("f").lchown("f", uid, gid)
                 t.lstat("f")
@@ -152,7 +151,8 @@ def set_ids_and_changes(t):
     """Who changes the contents clears them, if he has no right to them."""
     for mode in (0o6777, 0o2757, 0o4755, 0o2777, 0o2666):
         for user, *groups in ((0,), (STRANGER,), (OWNER,), (MEMBER, OWNER)):
-            for change in ("write", "truncate", "ftruncate", "fallocate", "open", "nothing"):
+            for change in ("write", "append", "direct", "truncate", "ftruncate", "fallocate",
+                           "open", "chown", "nothing"):
                 t.make("f", b"content", 0o777)
                 t.chown("f", OWNER, OWNER)
                 t.chmod("f", mode)
@@ -161,6 +161,12 @@ def set_ids_and_changes(t):
                         t.truncate("f", 3)
                     elif change == "open":
                         t.open("f", WRONLY | os.O_TRUNC)
+                    elif change == "chown":
+                        t.chown("f", -1, -1)
+                    elif change == "append":
+                        t.write(t.open("f", WRONLY | os.O_APPEND), b"x")
+                    elif change == "direct":
+                        t.write_page(t.open("f", WRONLY | os.O_DIRECT))
                     else:
                         fd = t.open("f", WRONLY)
                         if change == "write":
@@ -174,6 +180,11 @@ def set_ids_and_changes(t):
                 t.stat("f")
                 t.unlink("f")
     t.make("f")
+    fd = t.open("f", WRONLY)
+    t.chmod("f", 0o2600)
+    with t.user(STRANGER, STRANGER):  # who could not open it
+        t.write(fd, b"x")
+    t.stat("f")
     for group in (MEMBER, STRANGER):
         for new_group in (-1, OWNER):
             t.chown("f", OWNER, group)

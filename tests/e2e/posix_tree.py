@@ -7,6 +7,7 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import mmap
 import os
 import random
 import stat
@@ -88,6 +89,7 @@ def do_content(name):
 CALLS = {
     "open": do_open,
     "write": do_write,
+    "write_page": lambda fd: os.write(fd, mmap.mmap(-1, 4096)),  # aligned, as O_DIRECT asks
     "make": do_make,
     "content": do_content,
     "stat": lambda name: attributes(os.stat(name)),

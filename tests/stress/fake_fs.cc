@@ -452,20 +452,21 @@ Task<Result<Bytes>> FakeFs::read(InodeNumber inode, std::uint64_t offset, std::u
 }
 
 Task<Result<fs::WriteReply>> FakeFs::write(InodeNumber inode, std::uint64_t offset,
-                                           SharedBytes data, bool append, bool kill, bool,
-                                           fs::Access access) {
+                                           SharedBytes data, bool append,
+                                           const fs::Unprivileged* by, bool, fs::Access access) {
   return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
-                  kill, access);
+                  by, access);
 }
 
 Task<Result<fs::WriteReply>> FakeFs::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                  SharedBytes data, bool kill, fs::Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), kill, access);
+                                                  SharedBytes data, const fs::Unprivileged* by,
+                                                  fs::Access access) {
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), by, access);
 }
 
 Task<Result<fs::WriteReply>> FakeFs::write_as(WriteKind kind, InodeNumber inode,
-                                              std::uint64_t offset, SharedBytes data, bool kill,
-                                              fs::Access access) {
+                                              std::uint64_t offset, SharedBytes data,
+                                              const fs::Unprivileged* by, fs::Access access) {
   Pin pin;
   if (access == fs::Access::normal) {
     if (locks_.revoking(raw(inode)) && !planted(Fault::fuse_parked_request_blocks_revoke)) {
@@ -486,7 +487,7 @@ Task<Result<fs::WriteReply>> FakeFs::write_as(WriteKind kind, InodeNumber inode,
   const ByteView bytes = data.view();
   std::copy(bytes.begin(), bytes.end(), node->data.begin() + static_cast<std::ptrdiff_t>(offset));
   node->attributes.mtime = node->attributes.ctime = store_.now();
-  if (kill) kill_suid(*node);
+  if (by != nullptr) kill_suid(*node);
   fs::WriteReply reply;
   reply.offset = offset;
   reply.written = data.size();

@@ -85,13 +85,13 @@ class FakeFs final : public fs::Operations, private Giver {
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                     bool append, bool kill_suid, bool durable,
+                                     bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
-                                            SharedBytes data, bool kill_suid,
+                                            SharedBytes data, const fs::Unprivileged* by,
                                             fs::Access access) override;
-  Task<Status> fallocate(fs::InodeNumber, std::uint64_t, std::uint64_t, std::uint32_t, bool,
-                         fs::Access) override {
+  Task<Status> fallocate(fs::InodeNumber, std::uint64_t, std::uint64_t, std::uint32_t,
+                         const fs::Unprivileged*, fs::Access) override {
     co_return fail(Errc::not_supported);
   }
   Task<Result<std::uint64_t>> seek(fs::InodeNumber, std::uint64_t, bool, fs::Access) override {
@@ -131,7 +131,8 @@ class FakeFs final : public fs::Operations, private Giver {
 
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<fs::WriteReply>> write_as(WriteKind kind, fs::InodeNumber inode, std::uint64_t offset,
-                                        SharedBytes data, bool kill_suid, fs::Access access);
+                                        SharedBytes data, const fs::Unprivileged* by,
+                                        fs::Access access);
   Task<Pins> pin_all(std::vector<std::uint64_t> inodes);
   void cover_owners(Pins& pins);
   // Pins the directory and what `name` is there, exclusively.
