@@ -25,6 +25,7 @@
 // there is one; else it is a hole.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 #include "base/bytes.h"
@@ -69,6 +70,10 @@ class InodeView {
   std::uint64_t inline_room() const { return stored_size() - inline_at; }           // bytes
   ByteView inline_area() const { return block_.subspan(inline_at, inline_room()); }
   ByteView inline_data() const { return block_.subspan(inline_at, inline_length()); }
+
+  // What the mtime of the next change must not fall below, whatever the clock says. One that is
+  // ahead of the ctime was chosen by somebody, and does not count.
+  std::int64_t mtime_floor() const { return std::min(mtime(), ctime()); }
 
   bool is_free() const { return mode() == 0; }
   bool is_directory() const { return (mode() & 0170000) == 0040000; }

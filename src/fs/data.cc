@@ -525,7 +525,7 @@ Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, Sha
   if (end > size_of(block.bytes(), &file)) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
   }
-  touch(core, file, InodeView(block.bytes()).mtime());
+  touch(core, file, InodeView(block.bytes()).mtime_floor());
   file.dirty.insert(offset, std::move(data));
   if (end > size_of(block.bytes(), &file)) file.size = end;
   core.account(file);
@@ -538,7 +538,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bo
   const BlockRef block = std::move(*loaded);
   FileState& file = core.file(inode);
   // A clean file would be forgotten with its last handle, which may be closed meanwhile.
-  touch(core, file, InodeView(block.bytes()).mtime());
+  touch(core, file, InodeView(block.bytes()).mtime_floor());
   const std::uint64_t old = size_of(block.bytes(), &file);
   if (size < old) {
     CO_TRY_STATUS(co_await shrink_data(core, file, block, size, for_revoke));

@@ -41,7 +41,7 @@ Status check_parent(ByteView block) {
 }
 
 void touch_directory(InodeEditor editor, const InodeView& view, std::int64_t now) {
-  editor.mtime(std::max(now, view.mtime()));
+  editor.mtime(std::max(now, view.mtime_floor()));
   editor.ctime(std::max(now, view.ctime()));
 }
 

@@ -252,7 +252,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     const InodeView view(bytes);
     InodeEditor editor(bytes);
     editor.links(static_cast<std::uint32_t>(view.links() + change));
-    editor.mtime(std::max(now, view.mtime()));
+    editor.mtime(std::max(now, view.mtime_floor()));
     editor.ctime(std::max(now, view.ctime()));
   }
   MutableByteView source_bytes = transaction.edit(*source);

@@ -606,6 +606,20 @@ def time_stamps(t):
                     t.said.append(f"atime changed: {before.st_atime_ns != after.st_atime_ns}")
 
 
+def times_of_the_future(t):
+    """A change takes them back to the present."""
+    future = time.time_ns() + 10 ** 15
+    t.make("f", b"content")
+    fd = t.open("f", RDWR)
+    for name, call, *arguments in (
+            ("f", "write", fd, b"x"), ("f", "truncate", "f", 3), ("f", "fallocate", fd, 0, 0, 9),
+            ("f", "fallocate", fd, PUNCH | KEEP_SIZE, 0, 1), (".", "mkdir", "d"),
+            (".", "rename", "d", "e"), (".", "rmdir", "e"), (".", "link", "f", "g")):
+        t.do(lambda name: os.utime(name, ns=(future, future)), name)
+        getattr(t, call)(*arguments)
+        t.said.append(f"still to come: {[stamp >= future for stamp in t.stamps(name)[1:]]}")
+
+
 def birth(t):
     for kind in KINDS:
         begin = time.time_ns()
@@ -826,7 +840,7 @@ ALL = {script.__name__: script for script in (
     files_without_names, symbolic_links, rename, rename_of_directories, sticky_directories,
     permissions, removal, opening, pipes, sizes, space, time_stamps, birth, extended_attributes,
     access_lists, inherited_access_lists, limits, running_programs, leases, locks, listing,
-    sockets)}
+    sockets, times_of_the_future)}
 # The kernel of each mount decides these alone (docs/kernel.md, "What FUSE does not allow").
 OF_ONE_KERNEL = (pipes, running_programs, leases)
 
