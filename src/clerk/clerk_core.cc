@@ -166,7 +166,8 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
       entry.linger_until = now;
     }
   }
-  if (entry.used_since_grant) {
+  // Only an exclusive lock lingers; after a downgrade a gap is the time that others took.
+  if (entry.used_since_grant && entry.held == Mode::exclusive) {
     const Duration gap = std::min(now - entry.last_used, options_.linger_max);
     entry.usual_gap = (3 * entry.usual_gap + gap) / 4;
   }

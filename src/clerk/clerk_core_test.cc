@@ -239,6 +239,20 @@ TEST_F(ClerkCoreTest, TheUsualGapIsRememberedWhileOthersHaveTheLock) {
   core_.given_up(now_, name, out_);
 }
 
+TEST_F(ClerkCoreTest, PausesUnderASharedLockAreNoUsualGap) {
+  hold(name, Mode::shared);
+  now_ += 10ms;
+  EXPECT_TRUE(core_.try_pin(now_, name, Mode::shared));
+  core_.unpin(now_, name, Mode::shared, out_);
+  revoke(Mode::none);
+  core_.given_up(now_, name, out_);
+  hold(name, Mode::exclusive);
+  revoke(Mode::shared, 2);
+  now_ += 200us;
+  core_.tick(now_, out_);
+  EXPECT_TRUE(has(Effect::Kind::give_up));
+}
+
 // Of locks that are used, revoked, and wanted again or not.
 class LingerTest : public ClerkCoreTest {
  protected:
