@@ -30,6 +30,7 @@ constexpr std::uint64_t inline_discard_max = 16u << 20;
 // A region that was synced so often is filled ahead in such steps.
 constexpr std::uint32_t syncs_to_fill = 4;
 constexpr std::uint64_t fill_step = 256u << 10;
+constexpr std::uint64_t write_behind_step = 4u << 20;
 
 std::size_t choose_open_files_max(std::size_t asked) {
   if (asked > 0) return asked;
@@ -58,6 +59,18 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
     data = data.subspan(length);
   }
   return {};
+}
+
+// Data of files are flushed within seconds anyway. Left alone the host would begin to write them
+// only then, and the disk be idle until somebody waits for it. Errors are told by that flush.
+void write_behind(ThreadPool& pool, const SegmentFilePointer& file, std::uint64_t bytes) {
+  if ((file->unsent += bytes) < write_behind_step || file->sending.exchange(true)) return;
+  const auto send = [file] {
+    file->unsent = 0;
+    (void)::sync_file_range(file->file.get(), 0, 0, SYNC_FILE_RANGE_WRITE);
+    file->sending = false;
+  };
+  pool.submit(send, {});
 }
 
 // Where the host has not written before, a sync has to commit its journal, also if the space was
@@ -313,7 +326,9 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
   if (is_region && file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill) {
     fill_ahead(*file, to.offset, end);
   }
-  co_return write_cached(*file, to.offset, data.view());
+  CO_TRY_STATUS(write_cached(*file, to.offset, data.view()));
+  if (!is_region) write_behind(state.pool, file, data.size());
+  co_return Status();
 }
 
 Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber lease) {

@@ -38,6 +38,7 @@ Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end) {
 Status sync_segment(SegmentFile& file, const std::string& path) {
   const std::lock_guard guard(file.sync_mutex);
   if (file.sync_failed) return fail(Errc::io, absl::StrCat("an earlier sync of ", path, " failed"));
+  file.unsent = 0;
   const Status synced = sync_data(file.file.get(), path);
   file.syncs.fetch_add(1, std::memory_order_relaxed);
   file.sync_failed = !synced;
