@@ -35,6 +35,11 @@ def read(paths):
             for figure, by_name in values.items()}
 
 
+def number(value):
+    """As it is shown."""
+    return f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
+
+
 def bars(title, by_name):
     """The lines of one figure."""
     *others, longest = sorted(by_name.values())
@@ -43,8 +48,7 @@ def bars(title, by_name):
     for name, value in by_name.items():
         length = round(WIDTH * value / scale) if value <= scale else WIDTH + 2
         bar = "█" * max(1, min(length, WIDTH + 2)) + ("▶" if value > scale else "")
-        number = f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
-        yield f"  {name:<15}{bar} {number}"
+        yield f"  {name:<18}{bar} {number(value)}"
 
 
 def main():
