@@ -333,7 +333,9 @@ std::uint32_t DataRequests::open_flags_for(std::uint32_t flags) const {
   const bool appends = is_writable(flags) && (flags & O_APPEND) != 0;
   const bool may_map = (flags & O_ACCMODE) == O_RDWR;
   const bool direct = appends && (direct_may_map_ || !may_map);
-  return FOPEN_KEEP_CACHE | (direct ? FOPEN_DIRECT_IO : 0);
+  // FLUSH drops file locks, and lets close(2) tell a writer that the daemon has died.
+  const bool flushes = is_writable(flags) || !kernel_keeps_locks_;
+  return FOPEN_KEEP_CACHE | (direct ? FOPEN_DIRECT_IO : 0) | (flushes ? 0 : FOPEN_NOFLUSH);
 }
 
 Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
@@ -346,6 +348,7 @@ Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
   out.fh = raw(*handle);
   out.open_flags = open_flags_for(flags);
   cache_.writers().opened(request.inode, flags);
+  cache_.new_files().forget(request.inode);
   // Writers may have been left in when the last handle was closed.
   if (is_writable(flags) && (out.open_flags & FOPEN_DIRECT_IO) == 0) {
     cache_.let_writers_in(request.inode);
@@ -368,7 +371,7 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
     (void)co_await operations_.drop_file_locks(request.inode, true, in.lock_owner);
   }
-  cache_.writers().closed(request.inode, in.flags);
+  cache_.closed(request.inode, in.flags);
   co_await locks_.released(request.inode, in.fh);
   auto done = co_await operations_.release(fs::HandleId{in.fh});
   replies_.status(request, done);
@@ -497,6 +500,11 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
   const bool durable = direct_handles_.contains(in.fh) && (in.flags & O_DSYNC) != 0;
   auto done =
       co_await operations_.write(request.inode, in.offset, bytes, appends(in), by, durable, access);
+  if (done) {
+    cache_.new_files().written(request.inode, done->offset, bytes.view().first(done->written));
+  } else {
+    cache_.new_files().forget(request.inode);
+  }
   // One that fails may have come as far as that.
   if (done ? done->changed_mode : kill_suid && done.error().code != Errc::again) {
     cache_.mode_changed(request.inode);

@@ -21,6 +21,8 @@ class DataRequests {
 
   // Whether the kernel maps files that it reads directly (FUSE_DIRECT_IO_ALLOW_MMAP).
   void set_direct_may_map(bool may) { direct_may_map_ = may; }
+  // Whether it keeps the file locks of this mount itself.
+  void set_kernel_keeps_locks(bool keeps) { kernel_keeps_locks_ = keeps; }
 
   Task<void> getattr(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
@@ -108,7 +110,7 @@ class DataRequests {
   KernelCache& cache_;
   Replies& replies_;
   LockRequests& locks_;
-  bool direct_may_map_ = false;
+  bool direct_may_map_ = false, kernel_keeps_locks_ = false;
   fs::Attributes root_;                     // as the kernel was told last
   std::set<std::uint64_t> direct_handles_;  // opened past the kernel's cache
   // The WRITE whose pages are being invalidated: where it went, and its bytes.

@@ -83,6 +83,7 @@ void KernelCache::forget_gate_if_idle(fs::InodeNumber inode) {
 void KernelCache::hold(fs::InodeNumber inode) { gates_[inode].hold(); }
 
 void KernelCache::release(fs::InodeNumber inode) {
+  new_files_.forget(inode);
   answer(gates_[inode].release(), fs::Access::normal);
   forget_gate_if_idle(inode);
 }
@@ -199,6 +200,15 @@ Task<void> KernelCache::shut_writers_out(fs::InodeNumber inode) {
   answer_under_revoke(inode, pages.pass_all());
   co_await writers_.shut_out(inode, lookups_.generation(inode), pages);
   pages.end_passing();
+}
+
+// A new file has no handle now, so nobody who waits for us has one of its pages locked.
+void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
+  writers_.closed(inode, flags);
+  const std::optional<NewFiles::Tail> tail = new_files_.closed(inode);
+  if (!tail || stopped_ || !gates_[inode].quiet()) return;
+  gates_[inode].stored({tail->offset, tail->offset + tail->bytes.size()});
+  device_.notify(store_pages(raw(inode), tail->offset, tail->bytes));
 }
 
 void KernelCache::let_writers_in(fs::InodeNumber inode) {
@@ -373,6 +383,9 @@ Task<void> KernelCache::invalidate_round(fs::InodeNumber inode, std::vector<Rang
 
 PageGate::Verdict KernelCache::arrives(fs::InodeNumber inode, const DataRequest& request) {
   if (stopped_) return PageGate::Verdict::run;
+  if (request.kind != DataKind::write && request.kind != DataKind::attributes) {
+    new_files_.forget(inode);
+  }
   const PageGate::Verdict verdict = gates_[inode].arrives(request);
   if (verdict == PageGate::Verdict::keep) {
     turns_.emplace(request.unique, Promise<fs::Access>(executor_));

@@ -23,6 +23,7 @@
 #include "fuse/kernel_sizes.h"
 #include "fuse/lookups.h"
 #include "fuse/moved_directories.h"
+#include "fuse/new_files.h"
 #include "fuse/notifier.h"
 #include "fuse/page_gate.h"
 #include "fuse/second_lookup.h"
@@ -91,6 +92,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   KernelSizes& sizes() { return sizes_; }
   void count_unsure_read() { ++statistics_.unsure_reads; }
   Writers& writers() { return writers_; }
+  NewFiles& new_files() { return new_files_; }
+  // RELEASE, before its reply; `flags` are those of open(2).
+  void closed(fs::InodeNumber inode, std::uint32_t flags);
   void let_writers_in(fs::InodeNumber inode);
   // The barrier of writers has its reply: whoever comes after it waits for the next lock.
   void barrier_passed(fs::InodeNumber inode);
@@ -219,6 +223,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   MovedDirectories moved_directories_;
   KernelSizes sizes_;
   Writers writers_;
+  NewFiles new_files_;
   CacheStatistics statistics_;
   std::map<fs::InodeNumber, std::set<std::string>> names_;
   // Last, so that their threads end first. WRITEs that invalidate their own pages have threads of

@@ -223,9 +223,11 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   out.open.open_flags = data_.open_flags_for(in.flags);
   cache_.sizes().inode_told(inode, made->entry.value.size, is_new);
   cache_.writers().opened(inode, in.flags);
+  cache_.new_files().forget(inode);
   if (validity.attributes) cache_.attributes_told(inode);
   if (replies_.with(request, out) == 0) {
     if (validity.attributes) cache_.creation_sent(inode, request.thread);
+    if (!must_open && is_new && (in.flags & O_ACCMODE) == O_WRONLY) cache_.new_files().made(inode);
     data_.note_if_direct(out.open);
     co_return;
   }

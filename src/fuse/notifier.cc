@@ -20,8 +20,7 @@ namespace {
 template <class Body>
 Bytes message(std::int32_t code, const Body& body, std::string_view tail = {}) {
   // A notification is a reply to no request, with its code where the error would be.
-  const std::size_t tail_size = tail.empty() ? 0 : tail.size() + 1;
-  Bytes bytes(sizeof(fuse_out_header) + sizeof body + tail_size);
+  Bytes bytes(sizeof(fuse_out_header) + sizeof body + tail.size());
   fuse_out_header header{};
   header.len = static_cast<std::uint32_t>(bytes.size());
   header.error = code;
@@ -58,7 +57,7 @@ Bytes forget_entry(std::uint64_t parent, std::string_view name, bool expire_only
   body.parent = parent;
   body.namelen = static_cast<std::uint32_t>(name.size());
   body.flags = expire_only ? 1u : 0u;  // FUSE_EXPIRE_ONLY
-  return message(FUSE_NOTIFY_INVAL_ENTRY, body, name);
+  return message(FUSE_NOTIFY_INVAL_ENTRY, body, std::string(name) + '\0');
 }
 
 Bytes make_longer(std::uint64_t inode, std::uint64_t size) {
@@ -73,6 +72,14 @@ Bytes make_longer(std::uint64_t inode, std::uint64_t size) {
   header.len += body.size;
   std::memcpy(bytes.data(), &header, sizeof header);
   return bytes;
+}
+
+Bytes store_pages(std::uint64_t inode, std::uint64_t offset, ByteView bytes) {
+  fuse_notify_store_out body{};
+  body.nodeid = inode;
+  body.offset = offset;
+  body.size = static_cast<std::uint32_t>(bytes.size());
+  return message(FUSE_NOTIFY_STORE, body, as_text(bytes));
 }
 
 struct Notifier::Worker {

@@ -124,6 +124,8 @@ class PageGate {
 
   // A request's reply is about to be sent. Every request that arrived is told here once.
   void replying(const DataRequest& request);
+  // The kernel is given these bytes without having asked. Requires: quiet().
+  void stored(Range range) { cached_.add(pages_touched(range)); }
   // A WRITE is done and its reply not yet sent: the pages that must be invalidated before that. The
   // kernel keeps the last one locked if it was not cached and is written in part only;
   // `may_wait_for_reply` says so.

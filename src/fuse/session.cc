@@ -416,6 +416,7 @@ void Session::initialize(Request request, Arguments& arguments) {
   out.max_readahead = in.max_readahead;
   out.flags = in.flags & wanted_flags;
   if (options_.keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
+  parts_->data.set_kernel_keeps_locks(options_.keeps_locks);
   setxattr_is_extended_ = (out.flags & FUSE_SETXATTR_EXT) != 0;
   // Reads of one file that wait for its lock must never keep the dirty pages of another file from
   // being sent, and all of these are "background".
