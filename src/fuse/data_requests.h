@@ -14,6 +14,11 @@
 
 namespace plumeria::fuse {
 
+// Of a request that touches no pages.
+inline DataRequest for_attributes(const Request& request, bool waits = false) {
+  return {request.unique, DataKind::attributes, {0, 0}, waits};
+}
+
 class DataRequests {
  public:
   DataRequests(os::RealExecutor& executor, fs::Operations& operations, KernelCache& cache,

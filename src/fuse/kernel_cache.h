@@ -162,6 +162,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void disturb(fs::InodeNumber inode) override;
   void answer_blocked_reads(fs::InodeNumber inode) override;
 
+  static Bytes forget_range(fs::InodeNumber inode, Range range);
   PageGate* gate(fs::InodeNumber inode);
   void forget_gate_if_idle(fs::InodeNumber inode);
   void answer(const std::vector<std::uint64_t>& uniques, fs::Access access);

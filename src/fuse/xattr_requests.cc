@@ -61,10 +61,7 @@ Task<void> XattrRequests::get_other(Request request, std::uint32_t size, std::st
   if (size == 0 && name == asked_before_writing && cache_.writers().any(request.inode)) {
     co_await data_.let_writers_in(request);
   }
-  DataRequest data;
-  data.unique = request.unique;
-  data.kind = DataKind::attributes;
-  data.range = {0, 0};
+  const DataRequest data = for_attributes(request);
   auto call = [this, request, name](fs::Access access) {
     return operations_.getxattr_unless_revoked(request.inode, name, access);
   };
