@@ -69,15 +69,12 @@ class PackedMap {
     }
   }
 
-  // The same for some that are not below `first`, among which are the `count` lowest of these.
+  // What `see` makes of one value, which stays packed if it is. Requires: contains(key).
   template <class See>
-  void for_some_from(const Key& first, std::size_t count, See see) const {
-    for (const Whole& one : whole_) {
-      if (one.key >= first) see(one.key, one.value);
-    }
-    for (auto at = packed_.lower_bound(first); at != packed_.end() && count > 0; ++at, --count) {
-      see(at->key(), at->value());
-    }
+  auto look_at(const Key& key, See see) const {
+    const auto place = places_.find(key);
+    if (place != places_.end()) return see(std::as_const(place->second->value));
+    return see(packed_.find(key)->value());
   }
 
   // If many are whole, packs those that can be of the ones that have been for longest. Takes no

@@ -1,6 +1,7 @@
 #include "clerk/lock_servers.h"
 
 #include <algorithm>
+#include <span>
 #include <utility>
 
 #include "base/fault.h"
@@ -19,15 +20,35 @@ constexpr Duration report_again_after = 250ms;
 constexpr Duration ping_after = 2500ms, ping_again_after = 500ms;
 constexpr int pings_to_reconnect = 4, pings_to_complain = 10;  // without an answer
 
+// Of the names that follow one page of a report, about.
+constexpr std::size_t report_names_max = 256u << 10;  // bytes
+
+// The ranges of one lock stand side by side.
+bool is_first_of_its_lock(std::span<const lock::Hold> holds, std::size_t i) {
+  return i == 0 || holds[i].name != holds[i - 1].name;
+}
+
+std::size_t holds_for_a_page(std::span<const lock::Hold> holds, const lock::ProgramNames& names) {
+  const std::size_t most = std::min(holds.size(), lock::report_holds_max);
+  std::size_t count = 0;
+  for (std::size_t size = 0; count < most && size < report_names_max; ++count) {
+    if (!is_first_of_its_lock(holds, count)) continue;
+    const auto called = names.find(holds[count].name);
+    if (called) size += called->table.size() + called->name.size();
+  }
+  return count;
+}
+
 // At least one page, or the server would not know that it has been told everything.
 std::vector<lock::Report> pages_of(const std::vector<lock::Hold>& holds,
-                                   const std::vector<FileLock>& file_locks) {
+                                   const std::vector<FileLock>& file_locks,
+                                   const lock::ProgramNames& names) {
   std::vector<lock::Report> pages;
   std::size_t hold = 0, file_lock = 0;
   do {
     lock::Report page;
     page.page = static_cast<std::uint32_t>(pages.size());
-    const std::size_t hold_end = std::min(holds.size(), hold + lock::report_holds_max);
+    const std::size_t hold_end = hold + holds_for_a_page(std::span(holds).subspan(hold), names);
     page.holds.assign(holds.begin() + static_cast<std::ptrdiff_t>(hold),
                       holds.begin() + static_cast<std::ptrdiff_t>(hold_end));
     hold = hold_end;
@@ -173,7 +194,8 @@ void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileL
   }
   if (layout_.groups[0].since <= servers_[lead].known) file_locks.clear();
   for (std::size_t i = 0; i < servers_.size(); ++i) {
-    servers_[i].report = pages_of(of_server[i], i == lead ? file_locks : std::vector<FileLock>());
+    servers_[i].report =
+        pages_of(of_server[i], i == lead ? file_locks : std::vector<FileLock>(), names_);
     send_report(i);
   }
 }
@@ -183,7 +205,9 @@ void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileL
 void LockServers::send_report(std::size_t place) {
   const lock::Report& page = servers_[place].report.front();
   send_to(place, page);
-  for (const lock::Hold& hold : page.holds) send_name(hold.name);
+  for (std::size_t i = 0; i < page.holds.size(); ++i) {
+    if (is_first_of_its_lock(page.holds, i)) send_name(page.holds[i].name);
+  }
   servers_[place].report_again_at = now() + report_again_after;
 }
 

@@ -85,16 +85,17 @@ RangeCore::Place RangeCore::place_of(const RangeUse& use) {
 void RangeCore::end(TimePoint now, const RangeUse& use, RangeEffects& out) {
   const Place place = place_of(use);
   if (place->second.waits()) return give_back(place, out);
-  place->second.pins.erase(use.number);
+  const Range range = place->second.pins.extract(use.number).mapped().range;
   place->second.last_used = now;
-  release_unpinned(place, out);
+  release_unpinned(place, range, out);
 }
 
 void RangeCore::weaken(const RangeUse& use, RangeEffects& out) {
   const Place place = place_of(use);
   CHECK(!place->second.waits());
-  place->second.pins.at(use.number).mode = Mode::shared;
-  release_unpinned(place, out);
+  Span& pin = place->second.pins.at(use.number);
+  pin.mode = Mode::shared;
+  release_unpinned(place, pin.range, out);
 }
 
 // ---- Messages ----
@@ -116,7 +117,6 @@ void RangeCore::grant(TimePoint now, const lock::Grant& grant, RangeEffects& out
   out.emplace_back(RangeAnswered{{grant.name, grant.sequence, number}, true});
   const RangeModes remembered = std::exchange(entry.may_keep, entry.held);
   for (const Span& span : entry.held.beyond(remembered)) obey(place, span.range, span.mode, out);
-  release_unpinned(place, out);
   limit_spans(grant.name, out);
   limit_grants(out);
 }
@@ -154,7 +154,6 @@ void RangeCore::revoke(const lock::Revoke& revoke, RangeEffects& out) {
     }
   }
   obey(place, wanted, revoke.keep, out);
-  release_unpinned(place, out);
 }
 
 // More than is wanted, so that who works through an object from front to back asks once: all that
@@ -167,7 +166,8 @@ Range RangeCore::to_give_for(const Entry& entry, Range wanted) {
   return room;
 }
 
-// From here on no pin is given that is in the way; those that are in the way are told.
+// From here on no pin is given that is in the way; those that are in the way are told. An entry
+// without pins may be gone afterwards.
 void RangeCore::obey(Place place, Range wanted, Mode keep, RangeEffects& out) {
   auto& [key, entry] = *place;
   if (entry.may_keep.strongest(wanted) <= keep) return;
@@ -176,20 +176,25 @@ void RangeCore::obey(Place place, Range wanted, Mode keep, RangeEffects& out) {
     if (entry.may_keep.weakest(pin.range) <= keep) continue;  // It knows.
     out.emplace_back(RangeWanted{{key.first, key.second, number}, keep});
   }
-  entry.may_keep.lower(to_give_for(entry, wanted), keep);
+  const Range given = to_give_for(entry, wanted);
+  entry.may_keep.lower(given, keep);
+  release_unpinned(place, given, out);
 }
 
-// The entry may be gone afterwards.
-void RangeCore::release_unpinned(Place place, RangeEffects& out) {
+// Looks only at the bytes in which pins or `may_keep` have `changed`. The entry may be gone
+// afterwards.
+void RangeCore::release_unpinned(Place place, Range changed, RangeEffects& out) {
   auto& [key, entry] = *place;
-  if (entry.held == entry.may_keep) return;
-  RangeModes needed = entry.may_keep;
-  for (const auto& [number, pin] : entry.pins) needed.raise(pin.range, pin.mode);
-  if (needed.empty()) return give_back(place, out);
-  for (const Span& span : entry.held.beyond(needed)) {
-    out.emplace_back(lock::Release{key.first, key.second, span.mode, span.range});
+  if (entry.held.strongest(changed) <= entry.may_keep.weakest(changed)) return;
+  if (entry.pins.empty() && entry.may_keep.empty()) return give_back(place, out);
+  RangeModes needed = entry.may_keep.within(changed);
+  for (const auto& [number, pin] : entry.pins) {
+    if (pin.range.overlaps(changed)) needed.raise(pin.range, pin.mode);
   }
-  entry.held = std::move(needed);
+  for (const Span& span : entry.held.within(changed).beyond(needed)) {
+    out.emplace_back(lock::Release{key.first, key.second, span.mode, span.range});
+    entry.held.lower(span.range, span.mode);
+  }
 }
 
 void RangeCore::give_back(Place place, RangeEffects& out) {

@@ -107,7 +107,7 @@ class RangeCore {
   static lock::Range to_give_for(const Entry& entry, lock::Range wanted);
   Place place_of(const RangeUse& use);
   void obey(Place place, lock::Range wanted, lock::Mode keep, RangeEffects& out);
-  void release_unpinned(Place place, RangeEffects& out);
+  void release_unpinned(Place place, lock::Range changed, RangeEffects& out);
   void give_back(Place place, RangeEffects& out);
   void erase(Place place);
   void schedule(Place place, TimePoint due);

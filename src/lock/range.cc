@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
-#include <utility>
+#include <span>
 
 namespace plumeria::lock {
 namespace {
@@ -13,7 +13,7 @@ using Span = RangeModes::Span;
 
 // Shows every byte of `range` once, in order; the gaps between spans have Mode::none.
 template <class See>
-void walk(const std::vector<Span>& spans, Range range, See see) {
+void walk(std::span<const Span> spans, Range range, See see) {
   auto span = std::partition_point(spans.begin(), spans.end(), [range](const Span& one) {
     return one.range.last < range.first;
   });
@@ -26,6 +26,16 @@ void walk(const std::vector<Span>& spans, Range range, See see) {
     next = common.last + 1;
   }
   see(Span{{next, range.last}, Mode::none});
+}
+
+void append(std::vector<Span>& spans, Span span) {
+  if (span.mode == Mode::none) return;
+  if (!spans.empty() && spans.back().mode == span.mode &&
+      spans.back().range.last + 1 == span.range.first) {
+    spans.back().range.last = span.range.last;
+  } else {
+    spans.push_back(span);
+  }
 }
 
 bool parse_number(std::string_view text, std::uint64_t& number) {
@@ -59,20 +69,28 @@ Range room_beside(Range room, Range core, Range obstacle) {
   return room;
 }
 
+// Replaces the spans that overlap `range`, and one on each side, with which they may merge.
 void RangeModes::clamp(Range range, Mode least, Mode most) {
-  const std::vector<Span> before = std::exchange(spans_, {});
-  const auto append = [this](Span span) {
-    if (span.mode == Mode::none) return;
-    if (!spans_.empty() && spans_.back().mode == span.mode &&
-        spans_.back().range.last + 1 == span.range.first) {
-      spans_.back().range.last = span.range.last;
-    } else {
-      spans_.push_back(span);
-    }
-  };
-  if (range.first > 0) walk(before, {0, range.first - 1}, append);
-  walk(before, range, [&](Span span) { append({span.range, std::clamp(span.mode, least, most)}); });
-  if (range.last < last_byte) walk(before, {range.last + 1, last_byte}, append);
+  auto from = std::ranges::partition_point(
+      spans_, [range](const Span& one) { return one.range.last < range.first; });
+  auto to = std::partition_point(
+      from, spans_.end(), [range](const Span& one) { return one.range.first <= range.last; });
+  if (from != spans_.begin()) --from;
+  if (to != spans_.end()) ++to;
+  const std::span<const Span> before(from, to);
+  std::vector<Span> after;
+  after.reserve(before.size() + 2);
+  const auto add = [&after](Span span) { append(after, span); };
+  if (range.first > 0) walk(before, {0, range.first - 1}, add);
+  walk(before, range, [&](Span span) { add({span.range, std::clamp(span.mode, least, most)}); });
+  if (range.last < last_byte) walk(before, {range.last + 1, last_byte}, add);
+  spans_.insert(spans_.erase(from, to), after.begin(), after.end());
+}
+
+RangeModes RangeModes::within(Range range) const {
+  RangeModes part;
+  walk(spans_, range, [&part](Span span) { append(part.spans_, span); });
+  return part;
 }
 
 Mode RangeModes::strongest(Range range) const {

@@ -50,6 +50,7 @@ class RangeModes {
   void lower(Range range, Mode to) { clamp(range, Mode::none, to); }
   void raise(Range range, Mode to) { clamp(range, to, Mode::exclusive); }
 
+  RangeModes within(Range range) const;  // All other bytes have Mode::none.
   Mode strongest(Range range) const;
   Mode weakest(Range range) const;
   // Where this has more than `limit`, with the mode that `limit` has there (which may be none).

@@ -119,7 +119,7 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
         named->name, named->called, [this](LockName name) { return locks_.has(name); },
-        locks_.locks());
+        locks_.of_programs().size());
   } else if (std::get_if<lock::Ping>(&item) != nullptr) {
     send(from, lock::Pong{});
   } else {

@@ -5,9 +5,16 @@
 namespace plumeria::lockd {
 namespace {
 
-constexpr std::size_t locks_a_page = 4000;
-// As text, at most: a party; a byte of a name, which may have to be escaped.
-constexpr std::size_t party_size = 200, name_byte_size = 6;
+constexpr std::size_t looks_max = 4000;  // at locks, for one page
+// As text, at most: a page and a lock with nothing in them; a party; a byte that is escaped.
+constexpr std::size_t page_size = 100, lock_size = 70, party_size = 200, escaped_size = 6;
+
+std::size_t size_of(const std::string& text) {
+  std::size_t size = 0;
+  for (const char c : text)
+    size += c >= ' ' && c <= '~' && c != '"' && c != '\\' ? 1 : escaped_size;
+  return size;
+}
 
 ProgramParty describe(const LockTable::Party& party, TimePoint now) {
   return {.lease = party.lease,
@@ -21,28 +28,30 @@ ProgramParty describe(const LockTable::Party& party, TimePoint now) {
 }  // namespace
 
 ListPage list_locks(const Groups& groups, TimePoint now, const ListQuestion& question) {
-  std::vector<LockTable::Parties> all =
-      groups.locks().parties({lock::LockClass::program, question.from.number}, locks_a_page + 1);
+  const LockTable& table = groups.locks();
+  const auto& numbers = table.of_programs();
   ListPage page;
-  if (all.size() > locks_a_page) {
-    page.next = {all.back().name.number, 0};
-    all.pop_back();
-  }
-  std::size_t size = 0;
-  for (const auto& [name, holders, waiters] : all) {
-    if (question.chain_of && name.number != *question.chain_of && waiters.empty()) continue;
+  std::size_t size = page_size, looks = 0;
+  for (auto at = numbers.lower_bound(question.from.number); at != numbers.end(); ++at) {
+    const LockName name{lock::LockClass::program, *at};
+    if (++looks > looks_max) {
+      page.next = {name.number, 0};
+      return page;
+    }
+    if (question.chain_of && name.number != *question.chain_of && !table.is_waited_for(name)) {
+      continue;
+    }
+    const auto [holders, waiters] = table.parties(name);
+    const lock::ProgramName called = groups.called(name);
+    size += lock_size + size_of(called.table) + size_of(called.name);
     const std::uint64_t first = name.number == question.from.number ? question.from.parties : 0;
     for (std::uint64_t i = first; i < holders.size() + waiters.size(); ++i) {
-      if (size > question.size_max) {
+      size += party_size;
+      if (size > question.size_max && !page.locks.empty()) {
         page.next = {name.number, i};
         return page;
       }
-      if (i == first) {
-        const lock::ProgramName called = groups.called(name);
-        size += name_byte_size * (called.table.size() + called.name.size());
-        page.locks.push_back({.name = called, .is_continued = first > 0});
-      }
-      size += party_size;
+      if (i == first) page.locks.push_back({.name = called, .is_continued = first > 0});
       if (i < holders.size()) {
         page.locks.back().holders.push_back(describe(holders[i], now));
       } else {

@@ -41,14 +41,14 @@ struct ListQuestion {
   ListPlace from;
   // Only the lock of this number and those that somebody waits for: all that a chain can have.
   std::optional<std::uint64_t> chain_of;
-  std::size_t size_max = 1u << 20;  // bytes of a page as text, about; it has one party at least
+  std::size_t size_max = 64u << 10;  // bytes of a page as text; it has one party at least
 };
 struct ListPage {
   std::vector<ProgramLock> locks;  // by number
   std::optional<ListPlace> next;
 };
 
-// Tells of a few thousand locks, but visits all unpacked ones. A page may be empty and not last.
+// Looks at a few thousand locks at most. A page may be empty and not last.
 ListPage list_locks(const Groups& groups, TimePoint now, const ListQuestion& question);
 
 }  // namespace plumeria::lockd

@@ -12,6 +12,8 @@ namespace {
 // What holders may keep for the sake of a request.
 Mode keep_for(Mode wanted) { return wanted == Mode::shared ? Mode::shared : Mode::none; }
 
+constexpr std::optional<Range> nothing_freed;
+
 }  // namespace
 
 std::optional<LockTable::PackedEntry> LockTable::PackedEntry::of(LockName name,
@@ -29,6 +31,17 @@ LockTable::Entry LockTable::PackedEntry::value() const {
   entry.holders.reserve(1);
   entry.holders.push_back({LeaseNumber{lease}, sequence, mode, Mode::exclusive, fence, since});
   return entry;
+}
+
+LockTable::Entry& LockTable::entry_of(LockName name) {
+  entries_.pack();
+  if (name.lock_class == lock::LockClass::program) of_programs_.insert(name.number);
+  return entries_[name];
+}
+
+void LockTable::erase(LockName name) {
+  if (name.lock_class == lock::LockClass::program) of_programs_.erase(name.number);
+  entries_.erase(name);
 }
 
 LockTable::Holder* LockTable::find_holder(Entry& entry, LeaseNumber lease) {
@@ -80,41 +93,46 @@ void LockTable::count_less(LeaseNumber lease) {
 
 void LockTable::remove_waiter(Entry& entry, const Waiter& waiter) {
   auto& queue = entry.contention->queue;
-  queue.erase(queue.begin() + (&waiter - queue.data()));
+  const Range bytes = waiter.bytes();
+  auto later = queue.erase(queue.begin() + (&waiter - queue.data()));
+  for (; later != queue.end(); ++later) later->ahead -= later->bytes().overlaps(bytes);
   --waiting_;
 }
 
 void LockTable::remove_waiters(Entry& entry, LeaseNumber lease) {
   if (!entry.contention) return;
-  waiting_ -=
-      std::erase_if(entry.contention->queue, [lease](const Waiter& w) { return w.lease == lease; });
+  const auto& queue = entry.contention->queue;
+  for (std::size_t i = queue.size(); i-- > 0;) {
+    if (queue[i].lease == lease) remove_waiter(entry, queue[i]);
+  }
 }
 
 void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& request,
                         Decisions& out) {
   if (dying_.contains(from)) return;
   if (request.is_try && !granting(request.name)) return;  // It comes again.
-  entries_.pack();
-  Entry& entry = entries_[request.name];
+  Entry& entry = entry_of(request.name);
+  const std::size_t holders_before = entry.holders.size();
   const bool is_first =
       request.range ? is_new_range(entry, from, request, out) : is_new(entry, from, request, out);
   if (!is_first) return;
-  const Waiter waiter{from, request.sequence, request.mode, request.is_try, now, request.range};
+  Waiter waiter{from, request.sequence, request.mode, request.is_try, now, request.range};
   // The common case makes no queue.
   if (!entry.contention && granting(request.name) && !conflicts(entry, waiter)) {
     grant(now, entry, request.name, waiter, out);
     return;
   }
+  waiter.ahead = count_ahead(entry, waiter);
   const bool may_ask = request.name.lock_class == lock::LockClass::open ||
                        request.name.lock_class == lock::LockClass::program;
-  if (request.is_try &&
-      (is_behind_another(entry, waiter) || (!may_ask && conflicts(entry, waiter)))) {
+  if (request.is_try && (waiter.ahead > 0 || (!may_ask && conflicts(entry, waiter)))) {
     out.push_back(refusal(request.name, waiter));
   } else {
     contention_of(entry).queue.push_back(waiter);
     ++waiting_;
   }
-  settle(now, request.name, out);
+  const bool has_freed = entry.holders.size() < holders_before;
+  settle(now, request.name, has_freed ? lock::all_bytes : nothing_freed, out);
 }
 
 // A repetition is answered again; a new request ends what was recorded under a lower number.
@@ -166,24 +184,27 @@ void LockTable::release(TimePoint now, LeaseNumber from, const lock::Release& re
                         Decisions& out) {
   Entry* entry = entries_.find(release.name);
   if (entry == nullptr) return;
-  if (lower_hold(*entry, from, release) || withdraw(*entry, from, release)) {
-    settle(now, release.name, out);
-  }
+  const std::optional<Range> freed = lower_hold(*entry, from, release);
+  if (freed || withdraw(*entry, from, release)) settle(now, release.name, freed, out);
 }
 
-// False if the release is about no holder.
-bool LockTable::lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release) {
+// The bytes outside which nothing has changed; nothing if the release is about no bytes of a
+// holder.
+std::optional<Range> LockTable::lower_hold(Entry& entry, LeaseNumber from,
+                                           const lock::Release& release) {
   if (release.range) {
     RangeHolder* holder = entry.ranges.find(from, release.sequence);
-    if (holder == nullptr) return false;
+    if (holder == nullptr) return nothing_freed;
+    const lock::RangeModes part = holder->held.within(*release.range);
+    if (part.empty()) return nothing_freed;
     if (entry.ranges.release(*holder, *release.range, release.keep)) count_less(from);
-    return true;
+    return Range{part.spans().front().range.first, part.spans().back().range.last};
   }
   Holder* holder = find_holder(entry, from);
-  if (holder == nullptr || holder->sequence != release.sequence) return false;
+  if (holder == nullptr || holder->sequence != release.sequence) return nothing_freed;
   holder->mode = std::min(holder->mode, release.keep);
   if (release.keep == Mode::none) remove_holder(entry, from);
-  return true;
+  return lock::all_bytes;
 }
 
 // False if the release is about nobody who waits.
@@ -211,13 +232,12 @@ void LockTable::keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, De
   if (!holds || tried == queue.end()) return;
   out.push_back(refusal(keep.name, *tried));
   remove_waiter(*entry, *tried);
-  settle(now, keep.name, out);
+  settle(now, keep.name, nothing_freed, out);
 }
 
 void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   CHECK(!granting(hold.name) || planted(Fault::gainer_grants_early));
-  entries_.pack();
-  Entry& entry = entries_[hold.name];
+  Entry& entry = entry_of(hold.name);
   if (hold.range) {
     if (entry.ranges.find(from, hold.sequence) == nullptr) ++held_[from];
     entry.ranges.add(from, hold.sequence, *hold.range, hold.mode);
@@ -247,7 +267,7 @@ void LockTable::start_granting(TimePoint now, Decisions& out, const lock::GroupS
     if (entry.contention || entry.holders.empty()) names.push_back(name);
   });
   std::sort(names.begin(), names.end());
-  for (LockName name : names) settle(now, name, out);
+  for (LockName name : names) settle(now, name, nothing_freed, out);
 }
 
 void LockTable::forget(const lock::GroupSet& groups) {
@@ -262,7 +282,7 @@ void LockTable::forget(const lock::GroupSet& groups) {
     timers_.erase({entry.contention->again_at, name});
     waiting_ -= entry.contention->queue.size();
   });
-  for (LockName name : names) entries_.erase(name);
+  for (LockName name : names) erase(name);
 }
 
 std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) const {
@@ -285,7 +305,7 @@ void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
   for (LockName name : names_with(lease, true)) {
     remove_waiters(entries_[name], lease);
-    settle(now, name, out);
+    settle(now, name, nothing_freed, out);
   }
 }
 
@@ -294,7 +314,7 @@ void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
     remove_waiters(entries_[name], lease);
     remove_holder(entries_[name], lease);
     entries_[name].ranges.remove(lease);
-    settle(now, name, out);
+    settle(now, name, lock::all_bytes, out);
   }
   held_.erase(lease);
   dying_.erase(lease);
@@ -312,25 +332,29 @@ bool LockTable::conflicts(const Entry& entry, const Waiter& waiter) const {
 }
 
 // `waiter` is in the queue, or about to join it.
-bool LockTable::is_behind_another(const Entry& entry, const Waiter& waiter) {
-  if (!entry.contention) return false;
+std::size_t LockTable::count_ahead(const Entry& entry, const Waiter& waiter) {
+  if (!entry.contention) return 0;
+  std::size_t count = 0;
   for (const Waiter& earlier : entry.contention->queue) {
     if (&earlier == &waiter) break;
-    if (earlier.bytes().overlaps(waiter.bytes())) return true;
+    count += earlier.bytes().overlaps(waiter.bytes());
   }
-  return false;
+  return count;
 }
 
-// Of those who wait behind nobody, grants what can be granted, and revokes for the others.
-void LockTable::settle(TimePoint now, LockName name, Decisions& out) {
+// Of those who wait behind nobody, grants what can be granted, and revokes for the others. Who has
+// met a holder before still does, unless some of its bytes were `freed`.
+void LockTable::settle(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out) {
   Entry* found = entries_.find(name);
   if (found == nullptr) return;
   Entry& entry = *found;
   const bool may_grant = entry.contention && granting(name);
   for (std::size_t i = 0; may_grant && i < entry.contention->queue.size();) {
     Waiter& waiter = entry.contention->queue[i];
-    const bool has_turn = !is_behind_another(entry, waiter);
-    if (has_turn && !conflicts(entry, waiter)) {
+    const bool has_turn = waiter.ahead == 0;
+    const bool may_be_free = !waiter.has_asked || (freed && freed->overlaps(waiter.bytes())) ||
+                             planted(Fault::in_transition_ignored);
+    if (has_turn && may_be_free && !conflicts(entry, waiter)) {
       if (i > 0) rarely<"lock server: a request passes one for other bytes">();
       grant(now, entry, name, waiter, out);
       remove_waiter(entry, waiter);
@@ -341,7 +365,7 @@ void LockTable::settle(TimePoint now, LockName name, Decisions& out) {
     ++i;
   }
   end_transition_if_over(name, entry);
-  if (entry.holders.empty() && entry.ranges.empty() && !entry.contention) entries_.erase(name);
+  if (entry.holders.empty() && entry.ranges.empty() && !entry.contention) erase(name);
 }
 
 void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& to,
@@ -468,18 +492,17 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   const bool too_late = !of_program && now >= contention.first_revoke + patience;
   rarely<"lock server: a revoke is repeated">();
   repeat_revokes(name, entry, too_late ? Decision::Kind::expire : Decision::Kind::revoke, out);
-  const auto has_waited_enough = [&](const Waiter& waiter) {
-    return waiter.round != 0 && now >= waiter.since + patience;
-  };
-  for (const Waiter& waiter : contention.queue) {
-    if (has_waited_enough(waiter)) {
+  for (std::size_t i = 0; i < contention.queue.size();) {
+    const Waiter& waiter = contention.queue[i];
+    if (waiter.round != 0 && now >= waiter.since + patience) {
       out.push_back(refusal(name, waiter));
-    } else if (waiter.round != 0) {
-      ask_holders(name, entry, waiter, out);
+      remove_waiter(entry, waiter);
+      continue;
     }
+    if (waiter.round != 0) ask_holders(name, entry, waiter, out);
+    ++i;
   }
-  waiting_ -= std::erase_if(contention.queue, has_waited_enough);
-  settle(now, name, out);
+  settle(now, name, nothing_freed, out);
 }
 
 void LockTable::repeat_revokes(LockName name, const Entry& entry, Decision::Kind kind,
@@ -502,30 +525,32 @@ std::uint64_t LockTable::held_by(LeaseNumber lease) const {
   return at == held_.end() ? 0 : at->second;
 }
 
-std::vector<LockTable::Parties> LockTable::parties(LockName first, std::size_t count) const {
-  std::vector<Parties> all;
-  entries_.for_some_from(first, count, [&](LockName name, const Entry& entry) {
-    if (name.lock_class != first.lock_class) return;
-    Parties& parties = all.emplace_back();
-    parties.name = name;
-    for (const Holder& h : entry.holders) {
-      parties.holders.push_back({h.lease, h.mode, h.asked_to_keep, h.fence, h.since});
+LockTable::Parties LockTable::parties_of(const Entry& entry) {
+  Parties parties;
+  for (const Holder& h : entry.holders) {
+    parties.holders.push_back({h.lease, h.mode, h.asked_to_keep, h.fence, h.since});
+  }
+  for (const RangeHolder& h : entry.ranges) {
+    for (const auto& [range, mode] : h.held.spans()) {
+      parties.holders.push_back(
+          {h.lease, mode, h.asked_to_keep.weakest(range), h.fence, h.since, range});
     }
-    for (const RangeHolder& h : entry.ranges) {
-      for (const auto& [range, mode] : h.held.spans()) {
-        parties.holders.push_back(
-            {h.lease, mode, h.asked_to_keep.weakest(range), h.fence, h.since, range});
-      }
-    }
-    if (!entry.contention) return;
-    for (const Waiter& w : entry.contention->queue) {
-      parties.waiters.push_back({w.lease, w.mode, Mode::exclusive, 0, w.since, w.range});
-    }
+  }
+  if (!entry.contention) return parties;
+  for (const Waiter& w : entry.contention->queue) {
+    parties.waiters.push_back({w.lease, w.mode, Mode::exclusive, 0, w.since, w.range});
+  }
+  return parties;
+}
+
+LockTable::Parties LockTable::parties(LockName name) const {
+  return entries_.look_at(name, parties_of);
+}
+
+bool LockTable::is_waited_for(LockName name) const {
+  return entries_.look_at(name, [](const Entry& entry) {
+    return entry.contention && !entry.contention->queue.empty();
   });
-  std::sort(all.begin(), all.end(),
-            [](const Parties& a, const Parties& b) { return a.name < b.name; });
-  if (all.size() > count) all.resize(count);
-  return all;
 }
 
 Mode LockTable::mode_of(LeaseNumber lease, LockName name) const {
@@ -570,7 +595,8 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
   for (const Waiter& waiter : contention.queue) {
     CHECK(waiter.range || seen.insert(waiter.lease).second);
     CHECK(waiter.is_try == (waiter.round != 0));
-    CHECK(waiter.has_asked == (granting(name) && !is_behind_another(entry, waiter)));
+    CHECK(waiter.ahead == count_ahead(entry, waiter));
+    CHECK(waiter.has_asked == (granting(name) && waiter.ahead == 0));
     if (trusted && waiter.has_asked) CHECK(conflicts(entry, waiter) && in_transition);
   }
   CHECK(in_transition == (contention.again_at != TimePoint::max()));
@@ -578,9 +604,13 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
 }
 
 void LockTable::check_invariants() const {
-  std::uint64_t waiting = 0, held = 0, counted = 0, timed = 0;
+  std::uint64_t waiting = 0, held = 0, counted = 0, timed = 0, listed = 0;
   entries_.for_each([&](LockName name, const Entry& entry) {
     check_entry(name, entry);
+    if (name.lock_class == lock::LockClass::program) {
+      CHECK(of_programs_.contains(name.number));
+      ++listed;
+    }
     held += entry.holders.size() + entry.ranges.size();
     if (!entry.contention) return;
     waiting += entry.contention->queue.size();
@@ -589,6 +619,7 @@ void LockTable::check_invariants() const {
   for (const auto& [lease, count] : held_) counted += count;
   CHECK(waiting == waiting_);
   CHECK(held == counted);
+  CHECK(listed == of_programs_.size());
   CHECK(timed == timers_.size());
 }
 

@@ -107,11 +107,13 @@ class LockTable {
     std::optional<Range> range;
   };
   struct Parties {
-    LockName name;
     std::vector<Party> holders, waiters;
   };
-  // The next `count` locks of its class from `first` on, by name.
-  std::vector<Parties> parties(LockName first, std::size_t count) const;
+  // Both require: has(name).
+  Parties parties(LockName name) const;
+  bool is_waited_for(LockName name) const;
+  // The numbers of all locks of class `program`.
+  const absl::btree_set<std::uint64_t>& of_programs() const { return of_programs_; }
   bool has(LockName name) const { return entries_.contains(name); }
 
   std::uint64_t locks() const { return entries_.size(); }
@@ -140,6 +142,7 @@ class LockTable {
     bool is_try = false;
     TimePoint since{};
     std::optional<Range> range;
+    std::size_t ahead = 0;    // earlier ones in the queue that overlap it
     bool has_asked = false;   // the holders in its way; no further ones can come
     std::uint64_t round = 0;  // of a try that has asked; else 0
     Range bytes() const { return range.value_or(lock::all_bytes); }
@@ -171,6 +174,9 @@ class LockTable {
     Entry value() const;
   };
 
+  Entry& entry_of(LockName name);  // made if there is none
+  void erase(LockName name);
+  static Parties parties_of(const Entry& entry);
   Holder* find_holder(Entry& entry, LeaseNumber lease);
   Waiter* find_waiter(Entry& entry, LeaseNumber lease);
   Contention& contention_of(Entry& entry);
@@ -183,12 +189,12 @@ class LockTable {
   bool is_new(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   bool is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   void repeat_answer(const Entry& entry, const Holder& holder, LockName name, Decisions& out);
-  bool lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release);
+  std::optional<Range> lower_hold(Entry& entry, LeaseNumber from, const lock::Release& release);
   bool withdraw(Entry& entry, LeaseNumber from, const lock::Release& release);
   bool conflicts(const Entry& entry, const Waiter& waiter) const;
-  static bool is_behind_another(const Entry& entry, const Waiter& waiter);
+  static std::size_t count_ahead(const Entry& entry, const Waiter& waiter);
   static bool awaits_answers(const Entry& entry);
-  void settle(TimePoint now, LockName name, Decisions& out);
+  void settle(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out);
   void grant(TimePoint now, Entry& entry, LockName name, const Waiter& to, Decisions& out);
   static Range room_for(const Entry& entry, const Waiter& waiter);
   void make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter, Decisions& out);
@@ -203,6 +209,7 @@ class LockTable {
 
   LockTableOptions options_;
   PackedMap<LockName, Entry, PackedEntry> entries_;
+  absl::btree_set<std::uint64_t> of_programs_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;
   absl::btree_set<LeaseNumber> dying_;
   absl::flat_hash_map<LeaseNumber, std::uint64_t> held_;

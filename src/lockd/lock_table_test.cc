@@ -57,16 +57,16 @@ TEST_F(LockTableTest, TellsWhoHoldsAndWhoWaitsInWhichOrder) {
   now_ = TimePoint(9s);
   request(1, Mode::shared, 1, mine);
   request(1, Mode::shared, 2, name);
-  const auto all = table_.parties({lock::LockClass::program, 0}, 10);
-  ASSERT_EQ(all.size(), 1u);
-  ASSERT_EQ(all[0].holders.size(), 1u);
-  EXPECT_EQ(all[0].holders[0].lease, lease(3));
-  EXPECT_EQ(all[0].holders[0].asked_to_keep, Mode::none);
-  EXPECT_EQ(all[0].holders[0].since, TimePoint(5s));
-  ASSERT_EQ(all[0].waiters.size(), 2u);
-  EXPECT_EQ(all[0].waiters[0].lease, lease(2));
-  EXPECT_EQ(all[0].waiters[1].lease, lease(1));
-  EXPECT_EQ(all[0].waiters[1].since, TimePoint(9s));
+  const auto all = table_.parties(mine);
+  EXPECT_EQ(table_.of_programs().size(), 1u);
+  ASSERT_EQ(all.holders.size(), 1u);
+  EXPECT_EQ(all.holders[0].lease, lease(3));
+  EXPECT_EQ(all.holders[0].asked_to_keep, Mode::none);
+  EXPECT_EQ(all.holders[0].since, TimePoint(5s));
+  ASSERT_EQ(all.waiters.size(), 2u);
+  EXPECT_EQ(all.waiters[0].lease, lease(2));
+  EXPECT_EQ(all.waiters[1].lease, lease(1));
+  EXPECT_EQ(all.waiters[1].since, TimePoint(9s));
 }
 
 // Its command may run for as long as it likes.

@@ -3,6 +3,8 @@
 #include <gtest/gtest.h>
 
 #include "base/heap_size.h"
+#include "clerk/lock_servers.h"
+#include "clerk/range_core.h"
 #include "lockd/groups.h"
 #include "service_fixture.h"
 
@@ -114,6 +116,103 @@ TEST_F(ScaleTest, PagesListEveryLockAndEveryHolderOnce) {
   };
   EXPECT_EQ(count({}), Counts(locks, locks + clerks - 1));
   EXPECT_EQ(count({.chain_of = 9, .size_max = 10 * clerks}), Counts(2, clerks + 1));
+}
+
+// The next three look at no clock. They take about a second; if one step cost the square of the
+// ranges, or a page the whole table, they would outlast the time limit of this program.
+constexpr LockName object{lock::LockClass::program, 1};
+constexpr lock::Range record(std::uint64_t i) { return {10 * i, 10 * i + 4}; }
+
+TEST_F(ScaleTest, RevokesOfThousandsOfPinnedRangesAreRepeatedCheaply) {
+  constexpr std::uint64_t pins = clerks / 2;
+  clerk::RangeCore core({});
+  clerk::RangeEffects out;
+  std::vector uses{core.ask({}, object, record(0), Mode::exclusive, false, out)};
+  const lock::Sequence sequence = uses[0].sequence;
+  core.grant({}, {object, sequence, Mode::exclusive, 1, lock::all_bytes}, out);
+  for (std::uint64_t i = 1; i < pins; ++i) {
+    uses.push_back(core.try_pin(object, record(i), Mode::exclusive).value());
+  }
+  core.revoke({object, sequence, Mode::none, false, 0, lock::all_bytes}, out);
+  out.clear();
+  for (std::uint64_t i = 0; i < 100 * pins; ++i) {
+    core.revoke({object, sequence, Mode::none, false, 0, record(i % pins)}, out);
+  }
+  EXPECT_TRUE(out.empty());
+  for (const clerk::RangeUse& use : uses) core.end({}, use, out);
+  EXPECT_EQ(out.size(), pins);
+  EXPECT_FALSE(core.knows(object));
+}
+
+TEST_F(ScaleTest, ThousandsWaitForRangesOfTheirOwnAndAreServedOneByOne) {
+  constexpr LeaseNumber holder{1};
+  constexpr lock::Sequence first{1};
+  for (std::uint64_t i = 1; i <= clerks; ++i) {
+    groups_.receive(LeaseNumber{i}, epoch,
+                    lock::Request{object, first, Mode::exclusive, false, record(i)});
+  }
+  for (std::uint64_t i = clerks; i > 1; --i) {
+    ASSERT_EQ(groups_.locks().waiting(), i - 1);
+    groups_.receive(holder, epoch, lock::Release{object, first, Mode::none, record(i)});
+  }
+  EXPECT_EQ(groups_.grants(), clerks);
+  groups_.locks().check_invariants();
+}
+
+TEST_F(ScaleTest, APageCostsOnlyTheLocksOnIt) {
+  constexpr std::uint64_t locks = 20 * clerks;
+  for (std::uint64_t i = 0; i < locks; ++i) {
+    const LockName name{lock::LockClass::program, i};
+    groups_.receive(LeaseNumber{1}, epoch,
+                    lock::Request{name, lock::Sequence{1}, Mode::shared, false, record(0)});
+  }
+  std::uint64_t pages = 0;
+  for (std::optional place = lockd::ListPlace(); place; ++pages) {
+    place = list_locks(groups_, {}, {.from = *place, .size_max = 1}).next;
+  }
+  EXPECT_EQ(pages, locks);
+}
+
+TEST_F(ScaleTest, LocksOfMountsDoNotKeepDeadNamesAlive) {
+  for (std::uint64_t i = 0; i < 5000; ++i) {
+    request(LeaseNumber{1}, {lock::LockClass::inode, i}, Mode::shared);
+  }
+  for (int i = 0; i < 2000; ++i) {
+    const lock::ProgramName called{"t", absl::StrCat(i)};
+    groups_.receive(LeaseNumber{1}, epoch, lock::Named{lock::lock_of(called), called});
+  }
+  EXPECT_EQ(groups_.called(lock::lock_of({"t", "0"})).name, "");
+}
+
+class ReportSizeTest : public MemoryTest {
+ protected:
+  // What a clerk sends before it waits for an answer, if its locks have names of 4,000 bytes.
+  std::uint64_t bytes_of_first_page(int locks, std::uint64_t ranges_each) {
+    sim::Node& node = simulation_.add_node("clerk");
+    sim::SimTransport transport(network_, node);
+    clerk::LockServers servers(node.world(), transport, transport.connect("lockd"));
+    servers.follow(LeaseNumber{1}, epoch, lock::layout_of_one(epoch));
+    simulation_.run_for(1s);
+    std::vector<lock::Hold> holds;
+    for (int i = 0; i < locks; ++i) {
+      const lock::ProgramName called{absl::StrCat(i), std::string(4000, 'n')};
+      servers.names().learn(lock::lock_of(called), called, [](LockName) { return true; });
+      for (std::uint64_t j = 0; j < ranges_each; ++j) {
+        holds.push_back({lock::lock_of(called), lock::Sequence{1}, Mode::shared, record(j)});
+      }
+    }
+    servers.report(holds, {});
+    servers.flush();
+    return network_.count().bytes;
+  }
+};
+
+TEST_F(ReportSizeTest, ANameIsSentOnceForAllRanges) {
+  EXPECT_NEAR(bytes_of_first_page(1, 1000), 35'000 + 4000, 200);
+}
+
+TEST_F(ReportSizeTest, LongNamesMakeShortPages) {
+  EXPECT_LT(bytes_of_first_page(1000, 1), 300'000u);
 }
 
 }  // namespace

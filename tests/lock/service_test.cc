@@ -244,7 +244,11 @@ TEST_F(ServiceTest, ThousandsOfNamesAreKnownAgainAfterARestart) {
   world.start_server();
   world.simulation().run_for(2s);
   std::set<lock::ProgramName> names;
-  for (const auto& one : world.server().program_locks({}).locks) names.insert(one.name);
+  for (std::optional place = lockd::ListPlace(); place;) {
+    const lockd::ListPage page = world.server().program_locks({.from = *place});
+    for (const auto& one : page.locks) names.insert(one.name);
+    place = page.next;
+  }
   EXPECT_EQ(names.size(), 2500u);
 }
 
