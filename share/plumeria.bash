@@ -8,7 +8,7 @@ _plumeria_options() {
     mkfs) echo "--label --log-size --inode-size --lease" ;;
     mount) echo "--tls -o --cache-size --timeout $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
-    serve) echo "--tls --insecure --listen --lease $daemon" ;;
+    serve) echo "--tls --insecure --listen --lease --revoke-deadline $daemon" ;;
     lockd) echo "--tls --insecure --store --listen --address --timeout $daemon" ;;
     snapshot) echo "--tls" ;;
     cert) ;;
@@ -52,7 +52,7 @@ _plumeria_value() {
       ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
-      --files | --size | --threads | --count | --days | --range) ;;
+      --files | --size | --threads | --count | --days | --range | --revoke-deadline) ;;
     *) return 1 ;;
   esac
 }

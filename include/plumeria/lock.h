@@ -2,7 +2,8 @@
  *
  * A lock is a name. Any number of holders share it, or one has it alone. It is held under a lease
  * that the library renews: a program that dies, hangs or is cut off loses its locks after at most
- * one lease (10 s unless the server says otherwise), and others go on.
+ * one lease (10 s unless the server says otherwise), and others go on. So does one that keeps
+ * others waiting beyond `plumeria serve --revoke-deadline`, if that is set.
  *
  *   plumeria_lock_client *client;
  *   int error = plumeria_lock_open(&client, "192.0.2.1:7411", NULL);
@@ -108,7 +109,9 @@ int plumeria_lock_acquire_later(plumeria_lock_client* client, const plumeria_loc
  * wait (also for locks); the lease is renewed meanwhile. */
 
 /* The number of this grant: greater than that of every earlier one of this lock.
- * What is written to under the lock can refuse a smaller number than it has seen. */
+ * What is written to under the lock can refuse a smaller number than it has seen.
+ * Compare the numbers of ranges only if these overlap: other bytes may be held under an older
+ * grant. */
 uint64_t plumeria_lock_fence(const plumeria_lock* lock);
 /* 0: nobody else can have it now. Else EAGAIN (suspended) or ESTALE. */
 int plumeria_lock_check(plumeria_lock* lock);

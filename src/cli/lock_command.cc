@@ -247,6 +247,7 @@ void add_lock(CLI::App& app, Exit& exit) {
       "that\n"
       "grows with every grant: what the command writes to can refuse a smaller one than it has "
       "seen.\n"
+      "With --range, compare these numbers only between ranges that overlap.\n"
       "  plumeria lock exclusive nightly-backup --store 192.0.2.1:7411 -- backup /srv\n"
       "Exit codes: those of the command; 3 in use (--try); 5 nobody answers; 7 the lease was lost "
       "and the\n"

@@ -29,7 +29,8 @@ constexpr const char* address_variable = "PLUMERIA_SERVED_AT";
 struct Arguments {
   std::string store, listen{os::default_listen_address};
   bool insecure = false;
-  double lease_seconds = 0;  // 0: the store's own
+  double lease_seconds = 0;            // 0: the store's own
+  double revoke_deadline_seconds = 0;  // 0: none
   LaunchOptions launch;
 };
 
@@ -64,6 +65,8 @@ struct Service {
       options.lease_duration =
           std::chrono::milliseconds(static_cast<std::int64_t>(arguments.lease_seconds * 1000));
     }
+    options.program_deadline = std::chrono::milliseconds(
+        static_cast<std::int64_t>(arguments.revoke_deadline_seconds * 1000));
     return options;
   }
   nlohmann::json status() {
@@ -182,6 +185,12 @@ void add_serve(CLI::App& app, Exit& exit) {
                    "how long a mount may be silent before it is given up, 1 to 3600 (default: as "
                    "mkfs was told)")
       ->check(seconds_between(lease_seconds_min, lease_seconds_max))
+      ->type_name("SECONDS");
+  command
+      ->add_option("--revoke-deadline", arguments->revoke_deadline_seconds,
+                   "how long a program may keep a lock that another waits for, before it loses its "
+                   "lease (default: for ever)")
+      ->check(seconds_between(1, 1e9))
       ->type_name("SECONDS");
   add_launch_options(*command, arguments->launch);
   command->callback([arguments, &exit] { exit = run(*arguments); });

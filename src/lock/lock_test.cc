@@ -143,7 +143,7 @@ std::vector<Item> server_items() {
           Ready{},
           FileLockAnswer{CallNumber{3}, FileLockResult::deadlock, some_file_lock},
           Pong{},
-          Roll{3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}},
+          Roll{3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}, 30s},
           Dismissed{8, "out of reach"}};
 }
 

@@ -12,7 +12,7 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t magic = 0x314b4c50;  // "PLK1"
-constexpr std::uint16_t layout_version = 4;
+constexpr std::uint16_t layout_version = 5;
 constexpr std::size_t header_size = 32;
 constexpr std::size_t usual_item_size = 128;  // so that most are encoded with one allocation
 constexpr std::size_t text_size_max = program_name_max;  // bytes of a name, label or reason
@@ -69,6 +69,7 @@ class Encoder {
   void field(bool value) { writer_.put(static_cast<std::uint8_t>(value ? 1 : 0)); }
   template <class T>
   requires(std::is_integral_v<T> || std::is_enum_v<T>) void field(T value) { writer_.put(value); }
+  void field(Duration time) { writer_.put(static_cast<std::int64_t>(time.count())); }
   void field(TimePoint time) {
     writer_.put(static_cast<std::int64_t>(time.time_since_epoch().count()));
   }
@@ -155,6 +156,10 @@ class Decoder {
   void field(FileLockResult& result) {
     result = reader_.get<FileLockResult>();
     require(result >= FileLockResult::ok && result <= FileLockResult::interrupted);
+  }
+  void field(Duration& time) {
+    time = Duration(reader_.get<std::int64_t>());
+    require(time >= Duration::zero());
   }
   void field(TimePoint& time) { time = TimePoint(Duration(reader_.get<std::int64_t>())); }
   void field(std::string& text) {
@@ -274,7 +279,7 @@ void fields(Coder& coder, T& item) {
     coder.field(item.epoch), coder.field(item.lease), coder.field(item.why);
   } else if constexpr (std::is_same_v<I, Roll>) {
     coder.field(item.version), coder.field(item.page), coder.field(item.last);
-    coder.field(item.layout), coder.field(item.leases);
+    coder.field(item.layout), coder.field(item.leases), coder.field(item.program_deadline);
   } else if constexpr (std::is_same_v<I, Dismissed>) {
     coder.field(item.instance), coder.field(item.why);
   } else if constexpr (std::is_same_v<I, Named>) {

@@ -218,6 +218,7 @@ struct Roll {
     friend bool operator==(const Lease&, const Lease&) = default;
   };
   std::vector<Lease> leases;
+  Duration program_deadline{};  // to obey a revoke of a lock of programs; zero: none
   friend bool operator==(const Roll&, const Roll&) = default;
 };
 // From the lead to a lock server that is not wanted (any more).

@@ -1,5 +1,6 @@
 #include "lockd/groups.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -171,6 +172,15 @@ lock::ProgramName Groups::called(LockName name) const {
   return names_.find(name).value_or(lock::ProgramName());
 }
 
+// For one line of the log, whatever bytes a program has chosen.
+std::string Groups::describe(LockName name) const {
+  constexpr std::size_t shown_max = 200;
+  const auto called = names_.find(name);
+  if (!called) return to_string(name);
+  return absl::Utf8SafeCHexEscape(
+      absl::StrCat(called->table, "/", called->name.substr(0, shown_max)));
+}
+
 void Groups::send(LeaseNumber to, const lock::Item& item) {
   const auto session = sessions_.find(to);
   if (session == sessions_.end()) return;
@@ -229,7 +239,7 @@ void Groups::carry_out(const Decisions& decisions) {
                                           decision.is_try, decision.round, decision.range});
         break;
       case Decision::Kind::expire:
-        condemn_(decision.lease, absl::StrCat("it has not given up ", to_string(decision.name),
+        condemn_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
                                               " within the revoke deadline"));
         break;
     }

@@ -31,6 +31,7 @@ class Groups {
   // A holder that does not answer a revoke, or a clerk that does not report, within
   // `revoke_deadline` is condemned.
   Groups(World world, net::Transport& transport, Duration revoke_deadline, Condemn condemn);
+  void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
 
   // From this epoch on this process is server number `own` of the layout. Nothing is granted in
   // groups that it gains before all leases that it knows have reported, or are gone.
@@ -77,6 +78,7 @@ class Groups {
   };
   void report(LeaseNumber from, const lock::Report& report);
   void finish_rebuild();
+  std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
   void carry_out(const Decisions& decisions);
   void carry_out(const FileLockTable::Answers& answers);

@@ -404,6 +404,7 @@ Decision LockTable::refusal(LockName name, const Waiter& waiter) {
 void LockTable::make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter,
                          Decisions& out) {
   waiter.has_asked = true;
+  waiter.asked_at = now;
   if (waiter.is_try) waiter.round = ++last_round_;
   if (!ask_holders(name, entry, waiter, out)) return;
   Contention& contention = *entry.contention;
@@ -469,6 +470,7 @@ void LockTable::was_stopped(TimePoint now) {
     Contention& contention = *entries_.find(name)->contention;
     contention.first_revoke = now;
     for (Waiter& waiter : contention.queue) {
+      waiter.asked_at = now;
       if (waiter.is_try) waiter.since = now;
     }
   }
@@ -492,6 +494,7 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   const bool too_late = !of_program && now >= contention.first_revoke + patience;
   rarely<"lock server: a revoke is repeated">();
   repeat_revokes(name, entry, too_late ? Decision::Kind::expire : Decision::Kind::revoke, out);
+  if (of_program && program_deadline_ != Duration::zero()) expire_programs(now, name, entry, out);
   for (std::size_t i = 0; i < contention.queue.size();) {
     const Waiter& waiter = contention.queue[i];
     if (waiter.round != 0 && now >= waiter.since + patience) {
@@ -503,6 +506,28 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
     ++i;
   }
   settle(now, name, nothing_freed, out);
+}
+
+// Counted for each request, so that those for other bytes neither put the deadline off nor hasten
+// it.
+void LockTable::expire_programs(TimePoint now, LockName name, const Entry& entry,
+                                Decisions& out) const {
+  absl::btree_set<LeaseNumber> late;
+  for (const Waiter& waiter : entry.contention->queue) {
+    if (!waiter.has_asked || waiter.is_try || now - waiter.asked_at < program_deadline_) continue;
+    const auto look_at = [&](LeaseNumber lease, Mode held) {
+      if (lease != waiter.lease && !lock::compatible(held, waiter.mode)) late.insert(lease);
+    };
+    for (const Holder& holder : entry.holders) look_at(holder.lease, holder.mode);
+    for (const RangeHolder& holder : entry.ranges) {
+      look_at(holder.lease, holder.held.strongest(waiter.bytes()));
+    }
+  }
+  for (const LeaseNumber lease : late) {
+    if (dying_.contains(lease)) continue;
+    rarely<"lock server: a program keeps a lock beyond the deadline">();
+    out.push_back({Decision::Kind::expire, lease, name});
+  }
 }
 
 void LockTable::repeat_revokes(LockName name, const Entry& entry, Decision::Kind kind,

@@ -59,8 +59,8 @@ using Decisions = std::vector<Decision>;
 struct LockTableOptions {
   Duration revoke_again_first = 250ms;
   Duration revoke_again_most = 2s;
-  Duration revoke_deadline = 60s;
-  Duration try_deadline = 1s;  // for the answer whether a lock of programs is in use
+  Duration revoke_deadline = 60s;  // for locks of mounts
+  Duration try_deadline = 1s;      // for the answer whether a lock of programs is in use
 };
 
 class LockTable {
@@ -93,6 +93,9 @@ class LockTable {
   void was_stopped(TimePoint now);
   // When tick() has something to do; TimePoint::max() if never.
   TimePoint next_tick() const;
+
+  // How long the holder of a lock of programs may keep another lease waiting; zero: for ever.
+  void set_program_deadline(Duration deadline) { program_deadline_ = deadline; }
 
   // The first grant from now on has number `fence` + 1.
   void number_grants_from(std::uint64_t fence) { last_fence_ = fence; }
@@ -142,8 +145,9 @@ class LockTable {
     bool is_try = false;
     TimePoint since{};
     std::optional<Range> range;
-    std::size_t ahead = 0;    // earlier ones in the queue that overlap it
-    bool has_asked = false;   // the holders in its way; no further ones can come
+    std::size_t ahead = 0;   // earlier ones in the queue that overlap it
+    bool has_asked = false;  // the holders in its way; no further ones can come
+    TimePoint asked_at{};
     std::uint64_t round = 0;  // of a try that has asked; else 0
     Range bytes() const { return range.value_or(lock::all_bytes); }
   };
@@ -201,6 +205,7 @@ class LockTable {
   bool ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out);
   static Decision refusal(LockName name, const Waiter& waiter);
   void repeat_revokes(LockName name, const Entry& entry, Decision::Kind kind, Decisions& out);
+  void expire_programs(TimePoint now, LockName name, const Entry& entry, Decisions& out) const;
   void end_transition_if_over(LockName name, Entry& entry);
   void schedule(LockName name, Contention& contention, TimePoint at);
   void tick_entry(TimePoint now, LockName name, Entry& entry, Decisions& out);
@@ -208,6 +213,7 @@ class LockTable {
   void check_entry(LockName name, const Entry& entry) const;
 
   LockTableOptions options_;
+  Duration program_deadline_{};
   PackedMap<LockName, Entry, PackedEntry> entries_;
   absl::btree_set<std::uint64_t> of_programs_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;

@@ -83,6 +83,30 @@ TEST_F(LockTableTest, AProgramIsNotHurried) {
   EXPECT_GT(count(Decision::Kind::expire), 0u);
 }
 
+TEST_F(LockTableTest, ADeadlineForProgramsEndsOnlyWhoKeepsAnotherWaitingThatLong) {
+  const LockName mine{lock::LockClass::program, 7};
+  table_.set_program_deadline(10s);
+  table_.forget(lock::GroupSet().set());
+  for (std::uint64_t i = 1; i <= 4; ++i) {
+    table_.reported(lease(i), {mine, Sequence{1}, Mode::exclusive, Range{i, i}});
+  }
+  table_.start_granting(now_, out_);
+  const auto ask = [&](std::uint64_t from, std::uint64_t byte) {
+    table_.request(now_, lease(from), {mine, Sequence{2}, Mode::shared, false, Range{byte, byte}},
+                   out_);
+  };
+  ask(11, 1);
+  ask(2, 2);  // It waits for itself.
+  ask(13, 3);
+  table_.tick(now_ += 9s, out_);
+  EXPECT_EQ(count(Decision::Kind::expire), 0u);
+  table_.release(now_, lease(13), {mine, Sequence{2}, Mode::none, lock::all_bytes}, out_);
+  ask(14, 4);
+  table_.tick(now_ += 2s, out_);
+  ASSERT_EQ(count(Decision::Kind::expire), 1u);
+  EXPECT_EQ(out_.back().lease, lease(1));
+}
+
 TEST_F(LockTableTest, ModesThatGoTogetherAreGrantedTogether) {
   struct Row {
     Mode held, wanted;

@@ -152,6 +152,7 @@ void Member::State::turn_page(Epoch epoch, const lock::Roll& page) {
 
 void Member::State::adopt(Epoch epoch) {
   roll_version = roll.version;
+  groups.set_program_deadline(roll.program_deadline);
   absl::btree_set<LeaseNumber> alive;
   for (const lock::Roll::Lease& one : roll.leases) {
     alive.insert(one.lease);

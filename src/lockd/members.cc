@@ -76,6 +76,7 @@ void Members::tick() {
 void Members::send_roll(PeerId to) {
   lock::Roll roll;
   roll.version = roll_version_;
+  roll.program_deadline = options_.program_deadline;
   roll.layout = groups_.layout();
   const std::vector<LeaseNumber> all = groups_.reports().leases();
   std::size_t next = 0;

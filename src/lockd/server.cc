@@ -63,6 +63,7 @@ struct LockServer::State {
 void LockServer::State::serve() {
   CHECK(term.own_lease() != LeaseNumber::none && !begun);
   begun = true;
+  groups.set_program_deadline(options.program_deadline);
   leases.inherit();
   transport.on_message(net::Channel::lock,
                        [this](PeerId from, ByteView message) { receive(from, message); });

@@ -39,6 +39,7 @@ struct LockServerOptions {
   // Greatest ratio of the speeds of two clocks, above 1, in thousandths: 1010 is 1 %.
   std::uint32_t clock_ratio_milli = 1010;
   Duration revoke_deadline = 60s;  // then the holder's lease is not renewed any more
+  Duration program_deadline{};     // the same for locks of programs, on all servers; zero: none
   bool in_process = false;         // this server's clerks live and die with it (embedded mount)
 };
 

@@ -39,7 +39,9 @@ struct Server::State : lockd::Recoverer {
         transport(t),
         options(o),
         lock_server(w, t, d, *this,
-                    {.lease_duration = o.lease_duration, .in_process = o.in_process}),
+                    {.lease_duration = o.lease_duration,
+                     .program_deadline = o.program_deadline,
+                     .in_process = o.in_process}),
         replaying(w.executor) {}
 
   Task<Status> start();

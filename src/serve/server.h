@@ -36,6 +36,7 @@ namespace plumeria::serve {
 
 struct ServerOptions {
   Duration lease_duration = 10s;
+  Duration program_deadline{};    // as in lockd::LockServerOptions
   std::uint64_t log_size = 0;     // bytes, from the store's superblock
   format::Geometry geometry;      // from there too
   std::uint64_t incarnation = 0;  // of the store, larger after each start; unused if in_process

@@ -234,13 +234,13 @@ class LockServer(Process):
 
 
 class Server(Process):
-    def __init__(self, world, store, lease=None, port=None, host=LOOPBACK):
+    def __init__(self, world, store, lease=None, port=None, host=LOOPBACK, options=()):
         self.host, self.port = host, port or free_port()
         self.address = f"{host}:{self.port}"
         self.store = store
         extra = ["--lease", lease] if lease else []
         super().__init__(world, f"serve-{self.port}", "serve", store, "--foreground",
-                         *listen_at(self.address), *extra)
+                         *listen_at(self.address), *extra, *options)
         self.wait_usable()
 
     def wait_usable(self):

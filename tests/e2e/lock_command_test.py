@@ -199,6 +199,17 @@ class Locks(harness.Case):
         self.assertEqual(waiter.wait(20), 0)
         self.assertIn("nobody holds it", self.who("n"))
 
+    def test_a_revoke_deadline(self):
+        server = self.world.serve(self.world.mkfs("strict"), lease=LEASE,
+                                  options=("--revoke-deadline", "1"))
+        self.environment["PLUMERIA_STORE"] = server.address
+        holder, unasked = self.holder("exclusive", "n"), self.holder("exclusive", "other")
+        self.assertGreater(self.holder("exclusive", "n", "true").fence, holder.fence)
+        self.assertEqual(holder.wait(20), 7)
+        for told in (server.messages(), holder.stderr.read()):
+            self.assertIn("has not given up default/n within the revoke deadline", told)
+        self.assertIsNone(unasked.poll())
+
     def test_a_lost_lease_ends_the_command(self):
         ended = self.world.folder / "ended"
         holder = self.holder("exclusive", "n", f"sh -c 'trap \"touch {ended}; exit 0\" TERM; "

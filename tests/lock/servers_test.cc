@@ -359,6 +359,21 @@ TEST_F(ServersTest, AHolderThatDoesNotGiveUpToAMemberLosesItsLease) {
   EXPECT_EQ(world.server().status().expired, 1u);
 }
 
+TEST_F(ServersTest, TheLeadsDeadlineForProgramsHoldsOnEveryServer) {
+  ServiceWorld& world = make({.members = 1, .program_deadline = 10s, .programs = true});
+  for (const int server : {0, 1}) {
+    LockName name{lock::LockClass::program, 0};
+    while (world.server().layout().of(name).server != server) ++name.number;
+    auto pin = acquire(server, name, Mode::exclusive);
+    world.simulation().run_for(30s);  // Nobody waits yet.
+    const Duration before = world.simulation().now();
+    EXPECT_TRUE(acquire(2, name, Mode::exclusive).has_value());
+    EXPECT_GT(world.simulation().now() - before, Duration(10s));
+    EXPECT_LT(world.simulation().now() - before, Duration(15s));
+  }
+  EXPECT_EQ(world.server().status().expired, 2u);
+}
+
 // Stopped for longer than the revoke deadline, it has every reason to complain of a holder that it
 // has not heard of since, and none of its complaints counts.
 TEST_F(ServersTest, AServerThatWasStoppedCondemnsNobody) {

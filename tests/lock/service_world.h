@@ -31,6 +31,7 @@ struct ServiceOptions {
   int workers = 3;  // operations of each client that run side by side
   std::uint64_t locks = 5;
   Duration lease = 2s;
+  Duration program_deadline{};
   bool in_process = false;
   bool programs =
       false;  // the clients have no logs, and work on locks of programs and their ranges
