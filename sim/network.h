@@ -62,7 +62,7 @@ class SimNetwork {
   // All cuts are mended; what was under way goes on.
   void heal();
   bool is_cut(const std::string& from, const std::string& to) const {
-    return cuts_.contains({from, to});
+    return !cuts_.empty() && cuts_.contains({from, to});
   }
   // Breaks every connection between the two, as a reset would.
   void break_connections(const std::string& a, const std::string& b);

@@ -8,6 +8,7 @@
 
 #include "base/checksum.h"
 #include "base/errand.h"
+#include "base/number.h"
 #include "sim/which_run.h"
 
 namespace plumeria::sim {
@@ -16,6 +17,19 @@ namespace {
 constexpr std::int64_t million = 1'000'000;
 // 2026-01-01 00:00:00 UTC: what a wall clock without skew shows at the start.
 constexpr std::int64_t wall_start = 1'767'225'600ll * 1'000'000'000ll;
+
+constexpr std::uint64_t timers_max = 1u << 24;  // of one node at one time
+
+template <class T>
+std::size_t take_place(std::vector<T>& all, std::vector<std::size_t>& free) {
+  if (free.empty()) {
+    all.emplace_back();
+    return all.size() - 1;
+  }
+  const std::size_t place = free.back();
+  free.pop_back();
+  return place;
+}
 
 std::uint64_t split_mix(std::uint64_t& state) {
   std::uint64_t z = (state += 0x9e3779b97f4a7c15ull);
@@ -66,8 +80,8 @@ Node::Node(Simulation& simulation, std::string name, std::uint64_t index, Skew s
 Node::~Node() = default;
 
 std::int64_t Node::local_elapsed() const {
-  const auto elapsed = static_cast<__int128>(simulation_.now().count());
-  return static_cast<std::int64_t>(elapsed * (million + skew_.drift_ppm) / million);
+  const std::int64_t elapsed = simulation_.now().count(), rate = million + skew_.drift_ppm;
+  return elapsed / million * rate + elapsed % million * rate / million;  // without an overflow
 }
 
 Duration Node::true_elapsed(TimePoint when) const {
@@ -92,37 +106,44 @@ void Node::NodeExecutor::resume(std::coroutine_handle<> coroutine) {
 }
 
 TimerId Node::NodeExecutor::at(TimePoint when, Callback callback) {
-  const std::uint64_t timer = ++node_.last_timer_;
-  if (!node_.alive_) return TimerId{timer};
-  node_.timers_.emplace(timer, std::move(callback));
-  Node* node = &node_;
+  const std::uint64_t number = ++node_.last_timer_ * timers_max;
+  if (!node_.alive_) return TimerId{number};
+  const std::size_t place = take_place(node_.timers_, node_.free_timers_);
+  CHECK(place < timers_max);
+  Timer& timer = node_.timers_[place];
+  timer.id = TimerId{number + place};
+  timer.callback = std::move(callback);
   const Duration due = std::max(node_.true_elapsed(when), node_.simulation_.now());
-  node_.simulation_.at(due, [node, timer] { node->timer_due(timer); });
-  return TimerId{timer};
+  node_.simulation_.schedule(due, &node_, raw(timer.id));
+  return timer.id;
 }
 
 void Node::NodeExecutor::cancel(TimerId timer) {
-  node_.timers_.erase(static_cast<std::uint64_t>(timer));
+  if (node_.is_set(timer)) node_.take(timer);
+}
+
+bool Node::is_set(TimerId timer) const {
+  const std::size_t place = raw(timer) % timers_max;
+  return timer != TimerId::none && place < timers_.size() && timers_[place].id == timer;
+}
+
+Callback Node::take(TimerId timer) {
+  const std::size_t place = raw(timer) % timers_max;
+  timers_[place].id = TimerId::none;
+  free_timers_.push_back(place);
+  return std::move(timers_[place].callback);
 }
 
 // The timer stays cancellable until it really runs: its turn in the queue looks it up again.
-void Node::timer_due(std::uint64_t timer) {
-  if (!timers_.contains(timer)) return;
-  enqueue(Ready{[this, timer] {
-                  auto found = timers_.find(timer);
-                  if (found == timers_.end()) return;
-                  Callback callback = std::move(found->second);
-                  timers_.erase(found);
-                  callback();
-                },
-                nullptr});
+void Node::timer_due(TimerId timer) {
+  if (is_set(timer)) enqueue(Ready{.timer = timer});
 }
 
 void Node::deliver(std::uint64_t life, Callback callback) {
   if (life == life_) enqueue(Ready{std::move(callback), nullptr});
 }
 
-void Node::enqueue(Ready ready) {
+void Node::enqueue(Ready&& ready) {
   if (!alive_) return;
   ready_.push_back(std::move(ready));
   schedule_wake();
@@ -131,7 +152,7 @@ void Node::enqueue(Ready ready) {
 void Node::schedule_wake() {
   if (wake_scheduled_ || paused_ || ready_.empty()) return;
   wake_scheduled_ = true;
-  simulation_.at(std::max(simulation_.now(), busy_until_), [this] { wake(); });
+  simulation_.schedule(std::max(simulation_.now(), busy_until_), this, 0);
 }
 
 void Node::wake() {
@@ -145,8 +166,10 @@ void Node::wake() {
   if (ready.coroutine) {
     go_on_with(ready.coroutine);
     ready.coroutine.resume();
-  } else {
+  } else if (ready.timer == TimerId::none) {
     ready.callback();
+  } else if (is_set(ready.timer)) {
+    take(ready.timer)();
   }
   schedule_wake();
 }
@@ -173,6 +196,7 @@ void Node::crash() {
   // Destroyed only after the queue is empty: a callback's destructor may post (which does nothing).
   std::deque<Ready> dropped = std::exchange(ready_, {});
   auto timers = std::exchange(timers_, {});
+  free_timers_.clear();
   for (auto& hook : crash_hooks_) hook();
 }
 
@@ -213,43 +237,53 @@ Node& Simulation::add_node(std::string name, Skew skew) {
 }
 
 void Simulation::at(Duration when, Callback callback) {
-  CHECK(when >= now_);
-  if (free_places_.empty()) {
-    free_places_.push_back(callbacks_.size());
-    callbacks_.emplace_back();
-  }
-  const std::size_t place = free_places_.back();
-  free_places_.pop_back();
+  const std::size_t place = take_place(callbacks_, free_places_);
   callbacks_[place] = std::move(callback);
-  queue_.push_back(Event{when, ++last_order_, place});
-  std::push_heap(queue_.begin(), queue_.end(), later);
+  schedule(when, nullptr, place);
 }
 
-bool Simulation::step() {
-  if (queue_.empty()) return false;
-  std::pop_heap(queue_.begin(), queue_.end(), later);
-  const Event event = queue_.back();
-  queue_.pop_back();
-  Callback callback = std::move(callbacks_[event.callback]);
-  free_places_.push_back(event.callback);
+void Simulation::schedule(Duration when, Node* node, std::uint64_t what) {
+  CHECK(when >= now_);
+  const Duration wait = when - now_;
+  queues_[(wait > 200us) + (wait > 50ms)].push({when, ++last_order_, node, what});
+}
+
+bool Simulation::step() { return step_until(Duration::max()); }
+
+bool Simulation::step_until(Duration end) {
+  Queue* first = nullptr;
+  for (Queue& queue : queues_) {
+    if (!queue.empty() && (first == nullptr || first->top() > queue.top())) first = &queue;
+  }
+  if (first == nullptr || first->top().time > end) return false;
+  const Event event = first->top();
+  first->pop();
   now_ = event.time;
   if (++events_ > options_.event_budget) fail("the event budget is spent: an endless loop");
   mix(static_cast<std::uint64_t>(now_.count()));
-  callback();
+  if (event.node == nullptr) {
+    Callback callback = std::move(callbacks_[event.what]);
+    free_places_.push_back(event.what);
+    callback();
+  } else if (event.what == 0) {
+    event.node->wake();
+  } else {
+    event.node->timer_due(TimerId{event.what});
+  }
   return true;
 }
 
 void Simulation::run_for(Duration duration) {
   const Duration end = now_ + duration;
-  while (!queue_.empty() && queue_.front().time <= end) step();
+  while (step_until(end)) {
+  }
   now_ = end;
 }
 
 bool Simulation::run_until(const std::function<bool()>& done, Duration limit) {
   const Duration end = now_ + limit;
   while (!done()) {
-    if (queue_.empty() || queue_.front().time > end) return false;
-    step();
+    if (!step_until(end)) return false;
   }
   return true;
 }

@@ -17,13 +17,13 @@
 //            budget).
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
-
+#include <array>
 #include <cstdint>
 #include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
+#include <queue>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -104,6 +104,12 @@ class Node {
   struct Ready {
     Callback callback;
     std::coroutine_handle<> coroutine;
+    TimerId timer{};
+  };
+  // The low bits of an id are its place in timers_, the others never come again.
+  struct Timer {
+    TimerId id{};  // none: the place is free
+    Callback callback;
   };
   class NodeClock final : public Clock {
    public:
@@ -128,10 +134,12 @@ class Node {
 
   Node(Simulation& simulation, std::string name, std::uint64_t index, Skew skew,
        std::uint64_t seed);
-  void enqueue(Ready ready);
+  void enqueue(Ready&& ready);
   void schedule_wake();
   void wake();
-  void timer_due(std::uint64_t timer);
+  void timer_due(TimerId timer);
+  bool is_set(TimerId timer) const;
+  Callback take(TimerId timer);
   std::int64_t local_elapsed() const;           // ns on this node's clock since the start
   Duration true_elapsed(TimePoint when) const;  // when its clock shows `when`, since the start
 
@@ -144,7 +152,8 @@ class Node {
   RandomStream random_;
   RandomStream cost_;
   std::deque<Ready> ready_;
-  absl::flat_hash_map<std::uint64_t, Callback> timers_;
+  std::vector<Timer> timers_;
+  std::vector<std::size_t> free_timers_;
   std::uint64_t last_timer_ = 0;
   Duration busy_until_{};
   bool wake_scheduled_ = false;
@@ -220,11 +229,15 @@ class Simulation {
   struct Event {
     Duration time;
     std::uint64_t order;
-    std::size_t callback;  // its place in callbacks_
+    Node* node;
+    std::uint64_t what;  // of a node: its timer, or 0 for its next turn; else a place in callbacks_
+    bool operator>(const Event& other) const {
+      return time != other.time ? time > other.time : order > other.order;
+    }
   };
-  static bool later(const Event& a, const Event& b) {
-    return a.time != b.time ? a.time > b.time : a.order > b.order;
-  }
+  using Queue = std::priority_queue<Event, std::vector<Event>, std::greater<>>;
+  void schedule(Duration when, Node* node, std::uint64_t what);
+  bool step_until(Duration end);  // False: no event is due by then.
   template <class T>
   static Task<void> keep(Task<T> task, std::optional<T>* result) {
     result->emplace(co_await task);
@@ -237,8 +250,10 @@ class Simulation {
   std::uint64_t last_order_ = 0;
   std::uint64_t events_ = 0;
   std::uint64_t trace_hash_ = 0;
-  std::vector<Event> queue_;  // a heap by later()
-  // They stay where they are while the heap is sorted.
+  // One order in three queues, by how far off an event was when it was scheduled: most are due at
+  // once, and are not sorted through all that wait for long.
+  std::array<Queue, 3> queues_;
+  // They stay where they are while the queues are sorted.
   std::vector<Callback> callbacks_;
   std::vector<std::size_t> free_places_;  // in callbacks_
   std::vector<std::unique_ptr<Node>> nodes_;

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <array>
 #include <type_traits>
 
 #include "base/check.h"
@@ -359,7 +360,8 @@ void Outbox::add(const Item& item) {
       item);
   CHECK(header_size + encoded.size() <= lock_message_max);
   if (bodies_.empty() || bodies_.back().size() + encoded.size() > lock_message_max) {
-    bodies_.emplace_back().put_raw(Bytes(header_size));
+    bodies_.emplace_back(header_size + usual_item_size)
+        .put_raw(std::array<std::byte, header_size>{});
   }
   bodies_.back().put_raw(encoded.view());
 }

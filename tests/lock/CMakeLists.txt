@@ -8,10 +8,14 @@ target_compile_definitions(lock_service_test
 add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
   VARIANTS release asan LABELS lock
   BUILDS lock_service_test)
-# Many seeds of the random runs. `./test --long` asks for more.
-add_program_test(NAME lock.seeds
-  COMMAND sh -c "exec $<TARGET_FILE:lock_service_test> --marks --gtest_filter=*UnderFaults* --seeds \${PLUMERIA_LOCK_SEEDS:-2000}"
-  VARIANTS release LABELS lock TIMEOUT 21600 COST 500 BUILDS lock_service_test)
+# 2,000 seeds of the random runs; `./test --long` makes it 100,000, in parts that run side by side.
+set(run_seeds lock_service_test --marks --gtest_filter=*UnderFaults*)
+add_program_test(NAME lock.seeds COMMAND ${run_seeds} --seeds 2000
+  LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
+foreach(first RANGE 2001 100000 7000)
+  add_program_test(NAME lock.seeds_from_${first} COMMAND ${run_seeds} --seed ${first} --seeds 7000
+    LABELS "lock;long" TIMEOUT 7200 COST 1000 BUILDS lock_service_test)
+endforeach()
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
   LABELS planted BUILDS lock_service_test)
 
