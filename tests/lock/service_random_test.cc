@@ -79,8 +79,12 @@ ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& chance) {
   if (chance.chance(1, 50)) {
     options.clients = 5 + static_cast<int>(chance.below(46));
     options.workers = 1;
+  } else if (chance.chance(1, 4)) {
+    options.clients = 5 + static_cast<int>(chance.below(8));
+    options.workers = 1;
   }
   options.programs = chance.chance(1, 5);
+  if (options.programs && chance.chance(1, 3)) options.program_deadline = 1s;
   options.wild_clocks = !options.programs && chance.chance(1, 10);
   options.network.lost = static_cast<std::uint32_t>(chance.below(20'000));
   options.network.doubled = static_cast<std::uint32_t>(chance.below(20'000));
@@ -101,12 +105,14 @@ Duration random_run(std::uint64_t seed, int rounds) {
   world.start_workers();
   for (int round = 0; round < rounds; ++round) {
     world.simulation().run_for(chance.between(Duration(10ms), Duration(1500ms)));
+    // At most moments nothing is under way. So a fault strikes between any two steps.
+    for (std::uint64_t steps = chance.below(40); steps > 0; --steps) world.simulation().step();
     const int victim = static_cast<int>(chance.below(static_cast<std::uint64_t>(options.clients)));
     sim::Node& node = world.client(victim).node();
     if (chance.chance(1, 20)) crash_some(world, chance);
     switch (chance.below(7)) {
       case 0:
-        world.crash_client(victim);
+        chance.chance(1, 5) ? world.client(victim).abandon() : world.crash_client(victim);
         world.start_client(victim);
         break;
       case 1:
@@ -168,6 +174,15 @@ TEST_F(ServiceTest, NothingConflictsUnderFaultsAndEverybodyGoesOnAfterThem) {
   for (std::uint64_t i = 0; i < seeds; ++i) simulated += random_run(first_seed + i, 30);
   std::printf("%llu seeds, %.1f simulated hours\n", static_cast<unsigned long long>(seeds),
               std::chrono::duration<double, std::ratio<3600>>(simulated).count());
+}
+
+TEST_F(ServiceTest, TheCheckOfFairnessCountsForMountsAndForPrograms) {
+  for (const bool programs : {false, true}) {
+    ServiceWorld& world = make({.locks = 1, .programs = programs});
+    world.start_workers();
+    world.demand_progress(200, 30s);
+    EXPECT_GT(world.take_most_overtaken(), 1u) << programs;
+  }
 }
 
 using PlantedFaultDeathTest = ServiceTest;

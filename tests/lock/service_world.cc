@@ -212,17 +212,41 @@ void ServiceWorld::check_program_pin(const Machine& machine, const ProgramPin& p
   }
 }
 
+// Its number is above that of every earlier pin in conflict with it, unless one grant served both.
+void ServiceWorld::check_program_fence(const ProgramPin& pin) {
+  std::vector<ProgramPin>& past = past_pins_[pin.name];
+  for (const ProgramPin& one : past) {
+    if (!one.range.overlaps(pin.range) || lock::compatible(one.mode, pin.mode)) continue;
+    if (one.fence < pin.fence || (one.fence == pin.fence && one.lease == pin.lease)) continue;
+    simulation_.fail(absl::StrCat("the fence of bytes ", to_string(pin.range), " has not grown"));
+  }
+  if (pin.mode == Mode::exclusive) {
+    std::erase_if(past, [&pin](const ProgramPin& one) { return pin.range.contains(one.range); });
+  }
+  past.push_back(pin);
+}
+
+void ServiceWorld::count_overtakers(const ProgramPin& pin, std::size_t grants_before,
+                                    std::uint64_t requests) {
+  std::vector<lock::Range>& granted = ranges_granted_[pin.name];
+  std::uint64_t count = 0;
+  for (std::size_t i = grants_before; i < granted.size(); ++i)
+    count += granted[i].overlaps(pin.range);
+  most_overtaken_ = std::max(most_overtaken_, (count + requests - 1) / requests);
+  if (grants_used_[pin.name].insert(pin.fence).second) granted.push_back(pin.range);
+}
+
 // No other client that may believe in it has a conflicting pin, and no dead one's lock is touched
 // before its log was replayed.
 void ServiceWorld::check_pin(const Machine& machine, LockName name, Mode mode) {
   if (options_.wild_clocks || !machine.clerk_->usable()) return;
   for (const auto& other : machines_) {
     if (other.get() == &machine || !other->clerk_ || !other->joined_) continue;
-    if (other->node_.paused() || !other->clerk_->usable()) continue;
     auto pins = other->pins_.find(name);
     if (pins == other->pins_.end()) continue;
     for (Mode held : pins->second) {
       if (lock::compatible(held, mode)) continue;
+      if (other->node_.paused() || !other->clerk_->usable()) continue;
       simulation_.fail(absl::StrCat("clients ", machine.index_, " and ", other->index_,
                                     " both hold ", to_string(name)));
     }
@@ -246,11 +270,11 @@ Machine::~Machine() = default;
 void Machine::start() {
   if (!node_.alive()) node_.start();
   transport_ = std::make_unique<sim::SimTransport>(world_.network_, node_);
-  const net::PeerId server = transport_->connect("server");
+  lead_ = transport_->connect("server");
   clerk::ClerkOptions options;
   options.label = node_.name();
   options.has_log = !world_.options_.programs;
-  clerk_ = std::make_unique<clerk::Clerk>(node_.world(), *transport_, server, options);
+  clerk_ = std::make_unique<clerk::Clerk>(node_.world(), *transport_, lead_, options);
   clerk_->set_handler(this);
   disk_ = world_.disk_.open(node_, sim::Attachment::outside);
   scope_ = std::make_unique<TaskScope>();
@@ -275,6 +299,7 @@ void Machine::crash() {
   pins_.clear();  // The frames that go now drop theirs.
   scope_.reset();
   program_pins_.clear();
+  waiting_for_whole_.clear();
   operating_ = 0;
   disk_.reset();
   clerk_.reset();
@@ -282,6 +307,15 @@ void Machine::crash() {
   leaving_.clear();
   giving_up_.clear();
   joined_ = lost_ = false;
+}
+
+void Machine::abandon() {
+  lock::Outbox outbox;
+  if (joined_) outbox.add(lock::Abandon{"it cannot write"});
+  for (Bytes& bytes : outbox.take({.lease = clerk_->membership().lease})) {
+    transport_->send(lead_, net::Channel::lock, std::move(bytes), {});
+  }
+  crash();
 }
 
 Task<void> Machine::join(Machine* self) {
@@ -312,28 +346,47 @@ Task<void> Machine::work(Machine* self) {
   }
 }
 
+// Some only try, and some lose patience.
+Task<Result<clerk::ProgramPin>> Machine::wait_as_program(Machine* self, clerk::ProgramWish wish) {
+  sim::RandomStream& random = self->world_.random_;
+  const World world = self->node_.world();
+  const bool is_try = random.chance(1, 10), cancels = random.chance(1, 10);
+  const std::uint64_t request = ++self->last_request_;
+  if (cancels) {
+    world.executor.at(world.clock.now() + random.between(1us, 3ms),
+                      [self, request] { self->clerk_->cancel(request); });
+  }
+  self->waiting_for_whole_[wish.name] += !wish.range;
+  auto taking = clerk::pin_for_program(*self->clerk_, wish, is_try, request);
+  Result<clerk::ProgramPin> pin = co_await taking;
+  self->waiting_for_whole_[wish.name] -= !wish.range;
+  if (pin) co_return pin;
+  const Errc code = pin.error().code;
+  const bool is_expected = code == Errc::lost || (code == Errc::again && is_try) ||
+                           (code == Errc::interrupted && cancels);
+  if (!is_expected) self->world_.simulation_.fail(pin.error().message());
+  co_return pin;
+}
+
 // Takes a lock of programs or some of its bytes, holds that a while, drops it.
 Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode mode) {
-  sim::RandomStream& random = self->world_.random_;
+  ServiceWorld& world = self->world_;
+  sim::RandomStream& random = world.random_;
   clerk::Clerk& clerk = *self->clerk_;
-  ServiceWorld::ProgramPin wanted{clerk.program_lock({"t", absl::StrCat(number)}), {}, mode};
-  const bool is_try = random.chance(1, 10);
-  Result<clerk::Pin> whole;
-  Result<clerk::RangePin> part;
-  if (random.chance(1, 4)) {
-    auto taking = is_try ? clerk.try_acquire(wanted.name, mode) : clerk.acquire(wanted.name, mode);
-    whole = co_await taking;
-  } else {
-    wanted.range.first = random.below(200'000);
-    wanted.range.last = wanted.range.first + random.below(50'000);
-    auto taking = clerk.ranges().acquire(wanted.name, wanted.range, mode, is_try);
-    part = co_await taking;
+  clerk::ProgramWish wish{clerk.program_lock({"t", absl::StrCat(number)}), mode};
+  if (random.chance(3, 4)) {
+    const std::uint64_t first = random.below(200'000);
+    wish.range = lock::Range{first, first + random.below(50'000)};
   }
-  if (!whole || !part) {
-    const Error error = whole ? part.error() : whole.error();
-    if (error.code == Errc::lost || (error.code == Errc::again && is_try)) co_return;
-    self->world_.simulation_.fail(error.message());
-  }
+  const std::size_t grants_before = world.ranges_granted_[wish.name].size();
+  const std::uint64_t requests = wish.range ? 1 : 1 + self->waiting_for_whole_[wish.name];
+  auto taking = wait_as_program(self, wish);
+  const Result<clerk::ProgramPin> taken = co_await taking;
+  if (!taken) co_return;
+  const ServiceWorld::ProgramPin wanted{wish.name, wish.range.value_or(lock::all_bytes), mode,
+                                        clerk.membership().lease, taken->fence};
+  world.count_overtakers(wanted, grants_before, requests);
+  if (clerk.usable()) world.check_program_fence(wanted);
   const auto pin = self->program_pins_.insert(self->program_pins_.end(), wanted);
   self->world_.check_program_pin(*self, *pin);
   Task<void> holding = sleep_for(self->node_.world(), random.between(1us, 5ms));
@@ -364,14 +417,17 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
   if (second != first && random.chance(1, 3)) names.push_back(second);
   bool refused = false;
   for (LockName name : names) {
-    std::set<std::uint64_t>& grants = self->world_.grants_used_[name];
+    auto& grants = self->world_.grants_used_[name];
     const std::uint64_t grants_before = grants.size();
     const bool is_try = random.chance(1, 10);
-    Task<Result<clerk::Pin>> taking =
-        is_try ? self->clerk_->try_acquire(name, mode) : self->clerk_->acquire(name, mode);
+    const bool may_be_sent_back = random.chance(1, 10);
+    Task<Result<clerk::Pin>> taking = is_try ? self->clerk_->try_acquire(name, mode)
+                                      : may_be_sent_back
+                                          ? self->clerk_->acquire_unless_revoked(name, mode)
+                                          : self->clerk_->acquire(name, mode);
     Result<clerk::Pin> pin = co_await taking;
     if (!pin && pin.error().code == Errc::lost) co_return;
-    if (!pin && (pin.error().code != Errc::again || !is_try)) {
+    if (!pin && (pin.error().code != Errc::again || !(is_try || may_be_sent_back))) {
       self->world_.simulation_.fail(pin.error().message());
     }
     refused = !pin.has_value();

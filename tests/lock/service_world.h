@@ -2,6 +2,8 @@
 // checkers that stand outside: what everybody believes is compared at each pin.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <cstdint>
 #include <list>
 #include <map>
@@ -11,6 +13,7 @@
 #include <vector>
 
 #include "clerk/clerk.h"
+#include "clerk/program_pin.h"
 #include "clerk/ranges.h"
 #include "lockd/member.h"
 #include "lockd/server.h"
@@ -83,7 +86,7 @@ class ServiceWorld final : public lockd::Recoverer {
   // Stops the workers, and runs until each of their requests is answered; fails the run otherwise.
   void demand_answers(Duration within);
   // The most grants of one lock that were used while one operation waited for it, since the last
-  // call.
+  // call. Of programs: those for any of its bytes, for each request that it may need.
   std::uint64_t take_most_overtaken() { return std::exchange(most_overtaken_, 0); }
 
   sim::Simulation& simulation() { return simulation_; }
@@ -106,7 +109,11 @@ class ServiceWorld final : public lockd::Recoverer {
     LockName name;
     lock::Range range;
     Mode mode = Mode::none;
+    LeaseNumber lease{};
+    std::uint64_t fence = 0;
   };
+  void check_program_fence(const ProgramPin& pin);
+  void count_overtakers(const ProgramPin& pin, std::size_t grants_before, std::uint64_t requests);
   void check_program_pin(const Machine& machine, const ProgramPin& pin);
   bool lacks_fence(LeaseNumber lease) const;
   void check_disk();
@@ -130,7 +137,10 @@ class ServiceWorld final : public lockd::Recoverer {
   std::set<LeaseNumber> recovered_;
   // Each lock guards eight bytes of the disk, where its exclusive holders write their fence number.
   std::vector<std::uint64_t> fences_on_disk_;
-  std::map<LockName, std::set<std::uint64_t>> grants_used_;
+  std::map<LockName, absl::flat_hash_set<std::uint64_t>> grants_used_;
+  // Of programs: the bytes that each grant was asked for, and the pins that no later one covers.
+  std::map<LockName, std::vector<lock::Range>> ranges_granted_;
+  std::map<LockName, std::vector<ProgramPin>> past_pins_;
   std::uint64_t most_overtaken_ = 0;
 };
 
@@ -141,6 +151,7 @@ class Machine final : public clerk::RevokeHandler {
 
   void start();
   void crash();
+  void abandon();  // It tells the lead that its lease has ended, and crashes.
   bool joined() const { return joined_; }
   clerk::Clerk& clerk() { return *clerk_; }
   sim::Node& node() { return node_; }
@@ -163,6 +174,7 @@ class Machine final : public clerk::RevokeHandler {
   static Task<void> work(Machine* self);
   static Task<void> operate(Machine* self, LockName first, LockName second, Mode mode);
   static Task<void> operate_as_program(Machine* self, std::uint64_t number, Mode mode);
+  static Task<Result<clerk::ProgramPin>> wait_as_program(Machine* self, clerk::ProgramWish wish);
   static Task<void> write_fence(Machine* self, LockName name, std::uint64_t fence);
 
   ServiceWorld& world_;
@@ -173,6 +185,9 @@ class Machine final : public clerk::RevokeHandler {
   std::unique_ptr<disk::VirtualDisk> disk_;
   std::unique_ptr<TaskScope> scope_;
   std::list<ServiceWorld::ProgramPin> program_pins_;
+  net::PeerId lead_{};
+  std::uint64_t last_request_ = 0;
+  std::map<LockName, std::uint64_t> waiting_for_whole_;
   int operating_ = 0;
   std::map<LockName, std::multiset<Mode>> pins_;
   std::map<LockName, Mode> leaving_;    // revokes under way and what they keep
