@@ -112,9 +112,12 @@ void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wa
   const bool first = membership_.lease_duration == Duration::zero();
   membership_.lease_duration = terms.duration;
   if (sent <= now()) learn_offset(sent, wall);
+  const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
   ranges_.renewed();
-  if (!first && !resumed) return;
+  // Also without a suspension: the first answer may have been too old, and this one just behind it.
+  const bool becomes_usable = !was_usable && keeper_.usable(now());
+  if (!first && !resumed && !becomes_usable) return;
   if (resumed) log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " goes on"));
   locks_.set_usable(keeper_.usable(now()));
 }

@@ -372,6 +372,23 @@ TEST_F(ServiceTest, ARenewalAnsweredAfterExpiryIsNotBelieved) {
   EXPECT_FALSE(believes_in_a_late_answer(world));
 }
 
+// The first answer is too old to be of use, and a good one follows before the clerk is suspended.
+TEST_F(ServiceTest, AClerkWhoseJoinsAreAnsweredLateAndTogetherGivesPins) {
+  world_ = std::make_unique<ServiceWorld>(ServiceOptions{.clients = 1});
+  ServiceWorld& world = *world_;
+  world.start_server();
+  world.start_client(0);
+  ASSERT_TRUE(run_until([&] { return world.network().count().sent > 0; }, 1s));
+  world.network().cut("server", "client0");
+  world.simulation().run_for(2400ms);
+  world.client(0).node().pause();
+  world.network().heal();
+  world.simulation().run_for(10ms);
+  world.client(0).node().resume();
+  ASSERT_TRUE(run_until([&] { return all_joined(); }, 1s));
+  EXPECT_TRUE(acquire(0, lock_seven, Mode::exclusive).has_value());
+}
+
 TEST_F(ServiceTest, GarbageEndsThatConnectionAlone) {
   ServiceWorld& world = make({.clients = 2});
   sim::Node& stranger = world.simulation().add_node("stranger");
