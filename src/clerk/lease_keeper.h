@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "base/fault.h"
 #include "base/time.h"
 #include "lock/lease_clock.h"
@@ -59,6 +60,14 @@ class LeaseKeeper {
   TimePoint next_tick() const {
     if (!begun_) return TimePoint::max();
     return suspended_ ? renew_at_ : std::min(renew_at_, usable_until());
+  }
+
+  void check_invariants() const {
+    CHECK(begun_ || !suspended_);
+    if (!begun_) return;
+    CHECK(counted_from_ < renew_at_);
+    CHECK(counted_from_ < usable_until());
+    CHECK(usable_until() < deadline());
   }
 
  private:

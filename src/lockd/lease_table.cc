@@ -85,4 +85,12 @@ void LeaseTable::dying(LeaseNumber lease) {
 
 void LeaseTable::gone(LeaseNumber lease) { leases_.erase(lease); }
 
+void LeaseTable::check_invariants() const {
+  for (const auto& [lease, state] : leases_) {
+    CHECK(lease != LeaseNumber::none);
+    CHECK(state.condemned || state.why.empty());
+    CHECK(!state.live || state.expires_at != TimePoint{});
+  }
+}
+
 }  // namespace plumeria::lockd

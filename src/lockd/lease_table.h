@@ -51,6 +51,8 @@ class LeaseTable {
   void dying(LeaseNumber lease);
   void gone(LeaseNumber lease);
 
+  void check_invariants() const;
+
  private:
   struct State {
     bool live = true;
