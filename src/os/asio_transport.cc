@@ -333,7 +333,8 @@ void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,
     Peer* const peer = state->find(id, attempt);
     if (peer == nullptr) return;
     if (!error && socket->is_open()) {
-      const std::string host = parse_address(peer->address)->host;
+      const auto place = parse_address(peer->address);
+      const std::string host = place->unix_path.empty() ? place->host : place->unix_path;
       peer->connection =
           std::make_shared<Connection>(state->executor, *state, id, std::move(*socket),
                                        state->greeting, state->options.tls.get(), host);

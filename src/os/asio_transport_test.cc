@@ -286,6 +286,20 @@ TEST_P(AsioTransportTest, ASocketFileLeftByADeadServerIsReplaced) {
   EXPECT_FALSE(std::filesystem::exists(socket_path));
 }
 
+TEST_P(AsioTransportTest, TwoWhoFloodEachOtherDoNotWaitForEachOther) {
+  Node server(executor), client(executor);
+  client.transport->connect(*server.transport->listen(wanted_address()));
+  until([&] { return client.seen.size() == 1 && server.seen.size() == 1; });
+  int come = 0;
+  for (Node* node : {&server, &client}) {
+    node->transport->on_message(Channel::lock, [&come](PeerId, ByteView) { ++come; });
+    for (int i = 0; i < 500; ++i) {
+      node->transport->send(node->last_from, Channel::lock, Bytes(60'000), {});
+    }
+  }
+  until([&] { return come == 1000; });
+}
+
 class GarbageTest : public AsioTransportTest {};
 INSTANTIATE_TEST_SUITE_P(Tcp, GarbageTest, testing::Values(false));
 
@@ -378,6 +392,28 @@ TEST_P(GarbageTest, AMessageInPiecesArrivesAndHalfAMessageIsDropped) {
   until([&] { return server.seen.size() == 3; });
   EXPECT_EQ(server.seen, (std::vector<std::string>{"+", "headtai", "-"}));
   EXPECT_THAT(log_lines, Contains(HasSubstr("middle of a message")));
+}
+
+TEST_P(GarbageTest, WhoDoesNotReadItsAnswersIsNotHeardUntilItDoes) {
+  Node server(executor);
+  int questions = 0;
+  server.transport->on_message(Channel::lock, [&](PeerId from, ByteView) {
+    ++questions;
+    for (int i = 0; i < 500; ++i) server.transport->send(from, Channel::lock, Bytes(60'000), {});
+  });
+  const int fd = raw_connection(*server.transport->listen(wanted_address()));
+  raw_send(fd, encode_handshake({.protocol_version = net::protocol_version}));
+  raw_send(fd, encode_frame(Channel::lock, {}, 0));
+  until([&] { return questions == 1; });
+  raw_send(fd, encode_frame(Channel::lock, {}, 0));
+  run_for(100ms);
+  EXPECT_EQ(questions, 1);
+  Bytes room(1u << 20);
+  until([&] {
+    (void)::recv(fd, room.data(), room.size(), MSG_DONTWAIT);
+    return questions == 2;
+  });
+  ::close(fd);
 }
 
 TEST_P(GarbageTest, WhoDoesNotGreetInTimeIsDisconnected) {

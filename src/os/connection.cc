@@ -17,6 +17,10 @@ constexpr std::size_t buffer_size_min = 64u << 10;
 constexpr std::size_t buffers_per_write = 48;
 // So much is written before others get their turn.
 constexpr std::size_t bytes_per_turn = 4u << 20;
+// Back-pressure: a server reads nothing of a client that has left so much about locks or
+// administration unread. Clients always read, so the two never wait for each other. Disk sessions
+// have bounds of their own.
+constexpr std::size_t backlog_max = 1u << 20;
 // After so many small messages in a row a large buffer is given back.
 constexpr int small_messages_to_shrink = 1000;
 
@@ -95,6 +99,8 @@ void Connection::end(Error reason) {
 }
 
 void Connection::read_more() {
+  reading_waits_ = backlog_ > backlog_max;
+  if (reading_waits_) return;
   const asio::mutable_buffer room =
       tls_ ? asio::buffer(encrypted_) : asio::buffer(buffer_.data() + end_, buffer_.size() - end_);
   socket_.async_read_some(
@@ -243,6 +249,8 @@ void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
   if (owner_ == nullptr || !established_) return;
   Outgoing outgoing{encode_frame(channel, head, payload.size()), frame_header_size, std::move(head),
                     std::move(payload)};
+  outgoing.holds_reading_up = !is_client_ && channel != Channel::disk;
+  if (outgoing.holds_reading_up) backlog_ += outgoing.size();
   queued_ += outgoing.size();
   outgoing_.push_back(std::move(outgoing));
   // So many locks are worth a system call of their own: the peer can begin with them. An error is
@@ -347,8 +355,10 @@ void Connection::consume(std::size_t written) {
   front_written_ += written;
   while (!outgoing_.empty() && front_written_ >= outgoing_.front().size()) {
     front_written_ -= outgoing_.front().size();
+    if (outgoing_.front().holds_reading_up) backlog_ -= outgoing_.front().size();
     outgoing_.pop_front();
   }
+  if (reading_waits_) read_more();
 }
 
 bool is_end_of_peer(const Error& reason) {

@@ -40,7 +40,8 @@ class ConnectionOwner {
 // hears nothing more. Kept alive by what waits on its socket.
 class Connection final : public std::enable_shared_from_this<Connection> {
  public:
-  // `server`: the host that we have connected to; empty: the peer has connected to us.
+  // `server`: the host or socket file that we have connected to; empty: the peer has connected to
+  // us.
   Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
              const Greeting& greeting, const TlsIdentity* identity, const std::string& server);
 
@@ -61,6 +62,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
     std::size_t header_size;
     Bytes head;
     SharedBytes payload;
+    bool holds_reading_up = false;
     std::size_t size() const { return header_size + head.size() + payload.size(); }
   };
 
@@ -102,6 +104,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   std::deque<Outgoing> outgoing_;
   std::size_t front_written_ = 0;  // bytes of the first one
   std::size_t queued_ = 0;
+  std::size_t backlog_ = 0;  // of queued_, what holds reading up
+  bool reading_waits_ = false;
   bool write_scheduled_ = false;
 };
 
