@@ -12,7 +12,7 @@ add_layer(cli
   LINKS base bench check clerk daemon disk diskd format fuse lock lockd mount net os serve wal absl::str_format absl::strings absl::time CLI11::CLI11
     nlohmann_json::nlohmann_json)
 target_compile_definitions(cli PRIVATE PLUMERIA_VERSION="${PROJECT_VERSION}")
-add_unit_tests(cli SOURCES cli_test.cc hostile_peer_test.cc lock_report_test.cc
+add_unit_tests(cli SOURCES admin_test.cc cli_test.cc hostile_peer_test.cc lock_report_test.cc
   log_dump_test.cc served_store_test.cc)
 
 add_executable(plumeria main.cc)

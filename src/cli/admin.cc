@@ -19,12 +19,17 @@ namespace plumeria::cli {
 namespace {
 
 constexpr Duration patience_at_end = 2s;
-constexpr std::size_t question_max = 1000;  // bytes; what is longer is none of ours
+constexpr std::size_t question_max = 1000;     // bytes; what is longer is none of ours
+constexpr std::size_t piece_size = 64u << 10;  // A message of this size is continued by the next.
+constexpr std::size_t answer_max = 64u << 20;
 
 void send_json(net::Transport& transport, net::PeerId to, const nlohmann::json& value) {
   // A name may be no UTF-8.
   const std::string text = value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-  transport.send(to, net::Channel::admin, to_bytes(as_bytes(text)), {});
+  for (std::size_t at = 0; at <= text.size(); at += piece_size) {
+    const std::string_view piece = std::string_view(text).substr(at, piece_size);
+    transport.send(to, net::Channel::admin, to_bytes(as_bytes(piece)), {});
+  }
 }
 
 struct Quiet {
@@ -110,59 +115,73 @@ Task<void> AdminServer::ended(World world, Status status) {
   waiting_for_end_.clear();
 }
 
+AdminClient::AdminClient(std::string address)
+    : address_(std::move(address)), transport_(executor_, random_, secured({})) {
+  transport_.on_message(net::Channel::admin,
+                        [this](net::PeerId, ByteView piece) { receive(piece); });
+  transport_.on_connection(net::Channel::admin, [this](net::PeerId, bool connected) {
+    is_gone_ = was_connected_;
+    was_connected_ = was_connected_ || connected;
+    executor_.stop();
+  });
+}
+
+void AdminClient::receive(ByteView piece) {
+  begun_ += as_text(piece);
+  if (piece.size() == piece_size && begun_.size() < answer_max) return;
+  answers_.push_back(std::exchange(begun_, {}));
+  executor_.stop();
+}
+
+void AdminClient::wait_for_news(TimePoint until) {
+  const TimerId timer = executor_.at(until, [this] { executor_.stop(); });
+  executor_.run();
+  executor_.cancel(timer);
+}
+
+// One refusal is enough: who waits for a server to come asks again.
+Status AdminClient::connect(TimePoint until) {
+  if (address_.starts_with(unix_prefix)) {
+    TRY_STATUS(os::probe_socket(address_.substr(unix_prefix.size())));  // Spares waiting for it.
+  }
+  peer_ = transport_.connect(address_);
+  while (!was_connected_) {
+    const std::string why = transport_.last_error(peer_);
+    if (!why.empty() || executor_.now() >= until) return fail(unreachable(address_, why));
+    wait_for_news(std::min(until, executor_.now() + 20ms));
+  }
+  return {};
+}
+
+Result<nlohmann::json> AdminClient::next_answer(TimePoint until, bool is_first) {
+  while (answers_.empty() && !is_gone_ && executor_.now() < until) wait_for_news(until);
+  if (answers_.empty() && is_first) return fail(unreachable(address_, ""));
+  if (answers_.empty()) return fail(Errc::unavailable, absl::StrCat(address_, " went away"));
+  Result<nlohmann::json> answer = parse(as_bytes(answers_.front()));
+  answers_.pop_front();
+  if (answer->is_discarded()) return fail(Errc::version, absl::StrCat(address_, ": answer"));
+  return answer;
+}
+
+Result<nlohmann::json> AdminClient::ask(
+    const nlohmann::json& question, Duration patience,
+    const std::function<bool(const nlohmann::json&)>& wants_more) {
+  const Quiet quiet;  // What goes wrong is told once, in the result.
+  const TimePoint until = executor_.now() + patience;
+  if (!was_connected_) {
+    TRY_STATUS(connect(until));
+  }
+  send_json(transport_, peer_, question);
+  for (bool is_first = true;; is_first = false) {
+    Result<nlohmann::json> answer = next_answer(until, is_first);
+    if (!answer || !wants_more || !wants_more(*answer)) return answer;
+  }
+}
+
 Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& question,
                            Duration patience,
                            std::function<bool(const nlohmann::json&)> wants_more) {
-  if (address.starts_with(unix_prefix)) {
-    TRY_STATUS(os::probe_socket(address.substr(unix_prefix.size())));  // Spares waiting for it.
-  }
-  const Quiet quiet;  // What goes wrong is told once, in the result.
-  os::RealExecutor executor;
-  os::RealRandom random;
-  os::AsioTransport transport(executor, random, secured({}));
-  Result<nlohmann::json> result = fail(unreachable(address, ""));
-  bool was_connected = false;
-  bool done = false;
-  const auto finish = [&] {
-    done = true;
-    executor.stop();
-  };
-  transport.on_message(net::Channel::admin, [&](net::PeerId, ByteView message) {
-    result = parse(message);
-    if (result->is_discarded()) result = fail(Errc::version, absl::StrCat(address, ": answer"));
-    if (result && wants_more && wants_more(*result)) {
-      result = fail(Errc::unavailable, absl::StrCat(address, " went away"));
-    } else {
-      finish();
-    }
-  });
-  net::PeerId peer{};
-  transport.on_connection(net::Channel::admin, [&](net::PeerId from, bool connected) {
-    if (connected && !was_connected) {
-      was_connected = true;
-      send_json(transport, from, question);
-    } else if (!connected && was_connected) {
-      finish();
-    }
-  });
-  peer = transport.connect(address);
-  executor.at(executor.now() + patience, [&] {
-    const std::string why = transport.last_error(peer);
-    if (!why.empty()) result = fail(unreachable(address, why));
-    finish();
-  });
-  // One refusal is enough: who waits for a server to come asks again.
-  std::function<void()> look = [&] {
-    const std::string why = was_connected ? "" : transport.last_error(peer);
-    if (!why.empty()) {
-      result = fail(unreachable(address, why));
-      return finish();
-    }
-    executor.at(executor.now() + 20ms, [&] { look(); });
-  };
-  look();
-  while (!done) executor.run();
-  return result;
+  return AdminClient(address).ask(question, patience, wants_more);
 }
 
 }  // namespace plumeria::cli

@@ -15,6 +15,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <deque>
 #include <functional>
 #include <map>
 #include <nlohmann/json.hpp>
@@ -63,6 +64,30 @@ class AdminServer {
   std::map<std::string, Handler> handlers_;
   std::vector<net::PeerId> waiting_for_end_;
   TaskScope tasks_;
+};
+
+// A connection to the daemon at `address`, for one question after the other; see ask() below. After
+// an error it is of no more use.
+class AdminClient {
+ public:
+  explicit AdminClient(std::string address);
+  Result<nlohmann::json> ask(const nlohmann::json& question, Duration patience,
+                             const std::function<bool(const nlohmann::json&)>& wants_more = {});
+
+ private:
+  Status connect(TimePoint until);
+  void receive(ByteView piece);
+  Result<nlohmann::json> next_answer(TimePoint until, bool is_first);
+  void wait_for_news(TimePoint until);
+
+  const std::string address_;
+  net::PeerId peer_{};
+  bool was_connected_ = false, is_gone_ = false;
+  std::string begun_;  // the pieces that have come of the next answer
+  std::deque<std::string> answers_;
+  os::RealExecutor executor_;
+  os::RealRandom random_;
+  os::AsioTransport transport_;
 };
 
 // Asks the daemon at `address` and waits for the answer. `wants_more`, if given, sees each answer

@@ -77,7 +77,7 @@ const Json& list_of(const Json& of, const char* member) {
 std::string duration_text(const Json& of, const char* member) {
   auto at = of.find(member);
   if (at == of.end() || !at->is_number()) return "for longer than this server runs";
-  return absl::StrFormat("for %.1f s", static_cast<double>(at->get<std::int64_t>()) / 1000);
+  return absl::StrFormat("for %.1f s", at->get<double>() / 1000);
 }
 
 std::string party_text(const Json& party, const char* does, const char* since) {

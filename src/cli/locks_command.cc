@@ -3,6 +3,7 @@
 #include <absl/strings/str_format.h>
 
 #include <cstdio>
+#include <map>
 #include <memory>
 #include <set>
 
@@ -18,8 +19,10 @@ constexpr Duration patience = 5s;
 
 Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
   TRY(const std::string lead, lock_store(store));
-  const auto ask_server = [&lead](const std::string& address, const nlohmann::json& question) {
-    return ask(address.empty() ? lead : address, question, patience);
+  std::map<std::string, AdminClient> servers;
+  const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
+    const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
+    return server->second.ask(question, patience);
   };
   return gather_locks(ask_server, choice);
 }
