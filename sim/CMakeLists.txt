@@ -28,7 +28,8 @@ add_executable(plumeria-ace ace_main.cc)
 target_link_libraries(plumeria-ace PRIVATE sim_cluster)
 
 add_unit_tests(sim_cluster
-  SOURCES ace_test.cc damage_test.cc keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
+  SOURCES ace_test.cc damage_test.cc full_disk_test.cc keep_test.cc limits_test.cc
+    lock_order_test.cc logged_data_test.cc
     look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc repair_test.cc reuse_test.cc
     run_test.cc snapshot_test.cc tell_run.cc write_back_test.cc COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
@@ -43,7 +44,7 @@ add_program_test(NAME sim.seeds
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200
-  VARIANTS release LABELS "sim;long" TIMEOUT 1800 COST 100 BUILDS plumeria-sim)
+  VARIANTS release LABELS sim TIMEOUT 1800 COST 950 BUILDS plumeria-sim)
 # A disk that fails for a while. Histories of files take the judge long.
 add_program_test(NAME sim.disk_errors_names
   COMMAND plumeria-sim --quiet --fault disk --workload names --seeds 1-5

@@ -172,9 +172,10 @@ inline Task<std::vector<Error>> change_back(Kernel* kernel) {
   co_return errors;
 }
 
-inline ClusterOptions options(std::uint64_t seed) {
+inline ClusterOptions options(std::uint64_t seed, format::Geometry geometry = {}) {
   ClusterOptions options;
   options.seed = seed;
+  options.geometry = geometry;
   options.embedded = true;
   options.mounts = 1;
   return options;
@@ -193,7 +194,8 @@ inline const std::map<format::BlockType, std::string> kind_names{
 // The medium as kill -9 of the mount leaves it (the log has records, the orphan list an entry), or
 // as it is after a clean end; and what is seen on it.
 struct Medium {
-  explicit Medium(bool clean) : cluster(options(1)) {
+  explicit Medium(bool clean, format::Geometry of_store = {})
+      : geometry(of_store), cluster(options(1, geometry)) {
     cluster.start();
     Kernel* kernel = &cluster.kernel(0);
     expect(cluster.run(0, make_tree(kernel)));
@@ -249,6 +251,7 @@ struct Medium {
     return header.state == format::LogState::in_use && id.number >= first;
   }
 
+  format::Geometry geometry;
   Cluster cluster;
   std::vector<View> views;  // after 0, 1, … of the tail's files
   std::map<std::string, std::vector<format::BlockId>> kinds;

@@ -107,7 +107,8 @@ std::set<std::string> lines_of(const std::string& text) {
 class RepairedStore {
  public:
   RepairedStore(Medium& base, std::uint64_t seed)
-      : cluster_(options(seed)), repairer_(&cluster_.simulation().add_node("repairer")) {
+      : cluster_(options(seed, base.geometry)),
+        repairer_(&cluster_.simulation().add_node("repairer")) {
     cluster_.disk().become_copy_of(base.cluster.disk());
   }
   SimDisk& disk() { return cluster_.disk(); }
@@ -362,6 +363,24 @@ TEST_F(WorseDamageTest, LeavesAStoreThatCanBeUsed) {
     ASSERT_TRUE(again);
     EXPECT_FALSE(again->has_changed()) << store.told().back();
     (void)store.use();
+  }
+}
+
+// What is done to 4 KiB of the disk hits several of them, or one with neighbours that stay whole.
+TEST_F(WorseDamageTest, SmallInodesAreRepairedToo) {
+  for (const std::uint64_t inode_size : {512, 2048}) {
+    Medium small(false, {inode_size});
+    for (std::uint64_t round = 0; round < rounds() / 2 && !HasFailure(); ++round) {
+      RandomStream random(round);
+      RepairedStore store(small, round + 1);
+      const std::string what = damage(store.disk(), {format::inode_segment, round % 3}, random);
+      SCOPED_TRACE(absl::StrCat(inode_size, " bytes, round ", round, ": ", what));
+      const auto repaired = store.repair();
+      ASSERT_TRUE(repaired) << repaired.error().message();
+      EXPECT_THAT(store.report().problems, IsEmpty());
+      EXPECT_FALSE(store.repair().value().has_changed());
+      EXPECT_THAT(unexplained(store.use(), small.views.back(), store), IsEmpty());
+    }
   }
 }
 

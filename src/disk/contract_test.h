@@ -608,6 +608,18 @@ TEST_P(DiskContract, WhatIsWrittenToAViewOfASnapshotStaysThere) {
   EXPECT_EQ(read_snapshot(id, {region, 0}, 4 * 4096), pattern(4 * 4096, 1));
 }
 
+TEST_P(DiskContract, SectorsOfOneBlockOfAViewAreWrittenSideBySide) {
+  ASSERT_TRUE(write({region, 0}, pattern(4096, 1)));
+  SnapshotView view(disk(), make_snapshot("a"));
+  const SharedBytes block(pattern(4096, 2));
+  std::vector<Task<Status>> writes;
+  for (std::uint64_t at = 0; at < 4096; at += sector) {
+    writes.push_back(view.write({region, at}, block.slice(at, sector), me, Durability::logged));
+  }
+  for (const Status& written : wait_for_all(std::move(writes))) ASSERT_TRUE(written);
+  EXPECT_EQ(*wait(view.read({region, 0}, 4096)), pattern(4096, 2));
+}
+
 // Changes of random ranges with snapshots made and deleted at random, all compared with copies.
 TEST_P(DiskContract, SnapshotsStayWhatTheyWereUnderRandomChanges) {
   constexpr std::size_t size = 40 * 4096;

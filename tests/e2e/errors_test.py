@@ -66,6 +66,9 @@ class Errors(harness.Case):
                 ("--log-size|-5", "mkfs", "x", "--log-size", "-5"),
                 ("--log-size|99999999999999999999", "mkfs", "x", "--log-size", "9" * 20),
                 ("--log-size", "mkfs", "x", "--log-size"),
+                ("--inode-size|256", "mkfs", "x", "--inode-size", "256"),
+                ("--inode-size|1536", "mkfs", "x", "--inode-size", "1536"),
+                ("--inode-size|8K", "mkfs", "x", "--inode-size", "8K"),
                 ("--lease|0.5|between 1", "mkfs", "x", "--lease", "0.5"),
                 ("--lease|nan", "mkfs", "x", "--lease", "nan"),
                 ("--label|63", "mkfs", "x", "--label", label),
@@ -632,6 +635,31 @@ class Errors(harness.Case):
         self.check_kept(a, kept)
         self.empty_and_use_again(b, a)
         for mount in (a, b):
+            mount.umount()
+        server.stop()
+        self.world.fsck(store)
+
+    def test_a_host_disk_is_filled_by_two_that_take_a_file_from_each_other(self):
+        store = self.small_disk("ext4") / "store"
+        run(PLUMERIA, "mkfs", store, "--log-size", "4M")
+        server = self.world.serve(store)
+        mounts = [self.world.mount(server, name) for name in "ab"]
+
+        def append(side):
+            written = refused = 0
+            with open(mounts[side] / "f", "ab", buffering=0) as file:
+                while refused < 100:
+                    try:
+                        written += file.write(bytes([side + 1]) * 100_000)
+                    except OSError as error:
+                        self.assertEqual(error.errno, errno.ENOSPC)
+                        refused += 1
+                os.fsync(file.fileno())
+            self.assertEqual((mounts[1 - side] / "f").read_bytes().count(side + 1), written)
+
+        harness.together(append)
+        self.empty_and_use_again(*mounts)
+        for mount in mounts:
             mount.umount()
         server.stop()
         self.world.fsck(store)

@@ -172,5 +172,36 @@ class Space(harness.SharedCase):
                 self.assertEqual(content_of(self.b / "f")[i * PAGE:], buffer[:])
 
 
+class InodeSize(harness.Case):
+    def test_an_inode_takes_what_mkfs_was_told(self):
+        for size in (512, 2048):
+            server, a, b = self.world.served_pair("--inode-size", str(size), "--log-size", "4M",
+                                                  lease=2)
+            self.assertEqual(server.status()["store"]["inode_size"], size)
+            contents = {f"f{length}": os.urandom(length) for length in range(2000)}
+            for name, content in contents.items():
+                (a / name).write_bytes(content)
+            os.symlink("t" * 4095, a / "link")
+            harness.run(harness.PLUMERIA, "snapshot", "create", a.path, "s")
+            b.umount()
+            server.kill()
+            a.kill()
+            a.detach()
+            harness.run(harness.PLUMERIA, "logdump", server.store)
+            harness.run(harness.PLUMERIA, "fsck", server.store, "--snapshot", "s")
+            server = self.world.serve(server.store, lease=2)
+            mount = self.world.mount(server, "c")
+            self.assertEqual({name: (mount / name).read_bytes() for name in contents}, contents)
+            self.assertEqual(os.readlink(mount / "link"), "t" * 4095)
+            self.assertEqual([os.stat(mount / f"f{size - 320 + more}").st_blocks * 512
+                              for more in (0, 1)], [size, PAGE])
+            mount.umount()
+            server.stop()
+            self.world.fsck(server.store)
+            inodes = os.stat(server.store / "segments/regions/0000000000000002")
+            self.assertAlmostEqual(inodes.st_blocks * 512, 2000 * size, delta=300_000)
+            self.world.end_round()
+
+
 if __name__ == "__main__":
     harness.main()
