@@ -40,6 +40,11 @@ std::string Kernel::what_is_cached(InodeNumber number) const {
 }
 
 Task<Result<Descriptor>> Kernel::open(std::string path, OpenFlags flags, std::uint32_t mode) {
+  if (flags.nameless) {
+    CO_TRY(const Found in, co_await find(path));
+    if (in.type != S_IFDIR) co_return fail(in.inode ? Errc::not_directory : Errc::no_entry);
+    co_return co_await create(*in.inode, "", flags, mode);
+  }
   auto at = co_await resolve(path);
   if (!at) co_return fail(std::move(at).error());
   if (at->name.empty()) co_return fail(Errc::is_directory);
@@ -50,6 +55,7 @@ Task<Result<Descriptor>> Kernel::open(std::string path, OpenFlags flags, std::ui
       if (flags.create && flags.exclusive) co_return fail(Errc::exist);
       if (found->type == S_IFDIR) co_return fail(Errc::is_directory);
       if (found->type == S_IFLNK) co_return fail(Errc::loop);
+      if (found->type != S_IFREG) co_return fail(Errc::no_device);
       auto opened = co_await open_found(*found->inode, flags);
       if (opened || opened.error().code != Errc::stale) co_return opened;
       inode_at(at->parent).entries.erase(at->name);  // Removed meanwhile: look again.
@@ -67,9 +73,10 @@ Task<Result<Descriptor>> Kernel::open(std::string path, OpenFlags flags, std::ui
 Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, OpenFlags flags,
                                         std::uint32_t mode) {
   auto guard = co_await inode_at(parent).changing.lock();
-  auto found = co_await look_up(parent, name);
-  if (!found) co_return fail(std::move(found).error());
-  if (found->inode) co_return fail(Errc::exist);
+  if (!flags.nameless) {
+    CO_TRY(const Found found, co_await look_up(parent, name));
+    if (found.inode) co_return fail(Errc::exist);
+  }
   co_await request_time();
   std::uint32_t number = open_read_write;
   if (flags.append) number |= open_append;
@@ -77,7 +84,11 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
   if (flags.truncate) number |= open_truncate;
   auto made = co_await operations_->create(parent, name, mode, number, caller());
   if (!made) co_return fail(std::move(made).error());
-  entry_made(parent, name, made->entry);
+  if (flags.nameless) {
+    take_attributes(made->entry.value, covered(made->entry.pins, made->entry.value.inode));
+  } else {
+    entry_made(parent, name, made->entry);
+  }
   co_return add_file(File{made->entry.value.inode, made->handle, flags});
 }
 
@@ -112,6 +123,9 @@ Task<Status> Kernel::close(Descriptor descriptor) {
   co_await request_time();
   if (locked) {
     (void)co_await operations_->drop_file_locks(file->inode, true, raw(descriptor));
+  }
+  if (file->has_byte_locks) {
+    (void)co_await operations_->drop_file_locks(file->inode, false, raw(descriptor));
   }
   auto released = co_await operations_->release(file->handle);
   co_return written ? released : written;
@@ -219,13 +233,14 @@ Task<Result<std::uint64_t>> Kernel::pwrite(Descriptor descriptor, std::uint64_t 
   if (!file->flags.writable) co_return fail(Errc::bad_handle);
   auto guard = co_await inode_at(file->inode).changing.lock();
   const std::uint64_t size = data.size();
-  auto written = co_await write_through(file->inode, offset, std::move(data), file->flags.append);
+  auto written = co_await write_through(file->inode, offset, std::move(data), file->flags);
   if (!written) co_return fail(std::move(written).error());
   co_return size;
 }
 
 Task<Status> Kernel::write_through(InodeNumber number, std::uint64_t offset, Bytes data,
-                                   bool append) {
+                                   OpenFlags flags) {
+  const bool append = flags.append;
   Inode& inode = inode_at(number);
   const SharedBytes bytes(std::move(data));
   std::uint64_t drops_before = 0;
@@ -237,7 +252,8 @@ Task<Status> Kernel::write_through(InodeNumber number, std::uint64_t offset, Byt
     const fs::Access access = co_await turn(number, RequestKind::write, &kept);
     trace("sends WRITE", number, offset);
     ++inode.writes_sent;
-    auto reply = co_await operations_->write(number, offset, bytes, append, nullptr, false, access);
+    auto reply =
+        co_await operations_->write(number, offset, bytes, append, &user_, flags.durable, access);
     trace(access == fs::Access::normal ? "WRITE" : "WRITE under revoke", number, offset);
     if (!reply && reply.error().code == Errc::again) {
       turn_over(kept);
@@ -302,6 +318,7 @@ Task<Status> Kernel::set_size(InodeNumber number, std::uint64_t size) {
   while (!inode.writing.empty()) co_await inode.answered.next();
   fs::Changes changes;
   changes.size = size;
+  changes.kill_suid = true;
   for (;;) {
     co_await request_time();
     std::shared_ptr<Kept> kept;
@@ -335,7 +352,7 @@ Task<Status> Kernel::change_space(InodeNumber number, std::uint64_t offset, std:
     co_await request_time();
     std::shared_ptr<Kept> kept;
     const fs::Access access = co_await turn(number, RequestKind::truncate, &kept);
-    auto done = co_await operations_->fallocate(number, offset, length, mode, nullptr, access);
+    auto done = co_await operations_->fallocate(number, offset, length, mode, &user_, access);
     trace(access == fs::Access::normal ? "fallocate" : "fallocate under revoke", number, offset);
     const bool again = !done && done.error().code == Errc::again;
     if (done) {
@@ -372,8 +389,21 @@ Task<Status> Kernel::truncate(std::string path, std::uint64_t size) {
   if (!found) co_return fail(std::move(found).error());
   if (!found->inode) co_return fail(Errc::no_entry);
   if (found->type == S_IFDIR) co_return fail(Errc::is_directory);
-  if (found->type == S_IFLNK) co_return fail(Errc::invalid);
+  if (found->type != S_IFREG) co_return fail(Errc::invalid);
   co_return co_await set_size(*found->inode, size);
+}
+
+// What mappings have stored into holes is sent first, which Linux does not do.
+Task<Result<std::uint64_t>> Kernel::seek(Descriptor descriptor, std::uint64_t offset, bool hole) {
+  ++count_.calls;
+  CO_TRY(const File file, file_of(descriptor));
+  CO_TRY_STATUS(co_await write_back(file.inode));
+  for (;;) {
+    co_await request_time();
+    auto found = co_await operations_->seek(file.inode, offset, hole, fs::Access::normal);
+    if (found || found.error().code != Errc::again) co_return found;
+    co_await repeat_later();
+  }
 }
 
 Task<Status> Kernel::fsync(Descriptor descriptor, bool data_only) {
@@ -517,6 +547,26 @@ Task<Status> Kernel::flock(Descriptor descriptor, lock::Mode mode, bool wait) {
   co_await request_time();
   const std::uint64_t request = ++last_lock_request_;
   co_return co_await operations_->set_file_lock(wanted, wait, request);
+}
+
+Task<Status> Kernel::lock_bytes(Descriptor descriptor, std::uint64_t first, std::uint64_t last,
+                                lock::Mode mode) {
+  ++count_.calls;
+  CO_TRY(const File file, file_of(descriptor));
+  files_.at(descriptor).has_byte_locks = true;
+  const clerk::FileLock wanted{raw(file.inode), false, raw(descriptor), first, last, mode};
+  co_await request_time();
+  co_return co_await operations_->set_file_lock(wanted, false, ++last_lock_request_);
+}
+
+Task<Result<bool>> Kernel::could_lock_bytes(Descriptor descriptor, std::uint64_t first,
+                                            std::uint64_t last, lock::Mode mode) {
+  ++count_.calls;
+  CO_TRY(const File file, file_of(descriptor));
+  const clerk::FileLock wanted{raw(file.inode), false, raw(descriptor), first, last, mode};
+  co_await request_time();
+  CO_TRY(const clerk::FileLock in_the_way, co_await operations_->test_file_lock(wanted));
+  co_return in_the_way.mode == lock::Mode::none;
 }
 
 }  // namespace plumeria::sim

@@ -155,12 +155,25 @@ Task<Result<Attributes>> Kernel::fstat(Descriptor descriptor) {
 }
 
 Task<Status> Kernel::chmod(std::string path, std::uint32_t mode) {
+  return change_attributes(std::move(path), {.mode = mode});
+}
+
+Task<Status> Kernel::chown(std::string path, std::optional<std::uint32_t> uid,
+                           std::optional<std::uint32_t> gid) {
+  return change_attributes(std::move(path),
+                           {.uid = uid, .gid = gid, .kill_suid = true, .is_chown = true});
+}
+
+Task<Status> Kernel::utimens(std::string path, std::optional<WallTime> atime,
+                             std::optional<WallTime> mtime) {
+  return change_attributes(std::move(path), {.atime = atime, .mtime = mtime});
+}
+
+Task<Status> Kernel::change_attributes(std::string path, fs::Changes changes) {
   auto inode = co_await must_find(path);
   if (!inode) co_return fail(std::move(inode).error());
   auto guard = co_await inode_at(*inode).changing.lock();
   co_await request_time();
-  fs::Changes changes;
-  changes.mode = mode;
   auto reply = co_await operations_->setattr(*inode, changes, caller(), fs::Access::normal);
   if (!reply) co_return fail(std::move(reply).error());
   take_attributes(reply->value, covered(reply->pins, *inode));

@@ -46,6 +46,8 @@ enum class Descriptor : std::uint32_t {};
 struct OpenFlags {
   bool writable = false;
   bool create = false, exclusive = false, truncate = false, append = false;
+  bool nameless = false;  // O_TMPFILE: the path is that of a directory
+  bool durable = false;   // O_DSYNC
 };
 
 struct ListedName {
@@ -91,6 +93,8 @@ class Kernel final : public mount::KernelCache {
                          std::uint32_t mode);
   Task<Status> fsync(Descriptor descriptor, bool data_only = false);
   Task<Result<Attributes>> fstat(Descriptor descriptor);
+  // SEEK_HOLE or SEEK_DATA.
+  Task<Result<std::uint64_t>> seek(Descriptor descriptor, std::uint64_t offset, bool hole);
 
   // Shared mappings: loads and stores of bytes within one page; Errc::range beyond the file's last
   // page (SIGBUS).
@@ -101,16 +105,22 @@ class Kernel final : public mount::KernelCache {
   Task<Result<Attributes>> stat(std::string path);
   Task<Status> truncate(std::string path, std::uint64_t size);
   Task<Status> chmod(std::string path, std::uint32_t mode);
+  Task<Status> chown(std::string path, std::optional<std::uint32_t> uid,
+                     std::optional<std::uint32_t> gid);
+  Task<Status> utimens(std::string path, std::optional<WallTime> atime,
+                       std::optional<WallTime> mtime);
   // Nothing: there is no attribute of that name.
   Task<Result<std::optional<Bytes>>> getxattr(std::string path, std::string name);
   Task<Result<std::vector<std::string>>> listxattr(std::string path);
   Task<Status> setxattr(std::string path, std::string name, Bytes value, std::uint32_t flags);
   Task<Status> removexattr(std::string path, std::string name);
   Task<Status> mkdir(std::string path, std::uint32_t mode);
+  Task<Status> mknod(std::string path, std::uint32_t mode, std::uint32_t rdev);
   Task<Status> rmdir(std::string path);
   Task<Status> unlink(std::string path);
   Task<Status> rename(std::string from, std::string to, std::uint32_t flags);
   Task<Status> link(std::string from, std::string to);
+  Task<Status> link_open(Descriptor from, std::string to);  // linkat(2) with AT_EMPTY_PATH
   Task<Status> symlink(std::string target, std::string path);
   Task<Result<std::string>> readlink(std::string path);
   Task<Result<std::vector<ListedName>>> list(std::string path);  // without "." and ".."
@@ -118,6 +128,11 @@ class Kernel final : public mount::KernelCache {
   Task<Status> sync();
 
   Task<Status> flock(Descriptor descriptor, lock::Mode mode, bool wait);
+  // F_OFD_SETLK and F_OFD_GETLK, of the bytes from `first` to `last`.
+  Task<Status> lock_bytes(Descriptor descriptor, std::uint64_t first, std::uint64_t last,
+                          lock::Mode mode);
+  Task<Result<bool>> could_lock_bytes(Descriptor descriptor, std::uint64_t first,
+                                      std::uint64_t last, lock::Mode mode);
 
   // Memory pressure: clean pages, attributes and names go, as chance has it.
   void shrink();
@@ -182,7 +197,7 @@ class Kernel final : public mount::KernelCache {
     InodeNumber inode{};
     fs::HandleId handle{};
     OpenFlags flags;
-    bool has_file_lock = false;
+    bool has_file_lock = false, has_byte_locks = false;
   };
   struct Resolved {  // where a path leads, all but its last name walked
     InodeNumber parent{};
@@ -218,6 +233,8 @@ class Kernel final : public mount::KernelCache {
   Task<Result<Found>> find(std::string path);
   Task<Result<Used>> must_find(std::string path);
   Task<Result<Attributes>> attributes_of(InodeNumber inode);
+  Task<Status> change_attributes(std::string path, fs::Changes changes);
+  Task<Status> link_inode(InodeNumber inode, std::string to);
   Task<Status> refresh_size(InodeNumber inode);
   void entry_made(InodeNumber parent, const std::string& name, const fs::Covered<Attributes>& made);
 
@@ -227,7 +244,7 @@ class Kernel final : public mount::KernelCache {
   Descriptor add_file(File file);
   Task<Result<Bytes>> read_in_page(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<Bytes>> fill_page(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
-  Task<Status> write_through(InodeNumber inode, std::uint64_t offset, Bytes data, bool append);
+  Task<Status> write_through(InodeNumber inode, std::uint64_t offset, Bytes data, OpenFlags flags);
   enum class PagesMissing { made, left_out };  // where data fill whole ones
   static void copy_into_pages(Inode& inode, std::uint64_t offset, ByteView data,
                               PagesMissing missing);
@@ -248,8 +265,12 @@ class Kernel final : public mount::KernelCache {
 
   Result<File> file_of(Descriptor descriptor) const;
   fs::Caller caller() const { return fs::Caller{1000, 1000, 022}; }
+  struct User final : fs::Unprivileged {
+    bool is_in_group(std::uint32_t gid) const override { return gid == 1000; }
+  };
 
   Node& node_;
+  User user_;
   World world_;
   const KernelOptions options_;
   RandomStream random_;

@@ -100,6 +100,21 @@ Task<Status> Kernel::mkdir(std::string path, std::uint32_t mode) {
   co_return Status{};
 }
 
+Task<Status> Kernel::mknod(std::string path, std::uint32_t mode, std::uint32_t rdev) {
+  auto at = co_await resolve(path);
+  if (!at) co_return fail(std::move(at).error());
+  if (at->name.empty()) co_return fail(Errc::exist);
+  auto guard = co_await inode_at(at->parent).changing.lock();
+  auto found = co_await look_up(at->parent, at->name);
+  if (!found) co_return fail(std::move(found).error());
+  if (found->inode) co_return fail(Errc::exist);
+  co_await request_time();
+  auto made = co_await operations_->mknod(at->parent, at->name, mode, rdev, caller());
+  if (!made) co_return fail(std::move(made).error());
+  entry_made(at->parent, at->name, *made);
+  co_return Status{};
+}
+
 Task<Status> Kernel::symlink(std::string target, std::string path) {
   auto at = co_await resolve(path);
   if (!at) co_return fail(std::move(at).error());
@@ -120,6 +135,20 @@ Task<Status> Kernel::link(std::string from, std::string to) {
   if (!source) co_return fail(std::move(source).error());
   if (!source->inode) co_return fail(Errc::no_entry);
   if (source->type == S_IFDIR) co_return fail(Errc::not_permitted);
+  co_return co_await link_inode(*source->inode, std::move(to));
+}
+
+Task<Status> Kernel::link_open(Descriptor from, std::string to) {
+  CO_TRY(const File file, file_of(from));
+  CO_TRY(const Attributes attributes, co_await fstat(from));
+  if (attributes.links == 0 && (!file.flags.nameless || file.flags.exclusive))
+    co_return fail(Errc::no_entry);
+  CO_TRY_STATUS(co_await link_inode(file.inode, std::move(to)));
+  files_.at(from).flags.nameless = false;  // Once it has lost that name, it is gone like any other.
+  co_return Status{};
+}
+
+Task<Status> Kernel::link_inode(InodeNumber inode, std::string to) {
   auto at = co_await resolve(to);
   if (!at) co_return fail(std::move(at).error());
   if (at->name.empty()) co_return fail(Errc::exist);
@@ -128,7 +157,7 @@ Task<Status> Kernel::link(std::string from, std::string to) {
   if (!found) co_return fail(std::move(found).error());
   if (found->inode) co_return fail(Errc::exist);
   co_await request_time();
-  auto made = co_await operations_->link(*source->inode, at->parent, at->name);
+  auto made = co_await operations_->link(inode, at->parent, at->name);
   if (!made) co_return fail(std::move(made).error());
   entry_made(at->parent, at->name, *made);
   co_return Status{};
@@ -212,7 +241,7 @@ Task<Status> Kernel::rename(std::string from, std::string to, std::uint32_t flag
   directory_changed(target->parent);
   forget_attributes(*moved->inode);
   if (replaced->inode) forget_attributes(*replaced->inode);
-  if (replaced->inode && replaced->type == S_IFDIR && flags == 0) {
+  if (replaced->inode && replaced->type == S_IFDIR && (flags & rename_exchange) == 0) {
     directory_removed(*replaced->inode);
   }
   co_return done;

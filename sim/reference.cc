@@ -7,6 +7,7 @@
 
 #include "base/number.h"
 #include "format/xattrs.h"
+#include "fs/acl.h"
 
 namespace plumeria::sim {
 namespace {
@@ -16,17 +17,29 @@ using fs::Covered;
 using fs::InodeNumber;
 
 constexpr std::uint32_t type_mask = 0170000, type_directory = 0040000, type_regular = 0100000,
-                        type_symlink = 0120000;
+                        type_symlink = 0120000, type_character = 0020000;
 constexpr std::uint32_t set_gid = 02000, set_uid = 04000, group_execute = 010;
-constexpr std::uint32_t rename_no_replace = 1, rename_exchange = 2;
+constexpr std::uint32_t rename_no_replace = 1, rename_exchange = 2, rename_whiteout = 4;
+constexpr WallTime now{0};
+const std::string access_list(fs::access_acl_name), default_list(fs::default_acl_name);
 
 bool is_directory(const Attributes& attributes) {
   return (attributes.mode & type_mask) == type_directory;
 }
 
-void clear_set_ids(Attributes& attributes) {
-  attributes.mode &= ~set_uid;
-  if ((attributes.mode & group_execute) != 0) attributes.mode &= ~set_gid;
+std::uint32_t without_set_ids(const Attributes& attributes, bool is_in_group) {
+  if (is_directory(attributes)) return attributes.mode;
+  const bool keeps_group = is_in_group && (attributes.mode & group_execute) == 0;
+  return attributes.mode & ~(keeps_group ? set_uid : set_uid | set_gid);
+}
+
+void data_changed(Attributes& attributes, const fs::Unprivileged* by) {
+  attributes.mtime = now;
+  if (by != nullptr) attributes.mode = without_set_ids(attributes, by->is_in_group(attributes.gid));
+}
+
+bool meet(const clerk::FileLock& a, const clerk::FileLock& b) {
+  return a.inode == b.inode && a.is_flock == b.is_flock && overlap(a, b);
 }
 
 }  // namespace
@@ -68,7 +81,13 @@ Result<ReferenceFileSystem::Node*> ReferenceFileSystem::make(InodeNumber parent,
   made.inode = number;
   made.mode = mode;
   if ((mode & type_mask) != type_symlink) made.mode &= ~caller.umask;
-  made.links = 1;
+  if ((mode & type_mask) != type_symlink && in->xattrs.contains(default_list)) {
+    fs::Acl list = fs::decode_acl(in->xattrs[default_list]).value();
+    made.mode = fs::inherit(list, mode);
+    if (!fs::is_minimal(list)) node.xattrs[access_list] = fs::encode_acl(list);
+    if (is_directory(made)) node.xattrs[default_list] = in->xattrs[default_list];
+  }
+  made.links = name.empty() ? 0 : 1;
   made.uid = caller.uid;
   made.gid = caller.gid;
   if ((in->attributes.mode & set_gid) != 0) {
@@ -80,7 +99,9 @@ Result<ReferenceFileSystem::Node*> ReferenceFileSystem::make(InodeNumber parent,
     ++in->attributes.links;
     node.parent = parent;
   }
+  if (name.empty()) return &node;
   in->entries[name] = number;
+  in->attributes.mtime = now;
   return &node;
 }
 
@@ -110,8 +131,8 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::getattr(InodeNumber inode
 }
 
 Task<Result<Covered<Attributes>>> ReferenceFileSystem::setattr(InodeNumber inode,
-                                                               fs::Changes changes, fs::Caller,
-                                                               fs::Access) {
+                                                               fs::Changes changes,
+                                                               fs::Caller caller, fs::Access) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   Attributes& attributes = node->attributes;
@@ -120,11 +141,25 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::setattr(InodeNumber inode
     if (*changes.size > fs::file_size_max) co_return fail(Errc::file_too_big);
     node->data.resize(*changes.size);
     attributes.size = *changes.size;
+    attributes.mtime = now;
+  }
+  if (changes.kill_suid) {
+    const std::uint32_t mode = without_set_ids(attributes, caller.gid == attributes.gid);
+    const bool is_all = !changes.size && !changes.uid && !changes.gid;
+    if (is_all && mode != attributes.mode && caller.uid != attributes.uid)
+      co_return fail(Errc::not_permitted);
+    attributes.mode = mode;
+  }
+  if (changes.mode && node->xattrs.contains(access_list)) {
+    fs::Acl list = fs::decode_acl(node->xattrs[access_list]).value();
+    fs::change_mode(list, *changes.mode);
+    node->xattrs[access_list] = fs::encode_acl(list);
   }
   if (changes.mode) attributes.mode = (attributes.mode & type_mask) | *changes.mode;
   if (changes.uid) attributes.uid = *changes.uid;
   if (changes.gid) attributes.gid = *changes.gid;
-  if (changes.kill_suid) clear_set_ids(attributes);
+  if (changes.atime) attributes.atime = *changes.atime;
+  if (changes.mtime) attributes.mtime = *changes.mtime;
   co_return reply(*node);
 }
 
@@ -135,10 +170,11 @@ Task<Result<std::string>> ReferenceFileSystem::readlink(InodeNumber inode) {
 }
 
 Task<Result<Covered<Attributes>>> ReferenceFileSystem::mknod(InodeNumber parent, std::string name,
-                                                             std::uint32_t mode, std::uint32_t,
+                                                             std::uint32_t mode, std::uint32_t rdev,
                                                              fs::Caller caller) {
   auto made = make(parent, name, mode, caller);
   if (!made) co_return fail(made.error());
+  (*made)->attributes.rdev = rdev;
   co_return reply(**made);
 }
 
@@ -165,9 +201,10 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::link(InodeNumber inode, I
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = find(inode);
-  if (node == nullptr || node->attributes.links == 0) co_return fail(Errc::no_entry);
+  if (node == nullptr) co_return fail(Errc::no_entry);
   if ((*in)->entries.contains(name)) co_return fail(Errc::exist);
   (*in)->entries[name] = inode;
+  (*in)->attributes.mtime = now;
   ++node->attributes.links;
   co_return reply(*node);
 }
@@ -179,6 +216,7 @@ Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name) {
   if (node == nullptr) co_return fail(Errc::no_entry);
   if (is_directory(node->attributes)) co_return fail(Errc::is_directory);
   (*in)->entries.erase(name);
+  (*in)->attributes.mtime = now;
   take_link(node->attributes.inode);
   co_return Status{};
 }
@@ -191,6 +229,7 @@ Task<Status> ReferenceFileSystem::rmdir(InodeNumber parent, std::string name) {
   if (!is_directory(node->attributes)) co_return fail(Errc::not_directory);
   if (!node->entries.empty()) co_return fail(Errc::not_empty);
   (*in)->entries.erase(name);
+  (*in)->attributes.mtime = now;
   --(*in)->attributes.links;
   node->attributes.links = 0;
   forget_if_unused(node->attributes.inode);
@@ -216,8 +255,8 @@ Status ReferenceFileSystem::may_replace(Node& moved, Node& replaced) {
 Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& name,
                                       InodeNumber new_parent, const std::string& new_name,
                                       std::uint32_t flags) {
-  if ((flags & ~(rename_no_replace | rename_exchange)) != 0 ||
-      flags == (rename_no_replace | rename_exchange)) {
+  if ((flags & ~(rename_no_replace | rename_exchange | rename_whiteout)) != 0 ||
+      ((flags & rename_exchange) != 0 && flags != rename_exchange)) {
     return fail(Errc::invalid);
   }
   TRY(Node * from, directory(parent));
@@ -246,6 +285,7 @@ Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& nam
     ++target.attributes.links;
     node.parent = target_number;
   };
+  from->attributes.mtime = to->attributes.mtime = now;
   move(*moved, *from, *to, new_parent);
   to->entries[new_name] = moved->attributes.inode;
   if (exchange) {
@@ -254,6 +294,10 @@ Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& nam
     return {};
   }
   from->entries.erase(name);
+  if ((flags & rename_whiteout) != 0) {
+    TRY(Node * whiteout, make(parent, name, type_character, fs::Caller()));
+    whiteout->xattrs.clear();
+  }
   if (replaced == nullptr) return {};
   if (is_directory(replaced->attributes)) {
     --to->attributes.links;
@@ -320,7 +364,7 @@ Task<Result<fs::WriteReply>> ReferenceFileSystem::write(InodeNumber inode, std::
   std::copy(data.view().begin(), data.view().end(),
             node->data.begin() + static_cast<std::ptrdiff_t>(offset));
   node->attributes.size = node->data.size();
-  if (by != nullptr) clear_set_ids(node->attributes);
+  data_changed(node->attributes, by);
   const fs::WriteReply written{offset, data.size()};
   co_return written;
 }
@@ -364,7 +408,7 @@ Task<Result<fs::FileSystemStatistics>> ReferenceFileSystem::statfs() {
 }
 Task<Status> ReferenceFileSystem::fallocate(InodeNumber inode, std::uint64_t offset,
                                             std::uint64_t length, std::uint32_t mode,
-                                            const fs::Unprivileged*, fs::Access) {
+                                            const fs::Unprivileged* by, fs::Access) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = offset + length;
@@ -375,6 +419,7 @@ Task<Status> ReferenceFileSystem::fallocate(InodeNumber inode, std::uint64_t off
     for (std::uint64_t at = offset; at < last; ++at) node->data[at] = std::byte{0};
   }
   node->attributes.size = node->data.size();
+  data_changed(node->attributes, by);
   co_return Status();
 }
 Task<Result<std::uint64_t>> ReferenceFileSystem::seek(InodeNumber inode, std::uint64_t offset,
@@ -408,25 +453,59 @@ Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, 
   if ((flags & XATTR_CREATE) != 0 && exists) co_return fail(Errc::exist);
   if ((flags & XATTR_REPLACE) != 0 && !exists) co_return fail(Errc::no_data);
   format::Xattrs after = node->xattrs;
-  after[name] = std::move(value);
+  after[name] = value;
+  std::uint32_t mode = node->attributes.mode;
+  if (name == default_list && !is_directory(node->attributes)) co_return fail(Errc::access);
+  if (name == access_list) {
+    if ((mode & type_mask) == type_symlink) co_return fail(Errc::not_supported);
+    CO_TRY(const fs::Acl list, fs::decode_acl(value));
+    mode = (mode & ~0777u) | fs::mode_of(list);
+    if (fs::is_minimal(list)) after.erase(name);
+  }
   if (!format::fits(after)) co_return fail(Errc::no_space);
   node->xattrs = std::move(after);
+  node->attributes.mode = mode;
   co_return Status();
 }
 Task<Status> ReferenceFileSystem::removexattr(InodeNumber inode, std::string name) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
-  if (node->xattrs.erase(name) == 0) co_return fail(Errc::no_data);
+  const bool is_list = name == access_list || name == default_list;
+  if (node->xattrs.erase(name) == 0 && !is_list) co_return fail(Errc::no_data);
   co_return Status();
 }
-Task<Status> ReferenceFileSystem::set_file_lock(clerk::FileLock, bool, std::uint64_t) {
-  co_return fail(Errc::not_supported);
+
+void ReferenceFileSystem::unlock(const clerk::FileLock& bytes) {
+  for (const clerk::FileLock& held : std::exchange(file_locks_, {})) {
+    if (held.owner != bytes.owner || !meet(held, bytes)) {
+      file_locks_.push_back(held);
+      continue;
+    }
+    if (held.start < bytes.start) file_locks_.emplace_back(held).end = bytes.start - 1;
+    if (held.end > bytes.end) file_locks_.emplace_back(held).start = bytes.end + 1;
+  }
 }
-Task<Result<clerk::FileLock>> ReferenceFileSystem::test_file_lock(clerk::FileLock) {
-  co_return fail(Errc::not_supported);
+Task<Status> ReferenceFileSystem::set_file_lock(clerk::FileLock wanted, bool, std::uint64_t) {
+  // flock(2) gives the old lock up before it asks for the new one.
+  if (wanted.is_flock || wanted.mode == lock::Mode::none) unlock(wanted);
+  if (wanted.mode == lock::Mode::none) co_return Status();
+  CO_TRY(const clerk::FileLock in_the_way, co_await test_file_lock(wanted));
+  if (in_the_way.mode != lock::Mode::none) co_return fail(Errc::again);
+  unlock(wanted);
+  file_locks_.push_back(wanted);
+  co_return Status();
 }
-Task<Status> ReferenceFileSystem::drop_file_locks(InodeNumber, bool, std::uint64_t) {
-  co_return fail(Errc::not_supported);
+Task<Result<clerk::FileLock>> ReferenceFileSystem::test_file_lock(clerk::FileLock wanted) {
+  for (const clerk::FileLock& held : file_locks_) {
+    const bool share = held.mode == lock::Mode::shared && wanted.mode == lock::Mode::shared;
+    if (held.owner != wanted.owner && meet(held, wanted) && !share) co_return held;
+  }
+  co_return clerk::FileLock();
+}
+Task<Status> ReferenceFileSystem::drop_file_locks(InodeNumber inode, bool is_flock,
+                                                  std::uint64_t owner) {
+  unlock({raw(inode), is_flock, owner});
+  co_return Status();
 }
 
 }  // namespace plumeria::sim

@@ -1,8 +1,9 @@
 // What POSIX says, in memory: the file system against which others are compared.
 //
-// Every operation is complete when it is called; no caches, no locks, no time. Replies have no
-// pins, so a Kernel above it caches nothing. Not modelled: times, device numbers, permission checks
-// (as in fs::Operations), blocks and sizes of directories.
+// Every operation is complete when it is called; no caches, no waiting. Replies have no
+// pins, so a Kernel above it caches nothing. The clock stands at zero, so only times that were set
+// tell something. Not modelled: permission checks (as in fs::Operations), blocks, sizes of
+// directories.
 //
 // Threads: one. Ownership: none of others.
 #pragma once
@@ -72,7 +73,6 @@ class ReferenceFileSystem final : public fs::Operations {
                                                                      std::size_t max,
                                                                      bool plus) override;
   Task<Result<fs::FileSystemStatistics>> statfs() override;
-  // Without access control lists.
   Task<Result<fs::Covered<std::optional<Bytes>>>> getxattr(fs::InodeNumber inode,
                                                            std::string name) override;
   Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(fs::InodeNumber inode,
@@ -111,6 +111,7 @@ class ReferenceFileSystem final : public fs::Operations {
   bool is_below(fs::InodeNumber inode, fs::InodeNumber ancestor);
   Status do_rename(fs::InodeNumber parent, const std::string& name, fs::InodeNumber new_parent,
                    const std::string& new_name, std::uint32_t flags);
+  void unlock(const clerk::FileLock& bytes);
   Status may_replace(Node& moved, Node& replaced);
   static fs::Covered<fs::Attributes> reply(const Node& node) { return {node.attributes, {}}; }
 
@@ -118,6 +119,7 @@ class ReferenceFileSystem final : public fs::Operations {
   std::uint64_t last_inode_ = 1;
   std::map<fs::HandleId, fs::InodeNumber> handles_;
   std::uint64_t last_handle_ = 0;
+  std::vector<clerk::FileLock> file_locks_;
 };
 
 }  // namespace plumeria::sim
