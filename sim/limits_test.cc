@@ -51,7 +51,7 @@ TEST_F(LimitsTest, TheLastByteOfTheLongestFileIsKept) {
 }
 
 TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
-  constexpr std::uint32_t links = (1u << 31) - 1;
+  constexpr std::uint32_t links = 1u << 31;
   const Descriptor file = open();
   const format::BlockId id = format::inode_block(raw(run(kernel().stat("file")).value().inode));
   close_and_stop(file);

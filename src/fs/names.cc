@@ -17,7 +17,7 @@ namespace {
 using format::InodeEditor;
 using format::InodeView;
 
-constexpr std::uint32_t links_max = (1u << 31) - 1;
+constexpr std::uint32_t links_max = 1u << 31;
 
 Status check_name(const std::string& name) {
   if (name.size() > name_max) return fail(Errc::name_too_long);
