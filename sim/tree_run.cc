@@ -2,7 +2,6 @@
 
 #include <absl/strings/str_cat.h>
 #include <linux/falloc.h>
-#include <linux/posix_acl.h>
 #include <sys/stat.h>
 
 #include <map>
@@ -343,12 +342,12 @@ class TreeRun {
   }
 
   Bytes random_list() {
+    constexpr std::uint16_t owner = 1, user = 2, group = 4, mask = 16, others = 32;  // tags
     fs::Acl list;
     const bool is_minimal = random_.chance(1, 4);
-    for (const int tag : {ACL_USER_OBJ, ACL_USER, ACL_GROUP_OBJ, ACL_MASK, ACL_OTHER}) {
-      if (is_minimal && (tag == ACL_USER || tag == ACL_MASK)) continue;
-      list.push_back({static_cast<std::uint16_t>(tag), static_cast<std::uint16_t>(below(8)),
-                      tag == ACL_USER ? 7 : ~0u});
+    for (const std::uint16_t tag : {owner, user, group, mask, others}) {
+      if (is_minimal && (tag == user || tag == mask)) continue;
+      list.push_back({tag, static_cast<std::uint16_t>(below(8)), tag == user ? 7 : ~0u});
     }
     return fs::encode_acl(list);
   }
