@@ -216,6 +216,7 @@ Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) 
   inode.directory_levels(node.directory_levels);
   inode.directory_root(node.directory_root);
   inode.directory_entries(node.entries);
+  inode.segment_bytes(places.size() * format::block_size);
   MutableByteView area = inode.inline_area();
   std::fill(area.begin(), area.end(), std::byte{0});
   if (tree.levels() == 0) {

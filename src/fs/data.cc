@@ -424,12 +424,30 @@ std::uint64_t whole_blocks(std::uint64_t bytes) {
   return bytes / block_size * block_size + (bytes % block_size != 0 ? block_size : 0);
 }
 
+// Pages from `page` on with dirty bytes that the inode has no place for. Whether its segment has,
+// only the disk knows.
+std::uint64_t new_pages(const InodeView& view, const cache::DirtyData& dirty, std::uint64_t page) {
+  std::uint64_t count = 0;
+  for (auto run = dirty.runs().begin(); run != dirty.runs().end();) {
+    const std::uint64_t end = whole_blocks(run->first + run->second.size());
+    for (page = std::max(page, run->first / block_size); page < end / block_size; ++page) {
+      if (page >= small_count || view.small(page) == 0) ++count;
+    }
+    // Of the runs that begin in the same page only the last one can reach further.
+    const auto last = std::prev(dirty.runs().lower_bound(end));
+    run = last == run ? std::next(run) : last;
+  }
+  return count;
+}
+
 // Bytes of whole blocks that hold the file's data, or are going to: what is dirty gets new ones as
 // far as the size lets it.
 std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64_t size) {
-  if (!view.is_regular()) return view.is_directory() ? whole_blocks(size) : 0;
-  std::uint64_t space = view.xattr_block() != 0 ? block_size : 0;
-  if (view.inline_length() > 0) space += view.stored_size();
+  if (view.is_directory()) return view.stored_size() + view.segment_bytes();
+  if (!view.is_regular()) return 0;
+  const bool has_inline = view.inline_length() > 0 && (file == nullptr || !file->left_inline);
+  if (file != nullptr && fits_inline(view, *file)) return size > 0 ? view.stored_size() : 0;
+  std::uint64_t space = !has_inline ? 0 : file == nullptr ? view.stored_size() : block_size;
   for (std::size_t page = 0; page < small_count; ++page) {
     if (view.small(page) != 0) space += block_size;
   }
@@ -438,8 +456,10 @@ std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64
   // What is behind the end is given back by the next commit.
   if (file != nullptr && file->cut_tail) of_segment = std::min(of_segment, whole_blocks(size));
   space += of_segment;
-  const std::uint64_t dirty = file == nullptr ? 0 : file->dirty.bytes() + file->early_bytes;
-  return std::max(space, std::min(space + whole_blocks(dirty), whole_blocks(size)));
+  if (file == nullptr || space >= whole_blocks(size)) return space;
+  const std::uint64_t more = new_pages(view, file->dirty, has_inline ? 1 : 0) * block_size +
+                             whole_blocks(file->early_bytes);
+  return std::min(space + more, whole_blocks(size));
 }
 
 }  // namespace
@@ -457,6 +477,7 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
   attributes.size = view.is_directory() ? std::max<std::uint64_t>(view.size(), block_size)
                                         : size_of(inode_block, file);
   attributes.blocks = space_of(view, file, attributes.size) / 512;
+  if (view.xattr_block() != 0) attributes.blocks += block_size / 512;
   attributes.atime = WallTime{view.atime()};
   attributes.mtime = WallTime{file != nullptr && file->mtime ? *file->mtime : view.mtime()};
   attributes.ctime = WallTime{file != nullptr && file->ctime ? std::max(*file->ctime, view.ctime())
@@ -545,7 +566,8 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bo
   } else if (size > old) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
     file.size = size;
-  } else if (file.space.value_or(InodeView(block.bytes()).segment_bytes()) > whole_blocks(size)) {
+  } else if (Map(block.bytes(), &file).segment() != 0 &&
+             space_of(InodeView(block.bytes()), &file, size) > whole_blocks(size)) {
     // What was reserved behind the end goes, as on Linux's own file systems.
     core.clean_tails.erase(inode);
     file.space_changed = true;

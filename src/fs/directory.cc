@@ -83,6 +83,9 @@ class Inserter {
   Result<BlockRef> new_block() {
     const auto number = core_.allocator->take(transaction_, piece_, Unit::directory_block);
     if (!number) return fail(Errc::no_space, "no directory block left");
+    const MutableByteView inode = transaction_.edit(path_.inode);
+    const std::uint64_t space = format::InodeView(inode).segment_bytes();
+    format::InodeEditor(inode).segment_bytes(space + format::block_size);
     return core_.cache.create(format::directory_block(*number),
                               inode_lock(InodeNumber{directory()}));
   }

@@ -22,12 +22,19 @@ using format::InodeView;
 // Not for files: for metadata in place, logs of new mounts, registers.
 constexpr std::uint64_t space_reserve = 16u << 20;
 
-// Whether a small file of `size` has a place for all bytes from `begin` to `end` already, in its
-// inode or in blocks.
-bool has_places(const InodeView& view, std::uint64_t size, std::uint64_t begin, std::uint64_t end) {
-  if (!view.has_small_blocks() && view.data_segment() == 0) {
+// Whether a file of `size` has a place for all bytes from `begin` to `end` already, or was promised
+// one. Of a segment that is known only if it has no holes.
+bool has_places(const InodeView& view, const FileState* file, std::uint64_t size,
+                std::uint64_t begin, std::uint64_t end) {
+  if (file != nullptr && file->dirty.covers(begin, end)) return true;
+  std::uint64_t space = file != nullptr && file->space ? *file->space : view.segment_bytes();
+  if (!view.has_small_blocks() && view.data_segment() == 0 && space == 0) {
     return std::max(end, size) <= view.inline_room();
   }
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (view.small(page) != 0) space += format::block_size;
+  }
+  if (space >= std::max(end, size)) return true;
   for (std::uint64_t page = begin / format::block_size; page * format::block_size < end; ++page) {
     if (page >= format::small_count || view.small(page) == 0) return false;
   }
@@ -383,9 +390,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const std::uint64_t last = reply.offset + data.size();
   if (!has_space) {
     const auto snapshots = co_await core_.disk.list_snapshots();
-    const bool has_place =
-        has_places(view, end, reply.offset, last) ||
-        (view.data_segment() != 0 && view.segment_bytes() >= std::max(last, end));
+    const bool has_place = has_places(view, core_.find_file(inode), end, reply.offset, last);
     if (!has_place || (snapshots && !snapshots->empty())) {
       co_return fail(has_space.error());
     }

@@ -45,7 +45,7 @@ Task<Result<std::optional<disk::Extent>>> next_run(Core& core, BlockRef block, I
     start = std::max(start, offset);
     if (start < end && (!first || start < first->offset)) first = disk::Extent{start, end - start};
   };
-  if (map.is_inline()) candidate(0, InodeView(block.bytes()).inline_length());
+  if (map.is_inline()) candidate(0, page_up(InodeView(block.bytes()).inline_length()));
   if (file != nullptr) {
     for (const auto& [start, data] : file->dirty.runs()) {
       candidate(page_down(start), page_up(start + data.size()));
@@ -59,10 +59,18 @@ Task<Result<std::optional<disk::Extent>>> next_run(Core& core, BlockRef block, I
   }
   if (map.segment() != 0) {
     CO_TRY(const auto extent, co_await core.disk.next_extent(disk::Segment{map.segment()}, offset));
-    if (extent) candidate(extent->offset, extent->offset + extent->length);
+    if (extent) candidate(extent->offset, page_up(extent->offset + extent->length));
     CO_TRY_STATUS(co_await core.cache.confirm_lease());
   }
   co_return first;
+}
+
+// Requires: the bytes lie in one page.
+Task<Result<bool>> has_data(Core& core, BlockRef block, InodeNumber inode, std::uint64_t from,
+                            std::uint64_t to) {
+  if (from >= to) co_return false;
+  CO_TRY(const auto run, co_await next_run(core, block, inode, from));
+  co_return run.has_value() && run->offset < to;
 }
 
 }  // namespace
@@ -84,6 +92,10 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
   } else {
     const std::uint64_t first = page_up(offset);
     const std::uint64_t last = end >= size ? page_up(end) : page_down(end);
+    // Zeros for a part of a page would fill a hole that is there.
+    const std::uint64_t head_end = std::min(first, end), tail = std::max(last, first);
+    CO_TRY(const bool has_head, co_await has_data(core, block, inode, offset, head_end));
+    CO_TRY(const bool has_tail, co_await has_data(core, block, inode, tail, end));
     if (first < last) {
       CO_TRY_STATUS(co_await free_small(core, file, block, first / block_size,
                                         std::min<std::uint64_t>(last / block_size, small_count),
@@ -99,8 +111,8 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
       // Not before: what is dirty must not be lost if that fails.
       file.dirty.erase(first, last);
     }
-    zero(offset, std::min(first, end));
-    zero(std::max(last, first), end);
+    if (has_head) zero(offset, head_end);
+    if (has_tail) zero(tail, end);
   }
   core.account(file);
   co_return Status();
@@ -117,15 +129,19 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
   if (end > before) CO_TRY_STATUS(co_await clear_tail(core, file, block));
   if (std::max(end, before) > inline_room) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
-  if (map.segment() != 0 || std::max(end, before) > small_limit) {
+  // No small block lies behind the end of its file.
+  const bool behind_end = end > std::max(page_up(after), inline_room);
+  if (map.segment() != 0 || std::max(end, before) > small_limit || behind_end) {
     if (map.segment() == 0) {
       CO_TRY_STATUS(co_await take_segment(core, file, for_revoke));
       file.data_written = true;  // The next commit tells whose segment it is.
     }
-    const disk::Address where{disk::Segment{map.segment()}, page_down(offset)};
+    disk::Address where{disk::Segment{map.segment()}, page_down(offset)};
+    while (where.offset < end && map.small(where.offset) != 0) where.offset += block_size;
     const std::uint64_t length = std::min(page_up(end), disk::segment_limit) - where.offset;
     file.space_changed = true;
-    CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
+    if (end > before) file.cut_tail = false;  // It has been cleared.
+    if (length > 0) CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
     co_await ask_for_space(core, file, map.segment());
   } else if (after > inline_room) {
     const std::uint64_t last = std::min(end, after);

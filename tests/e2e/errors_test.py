@@ -639,6 +639,23 @@ class Errors(harness.Case):
         server.stop()
         self.world.fsck(store)
 
+    def test_what_was_just_reserved_is_written_on_a_full_disk(self):
+        disk = self.small_disk("ext4")
+        run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")
+        mount = self.world.mount(disk / "store", "m")
+        for size in (8192, 1 << 20):
+            with open(mount / "f", "wb", buffering=0) as file, open(mount / "g", "wb") as filler:
+                os.posix_fallocate(file.fileno(), 0, size)
+                for step in (1 << 20, 4096):
+                    with self.assertRaisesRegex(OSError, "No space"):
+                        while True:
+                            os.posix_fallocate(filler.fileno(), os.stat(filler.name).st_size, step)
+                self.assertEqual(file.write(b"x" * size), size)
+                os.fsync(file.fileno())
+            self.empty_and_use_again(mount, mount)
+            os.unlink(mount / "again")
+        mount.umount()
+
     def test_a_host_disk_is_filled_by_two_that_take_a_file_from_each_other(self):
         store = self.small_disk("ext4") / "store"
         run(PLUMERIA, "mkfs", store, "--log-size", "4M")

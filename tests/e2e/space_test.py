@@ -134,6 +134,31 @@ class Space(harness.SharedCase):
         os.ftruncate(fd, 0)
         check(0)
 
+    def test_blocks_are_the_same_before_and_after_write_back(self):
+        def write(fd, offset, length):
+            os.pwrite(fd, b"x" * length, offset)
+
+        for number, (pages, *steps) in enumerate((
+                (3, (write, 0, 1), (write, 3 * PAGE, 1), (write, 30 * PAGE, 1)),
+                (1, (write, 5 * PAGE, PAGE), (os.fsync,), (write, 5 * PAGE, PAGE)),
+                (16, (fallocate, KEEP, 0, 16 * PAGE)),
+                (64, (write, 0, 3 * PAGE), (os.fsync,), (fallocate, KEEP, 0, 64 * PAGE)),
+                (64, (write, 0, 40 * PAGE), (os.fsync,), (os.ftruncate, 20 * PAGE),
+                 (fallocate, KEEP, 0, 64 * PAGE)),
+                (0, (os.ftruncate, 100 * PAGE), (fallocate, PUNCH | KEEP, 100, 5 * PAGE)))):
+            fd = self.open(self.a / str(number), os.O_CREAT | os.O_RDWR)
+            for call, *arguments in steps:
+                call(fd, *arguments)
+            with self.subTest(number):
+                for side in self.sides:
+                    self.assertEqual(os.stat(side / str(number)).st_blocks * 512, pages * PAGE)
+
+    def test_blocks_of_a_directory_count_its_index(self):
+        for i in range(300):
+            os.mknod(self.a / f"{i:0200}")
+        for side in self.sides:
+            self.assertTrue(300 * 220 < os.stat(side).st_blocks * 512 < 3 * 300 * 220)
+
     def test_mapped_bytes_in_a_hole_are_gone(self):
         (self.a / "f").write_bytes(b"x" * 3 * PAGE)
         fd = self.open(self.a / "f")
