@@ -1,72 +1,57 @@
-// Mounts that take a file from each other while the disk fills up: their writes are answered under
-// revokes, where nothing may wait for space.
+// The disk fills up with writes that are answered while another mount takes the file's lock.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-
-#include <algorithm>
-#include <array>
 
 #include "sim/cluster.h"
 
 namespace plumeria::sim {
 namespace {
 
-constexpr std::uint32_t record_size = 64u << 10;
-constexpr std::uint64_t refusals = 100;
-constexpr std::size_t mounts = 3;
+constexpr std::uint32_t record_size = 256u << 10;
 
-struct Appender {
-  Descriptor file{};
-  std::uint64_t written = 0, refused = 0;  // records
-};
+Task<void> take_lock(Kernel* kernel) {
+  const Status changed = co_await kernel->chmod("file", 0644);
+  EXPECT_TRUE(changed);
+}
 
-Task<void> append_until_refused(Kernel* kernel, Appender* appender, std::byte letter) {
-  const Bytes record(record_size, letter);
-  while (appender->refused < refusals) {
-    const auto written = co_await kernel->pwrite(appender->file, 0, record);
-    EXPECT_TRUE(written || written.error().code == Errc::no_space) << written.error().message();
-    ++(written ? appender->written : appender->refused);
-  }
+// On mount 0, while its kernel forgets the file.
+Result<fs::WriteReply> append_under_revoke(Cluster& cluster, InodeNumber inode) {
+  Kernel& kernel = cluster.kernel(0);
+  cluster.run(0, take_lock(&kernel));
+  const std::uint64_t drops = kernel.count().drops;
+  cluster.spawn(1, take_lock(&cluster.kernel(1)));
+  EXPECT_TRUE(cluster.simulation().run_until([&] { return kernel.count().drops > drops; }, 5s));
+  const SharedBytes record(Bytes(record_size, std::byte{7}));
+  auto written = cluster.run(
+      0, cluster.mount(0).operations().write(inode, 0, record, /*append=*/true, /*by=*/nullptr,
+                                             /*durable=*/false, fs::Access::under_revoke));
+  cluster.simulation().run_for(200ms);
+  return written;
 }
 
 TEST(FullDiskTest, AWriteUnderARevokeIsRefusedOrKept) {
-  for (std::uint64_t seed = 1; seed <= 3; ++seed) {
-    Cluster cluster({.seed = seed, .mounts = mounts, .disk = {.capacity = 22u << 20}});
-    cluster.start();
-    std::array<Appender, mounts> appenders;
-    const OpenFlags flags{.writable = true, .create = true, .append = true};
-    for (std::size_t i = 0; i < mounts; ++i) {
-      appenders[i].file = cluster.run(i, cluster.kernel(i).open("file", flags, 0644)).value();
-    }
-    for (std::size_t i = 0; i < mounts; ++i) {
-      cluster.spawn(i, append_until_refused(&cluster.kernel(i), &appenders[i], std::byte(i + 1)));
-    }
-    const auto is_done = [](const Appender& one) { return one.refused == refusals; };
-    ASSERT_TRUE(cluster.simulation().run_until(
-        [&] { return std::ranges::all_of(appenders, is_done); }, 60s));
-
-    Kernel& kernel = cluster.kernel(0);
-    const Bytes all = cluster.run(0, kernel.pread(appenders[0].file, 0, 1u << 30)).value();
-    std::uint64_t under_revoke = 0;
-    for (std::size_t i = 0; i < mounts; ++i) {
-      const std::uint64_t bytes = std::ranges::count(all, std::byte(i + 1));
-      EXPECT_EQ(bytes, appenders[i].written * record_size);
-      EXPECT_TRUE(cluster.run(i, cluster.kernel(i).fsync(appenders[i].file)));
-      EXPECT_EQ(cluster.mount(i).status().rejoins, 0u);
-      under_revoke += cluster.kernel(i).count().answered_under_revoke;
-    }
-    EXPECT_GT(under_revoke, 10u);
-
-    ASSERT_TRUE(cluster.run(0, kernel.truncate("file", 0)));
-    cluster.simulation().run_for(5s);
-    for (std::size_t i = 0; i < mounts; ++i) {
-      EXPECT_TRUE(
-          cluster.run(i, cluster.kernel(i).pwrite(appenders[i].file, 0, Bytes(record_size))));
-      EXPECT_TRUE(cluster.run(i, cluster.kernel(i).close(appenders[i].file)));
-      EXPECT_TRUE(cluster.stop_mount(i));
-    }
-    EXPECT_THAT(cluster.check(), testing::IsEmpty());
+  Cluster cluster({.disk = {.capacity = 22u << 20}, .kernel = {.request_time_max = 20ms}});
+  cluster.start();
+  Kernel& other = cluster.kernel(1);
+  const Descriptor file =
+      cluster.run(1, other.open("file", {.writable = true, .create = true}, 0644)).value();
+  std::uint64_t kept = 0;
+  for (int i = 0; i < 100; ++i) {  // More than the disk has.
+    const auto written = append_under_revoke(cluster, other.inode_of(file));
+    ASSERT_TRUE(written || written.error().code == Errc::no_space) << written.error().message();
+    if (written) kept += record_size;
   }
+  EXPECT_GT(kept, 2u << 20);
+  EXPECT_LT(kept, 8u << 20);  // The rest is for logs and metadata.
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  EXPECT_TRUE(cluster.run(1, other.pread(file, 0, 1u << 30)).value() == Bytes(kept, std::byte{7}));
+
+  ASSERT_TRUE(cluster.run(1, other.ftruncate(file, 0)));
+  cluster.simulation().run_for(5s);
+  EXPECT_TRUE(append_under_revoke(cluster, other.inode_of(file)));
+  ASSERT_TRUE(cluster.run(1, other.close(file)));
+  for (std::size_t i = 0; i < cluster.mounts(); ++i) EXPECT_TRUE(cluster.stop_mount(i));
+  EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
 }  // namespace
