@@ -38,6 +38,7 @@ def faults(base, table, optimize=""):
 
 
 CONFLICT, STALE, STUCK = "held", "fresh", "acceptance cycle|invalid end state"
+FAIR_MOVE = "-DEPOCHS=2 -DALWAYS_MOVES -DFAIR"
 MODELS = {
     "locks": [
         Search("2 clerks, 3 and 2 operations", "-DOPS=3 -DOPS_OF_OTHERS=2"),
@@ -90,6 +91,12 @@ MODELS = {
         Search("2 clerks, 2 servers, 2 epochs", "-DEPOCHS=2 -DHEALS"),
         Search("2 clerks, one of which dies, 2 servers, 2 epochs",
                "-DEPOCHS=2 -DLEASE_ENDS -DHEALS"),
+        Search("2 clerks, 2 servers, 2 epochs, fair", FAIR_MOVE, progress=True),
+        Search("2 clerks, one of which dies, fair", f"{FAIR_MOVE} -DLEASE_ENDS", progress=True),
+        *faults(FAIR_MOVE, [
+            ("no_order_of_arrival", STUCK),
+            ("request_not_sent_to_gainer", STUCK),
+        ]),
         Search("2 clerks, 2 servers, 3 epochs", "-DALWAYS_MOVES", long=True),
         *faults("-DALWAYS_MOVES", [
             ("epoch_not_looked_at", "holds|holder"),

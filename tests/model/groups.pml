@@ -14,6 +14,8 @@
  *             No server is told of two holders.
  * Progress    With HEALS the faults may end in any state. Then all take turns, except the server
  *             that does not have the lock, which may have crashed; every live clerk must be served.
+ *             With FAIR no live clerk waits for ever in any run that is weakly fair to each step of
+ *             the live clerks and of the server that has the lock. Duplicates never end there.
  */
 #ifndef EPOCHS
 #define EPOCHS 3
@@ -41,6 +43,17 @@ byte holder[2] = NOBODY, number[2];
 byte reported[4];  /* server * 2 + clerk: the epoch of the last report */
 byte waits[4];     /* number of the request, or 0 */
 bool grants_it[2], knows_gone[2];
+
+/* The order of arrival matters only for progress. */
+#if defined(FAIR) && !defined(FAULT_NO_ORDER_OF_ARRIVAL)
+bit last[2];       /* the clerk whose request came last */
+#define ARRIVES(c, s) last[s] = c
+#define IS_NEXT(c, s) (last[s] != (c) || !waits[(s) * 2 + 1 - (c)])
+#else
+#define ARRIVES(c, s) skip
+#define IS_NEXT(c, s) true
+#endif
+#define MAY_GRANT(c, s) (grants_it[s] && holder[s] == NOBODY && waits[(s) * 2 + (c)] && IS_NEXT(c, s))
 
 /* At the clerks. */
 byte known[2] = 1;
@@ -136,7 +149,7 @@ inline server_request(c, s, e, n) {
     :: else
     fi;
     if
-    :: holder[s] != (c) && (n) > waits[(s) * 2 + (c)] -> waits[(s) * 2 + (c)] = n
+    :: holder[s] != (c) && (n) > waits[(s) * 2 + (c)] -> waits[(s) * 2 + (c)] = n; ARRIVES(c, s)
     :: else
     fi
   :: else
@@ -251,7 +264,7 @@ inline takes_turn(c, s) {
   };
   WHEN(COMPLETE(s), grants_it[s] = true);
   WHEN(asked[c] && (requests[c] & AT(epoch, seq[c])), server_request(c, s, epoch, seq[c]));
-  WHEN(grants_it[s] && holder[s] == NOBODY && waits[(s) * 2 + (c)], server_grant(c, s));
+  WHEN(MAY_GRANT(c, s), server_grant(c, s));
   for (sent_in : 1 .. epoch) {
     for (sent_as : 1 .. ASKS) {
       WHEN(grants[c] & GRANT_AT(s, sent_in, sent_as), clerk_grant(c, s, sent_in, sent_as));
@@ -271,6 +284,32 @@ inline heal() {
   };
   assert(!(asked[0] && LIVES(0)) && !asked[1])
 }
+
+/* ---- Fairness ---- */
+
+/* SPIN's own fairness is to processes, and here is only one. So `duty` goes round the steps that can
+ * happen again and again, and passes each when it is taken or impossible; between two of them anything
+ * may happen. A run is weakly fair if it goes round for ever and the steps that happen only once have
+ * all been taken (SETTLED). For two epochs, a lock that moves, and one operation of each clerk. */
+#ifdef FAIR
+byte duty;
+#define DUTIES 10
+#define HAS_TOLD(c) (!LIVES(c) || (known[c] == 2 && (reports[c] & (7 * REPORT_AT(1, 2, 0))) == 0))
+#define SETTLED (at[1] == 2 && (lease == LIVE || knows_gone[1]) && HAS_TOLD(0) && HAS_TOLD(1) && \
+                 (grants_it[1] || !COMPLETE(1)))
+#define WAITS ((asked[0] && LIVES(0)) || asked[1])
+
+inline do_duty(c) {
+  if
+  :: duty / 2 == 0 && (requests[c] & AT(2, 1)) -> server_request(c, 1, 2, 1)
+  :: duty / 2 == 1 && MAY_GRANT(c, 1) -> server_grant(c, 1)
+  :: duty / 2 == 2 && (grants[c] & GRANT_AT(1, 2, 1)) -> clerk_grant(c, 1, 2, 1)
+  :: duty / 2 == 3 && holds[c] -> clerk_releases(c)
+  :: duty / 2 == 4 && (releases[c] & AT(2, 1)) -> server_release(c, 1, 2, 1)
+  :: else
+  fi
+}
+#endif
 
 /* ---- What can happen ---- */
 
@@ -302,8 +341,8 @@ inline heal() {
   :: d_step { at[s] + 1 < epoch -> server_learns(s, epoch) }                         \
   :: d_step { lease == GONE && !knows_gone[s] && at[s] >= gone_at -> hears_of_end(s) } \
   :: d_step { owner[at[s]] == (s) && !grants_it[s] && COMPLETE(s) -> grants_it[s] = true } \
-  :: d_step { grants_it[s] && holder[s] == NOBODY && waits[(s) * 2] -> server_grant(0, s) } \
-  :: d_step { grants_it[s] && holder[s] == NOBODY && waits[(s) * 2 + 1] -> server_grant(1, s) }
+  :: d_step { MAY_GRANT(0, s) -> server_grant(0, s) } \
+  :: d_step { MAY_GRANT(1, s) -> server_grant(1, s) }
 
 #define CLERK(c)                                                                     \
   :: d_step { known[c] < epoch && !((c) == 0 && lost) -> next = known[c] + 1; clerk_learns(c, next); next = 0 } \
@@ -349,7 +388,14 @@ end:
 #endif
   SERVER(0) SERVER(1)
   CLERK(0) CLERK(1)
+#ifdef FAIR /* What is confirmed matters only for a lock that stays, or in a third epoch. */
+  :: d_step { duty < DUTIES && SETTLED && WAITS -> who = duty % 2; WHEN(LIVES(who), do_duty(who)); duty++ }
+  :: duty == DUTIES ->
+accept_waiting:
+     duty = 0
+#else
   CONFIRMED(0, 0) CONFIRMED(0, 1) CONFIRMED(1, 0) CONFIRMED(1, 1)
+#endif
   ALL(REQUESTS) ALL(RELEASES) ALL(REPORTS) ALL(GRANTED)
   od
 }
