@@ -21,7 +21,7 @@ endfunction()
 
 set(fuzz_objects)
 foreach(source base/bytes base/check base/checksum base/no_fault base/log base/result disk/wire
-    lock/file_locks lock/messages lock/program_name lock/range lock/view
+    cli/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
     os/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/piece format/superblock
     format/xattrs)
@@ -33,13 +33,13 @@ add_custom_command(OUTPUT ${fuzz_archive} DEPENDS ${fuzz_objects}
   COMMAND ${CMAKE_COMMAND} -E rm -f ${fuzz_archive}
   COMMAND ${CMAKE_AR} rcs ${fuzz_archive} ${fuzz_objects} VERBATIM)
 
-foreach(name blocks connections disk_messages lock_messages log_records)
+foreach(name blocks connections disk_messages lock_lists lock_messages log_records)
   fuzz_object(tests/fuzz/${name}.cc object)
   set(program ${CMAKE_BINARY_DIR}/fuzz/${name})
   add_custom_command(OUTPUT ${program} DEPENDS ${object} ${fuzz_archive}
     COMMAND ${CMAKE_COMMAND} -E make_directory ${CMAKE_BINARY_DIR}/fuzz
     COMMAND ${FUZZ_COMPILER} -fsanitize=fuzzer,address,undefined ${object} ${fuzz_archive} -o ${program}
-      -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
+      -labsl_str_format_internal -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
     VERBATIM)
   add_custom_target(fuzz_${name} ALL DEPENDS ${program})
   add_program_test(NAME fuzz.${name} LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}
