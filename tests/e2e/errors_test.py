@@ -18,7 +18,7 @@ import harness
 from harness import PLUMERIA, TREE, run
 
 fork = multiprocessing.get_context("fork")
-VERSION = 5
+VERSION = 6
 GREETING_CHECKSUM = "27346970c7c600d5"  # XXH3 of the 40 bytes before it
 
 
@@ -268,7 +268,7 @@ class Errors(harness.Case):
         for answer, words, is_certain in (
                 (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak", True),
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
-                (newer, "version 7|version 5", True), (b"", "did not greet|at this port", False),
+                (newer, "version 7|version 6", True), (b"", "did not greet|at this port", False),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))
@@ -392,7 +392,7 @@ class Errors(harness.Case):
         self.assertLess(resident_size(server) - before, 100 << 20)
         for peer in idle:
             peer.close()
-        self.assertIn("speaks protocol version 1, this program speaks version 5",
+        self.assertIn("speaks protocol version 1, this program speaks version 6",
                       server.messages())
         self.assertTrue(server.alive() and a.alive() and b.alive())
         for mount in (a, b):
