@@ -24,7 +24,7 @@ serve::ServerOptions server_options(const format::Superblock& superblock) {
   serve::ServerOptions options;
   options.log_size = superblock.log_size;
   options.geometry = superblock.geometry;
-  options.in_process = true;
+  options.in_process = options.of_snapshot = true;
   return options;
 }
 

@@ -170,7 +170,9 @@ class SnapshotSource final : public MountSource {
     CO_TRY(snapshot_, co_await mount::find_snapshot(*below_, name_));
     view_.emplace(*below_, snapshot_.id);
     CO_TRY(const format::Superblock superblock, co_await read_superblock(*view_));
-    server_.emplace(world_, *view_, loopback_.server(), options_of_embedded(superblock));
+    serve::ServerOptions options = options_of_embedded(superblock);
+    options.of_snapshot = true;
+    server_.emplace(world_, *view_, loopback_.server(), options);
     CO_TRY_STATUS(co_await server_->start());
     lock_server_ = loopback_.client().connect("this process");
     co_return Status{};

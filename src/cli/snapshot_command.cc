@@ -252,7 +252,8 @@ void add_snapshot(CLI::App& app, Exit& exit) {
       true);
   add("list", "Show the snapshots, from the oldest on, and the space that they keep", false,
       run_list, true);
-  add("delete", "Delete a snapshot; returns when its space is free", true, run_delete, false);
+  add("delete", "Delete a snapshot, even a mounted one; returns when its space is free", true,
+      run_delete, false);
   add_mount_of_snapshot(*group, exit);
 }
 

@@ -198,7 +198,9 @@ LockServer::~LockServer() {
   state_->transport.on_connection(net::Channel::lock, {});
 }
 
-Task<Status> LockServer::prepare() { return state_->term.begin(state_->options.lease_duration); }
+Task<Status> LockServer::prepare() {
+  return state_->term.begin(state_->options.lease_duration, state_->options.of_snapshot);
+}
 LeaseNumber LockServer::own_lease() const { return state_->term.own_lease(); }
 
 std::vector<std::uint32_t> LockServer::slots_in_use() const {

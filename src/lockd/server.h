@@ -41,6 +41,7 @@ struct LockServerOptions {
   Duration revoke_deadline = 60s;  // then the holder's lease is not renewed any more
   Duration program_deadline{};     // the same for locks of programs, on all servers; zero: none
   bool in_process = false;         // this server's clerks live and die with it (embedded mount)
+  bool of_snapshot = false;        // nobody has a lease of this disk, whatever its view says
 };
 
 struct LeaseStatus {

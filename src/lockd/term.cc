@@ -41,7 +41,7 @@ Task<Result<View>> Term::read() {
 }
 
 // One attempt to become the server of a new epoch.
-Task<Status> Term::claim(Duration lease_duration, bool& claimed) {
+Task<Status> Term::claim(Duration lease_duration, bool all_are_gone, bool& claimed) {
   Task<Result<View>> reading = read();
   Result<View> found = co_await reading;
   if (!found) co_return fail(found.error());
@@ -50,7 +50,7 @@ Task<Status> Term::claim(Duration lease_duration, bool& claimed) {
   next.lease_duration = std::max(next.lease_duration, lease_duration);
   // Surely nobody lives behind these.
   for (LeaseRecord& record : next.leases) {
-    if (record.is_server || record.in_process) {
+    if (all_are_gone || record.is_server || record.in_process) {
       if (record.state == LeaseState::live) record.state = LeaseState::expired;
     }
   }
@@ -74,13 +74,13 @@ Task<Status> Term::claim(Duration lease_duration, bool& claimed) {
   co_return Status{};
 }
 
-Task<Status> Term::begin(Duration lease_duration) {
+Task<Status> Term::begin(Duration lease_duration, bool all_are_gone) {
   bool claimed = false;
   for (int attempt = 0; !claimed; ++attempt) {
     if (attempt == claims_max) {
       co_return fail(Errc::in_use, "register view: other lock servers keep changing it");
     }
-    Task<Status> trying = claim(lease_duration, claimed);
+    Task<Status> trying = claim(lease_duration, all_are_gone, claimed);
     Status status = co_await trying;
     if (!status) co_return status;
   }

@@ -40,7 +40,7 @@ class Term {
 
   // Creates the view in a new store. When it returns, the epoch and a lease of our own are durable,
   // and whoever was not live is fenced. Errc::in_use if others keep changing the view.
-  Task<Status> begin(Duration lease_duration);
+  Task<Status> begin(Duration lease_duration, bool all_are_gone);
   // Ends it: returns when no task runs any more and the own lease is given up.
   Task<Status> end();
   bool is_over() const { return stopped_ || deposed_; }
@@ -63,7 +63,7 @@ class Term {
 
  private:
   Task<Result<lock::View>> read();
-  Task<Status> claim(Duration lease_duration, bool& claimed);
+  Task<Status> claim(Duration lease_duration, bool all_are_gone, bool& claimed);
   Task<Status> fence_the_dead();
   Task<void> compare();
   Task<void> run(Task<void> task);

@@ -41,7 +41,8 @@ struct Server::State : lockd::Recoverer {
         lock_server(w, t, d, *this,
                     {.lease_duration = o.lease_duration,
                      .program_deadline = o.program_deadline,
-                     .in_process = o.in_process}),
+                     .in_process = o.in_process,
+                     .of_snapshot = o.of_snapshot}),
         replaying(w.executor) {}
 
   Task<Status> start();
@@ -76,9 +77,10 @@ Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
   std::vector<std::uint32_t> slots = replay.trim;
   if (replay.all_logs) slots = lock_server.slots_in_use();
   if (slots.empty()) co_return recovery::ReplayReport{};
-  log_info(absl::StrCat(counters.was_clean ? "the last server stopped cleanly"
-                                           : "the last server did not stop cleanly",
-                        "; replaying ", slots.size(), " logs"));
+  const char* why = counters.was_clean ? "the last server stopped cleanly"
+                                       : "the last server did not stop cleanly";
+  if (options.of_snapshot) why = "the snapshot is of a store that was in use";
+  log_info(absl::StrCat(why, "; replaying ", slots.size(), " logs"));
   co_return co_await recovery::replay(world, disk, std::move(slots), std::move(replay));
 }
 

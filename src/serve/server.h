@@ -43,6 +43,8 @@ struct ServerOptions {
   // The only client is the mount in this very process, which uses the disk directly: no disk server
   // is started, and clerks of an earlier process are known to be dead.
   bool in_process = false;
+  // The disk is a view of a snapshot: the leases that it tells of are not waited for.
+  bool of_snapshot = false;
 };
 
 struct ServerStatus {
