@@ -49,6 +49,9 @@ class MemberTable {
   std::vector<lock::ServerPlace> newcomers() const { return places(/*known=*/false); }
   const absl::btree_map<std::uint64_t, Member>& members() const { return members_; }
 
+  // Aborts if an invariant is broken.
+  void check_invariants() const;
+
  private:
   std::vector<lock::ServerPlace> places(bool known) const;
 

@@ -51,6 +51,9 @@ class ReportTable {
   // This server was stopped itself.
   void extend_all(TimePoint now);
 
+  // Aborts if an invariant is broken.
+  void check_invariants() const;
+
  private:
   struct State {
     bool dying = false;

@@ -68,8 +68,12 @@ class Connection final : public std::enable_shared_from_this<Connection> {
 
   void end(Error reason);
   void read_more();
+  void resume_reading();
   void came(std::size_t count);
   void came_encrypted(std::size_t count);
+  // Both stop when reading has to wait.
+  void take_messages();
+  void take_decrypted();
   void tell_that_tls_is_wanted();
   // False: not enough has come for the next part.
   bool take_handshake();
