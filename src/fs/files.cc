@@ -396,9 +396,6 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     }
   }
   reply.written = data.size();
-  const bool was_dirty = core_.find_file(inode) != nullptr && core_.find_file(inode)->is_dirty();
-  CO_TRY_STATUS(co_await write_data(core_, inode, reply.offset, std::move(data)));
-  if (!was_dirty) wake_.notify_all();
   // Most files have no attributes, so this is decided here.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
   if (by != nullptr || (kind != WriteKind::mapped && has_attributes)) {
@@ -406,6 +403,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     CO_TRY_STATUS(co_await kill_privileges(inode, *block, by));
     reply.changed_mode = InodeView(block->bytes()).mode() != mode;
   }
+  const bool was_dirty = core_.find_file(inode) != nullptr && core_.find_file(inode)->is_dirty();
+  CO_TRY_STATUS(co_await write_data(core_, inode, reply.offset, std::move(data)));
+  if (!was_dirty) wake_.notify_all();
   if (durable) CO_TRY_STATUS(co_await commit_written(inode));
   co_return reply;
 }
@@ -445,13 +445,13 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   const std::uint64_t longest = reserves ? std::min(file_size_max, segment_max_) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
   const std::uint64_t end = offset + length;
+  CO_TRY_STATUS(co_await kill_privileges(inode, block, by));
   if ((mode & (punch | zero)) != 0) {
     CO_TRY_STATUS(co_await punch_data(core_, inode, offset, end, true));
   }
   if (reserves) {
     CO_TRY_STATUS(co_await reserve_data(core_, inode, offset, end, (mode & keep) != 0, true));
   }
-  CO_TRY_STATUS(co_await kill_privileges(inode, block, by));
   wake_.notify_all();
   co_return Status();
 }
@@ -466,7 +466,8 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
   co_return co_await seek_data(core_, inode, offset, hole);
 }
 
-// Requires: the inode is held exclusively.
+// Before the data change, and durably: neither an error nor a crash may leave a changed program
+// with its privileges. Requires: the inode is held exclusively.
 Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
                                          const Unprivileged* by) {
   const InodeView view(block.bytes());
@@ -482,7 +483,8 @@ Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
   if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;
   CO_TRY(wal::Reservation room, co_await core_.log.reserve(operation_log_bytes, true));
-  co_return co_await set_attributes(inode, changes, room);
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, room));
+  co_return co_await core_.log.sync_all();
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {

@@ -17,8 +17,7 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
                         bool for_revoke);
 
 // Makes room for [offset, end), so that writes there need no further space, and the file that long
-// unless `keep_size`. Files that need no data segment get no space behind their end. Errc::no_space
-// leaves the size as it was.
+// unless `keep_size`. Errc::no_space leaves the size as it was.
 Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
                           bool keep_size, bool for_revoke);
 

@@ -37,6 +37,21 @@ def store(path, flags):
 class Durability(harness.Case):
     seconds = 180
 
+    def test_a_program_that_a_stranger_has_changed_is_not_set_user_id(self):
+        store_folder = self.world.mkfs()
+        mount = self.world.mount(store_folder, "m")
+        fd = os.open(mount / "program", CREATE)
+        os.write(fd, DATA * 1024)
+        os.fchmod(fd, 0o4777)
+        os.fsync(fd)
+        with harness.nobody():
+            os.pwrite(fd, b"evil" * (1 << 20), 0)  # So much goes to the disk at once.
+        os.close(fd)
+        mount.kill()
+        mount.detach()
+        mount = self.world.mount(store_folder, "m")
+        self.assertEqual((mount / "program").stat().st_mode & 0o7777, 0o777)
+
     def test_writes_that_are_durable_by_themselves(self):
         appending = os.O_DSYNC | os.O_APPEND
         for call, flags in ((write, os.O_SYNC), (write, os.O_DSYNC), (write, appending),
