@@ -63,14 +63,13 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
 
 // Data of files are flushed within seconds anyway. Left alone the host would begin to write them
 // only then, and the disk be idle until somebody waits for it. Errors are told by that flush.
-void write_behind(ThreadPool& pool, const SegmentFilePointer& file, std::uint64_t bytes) {
-  if ((file->unsent += bytes) < write_behind_step || file->sending.exchange(true)) return;
-  const auto send = [file] {
-    file->unsent = 0;
-    (void)::sync_file_range(file->file.get(), 0, 0, SYNC_FILE_RANGE_WRITE);
-    file->sending = false;
-  };
-  pool.submit(send, {});
+// One file at a time, because it may wait for the disk, and others need the pool too.
+void write_behind(ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
+                  const SegmentFilePointer& file, std::uint64_t bytes) {
+  if ((file->unsent += bytes) < write_behind_step || std::exchange(*is_busy, true)) return;
+  file->unsent = 0;
+  pool.submit([file] { (void)::sync_file_range(file->file.get(), 0, 0, SYNC_FILE_RANGE_WRITE); },
+              [is_busy] { *is_busy = false; });
 }
 
 // Where the host has not written before, a sync has to commit its journal, also if the space was
@@ -327,7 +326,7 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
     fill_ahead(*file, to.offset, end);
   }
   CO_TRY_STATUS(write_cached(*file, to.offset, data.view()));
-  if (!is_region) write_behind(state.pool, file, data.size());
+  if (!is_region) write_behind(state.pool, state.writes_behind, file, data.size());
   co_return Status();
 }
 

@@ -165,7 +165,8 @@ struct HostStore::State {
 
   std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
   bool too_many_dirty = false;                        // then of all files
-  std::map<int, std::uint64_t> dirty_folders;         // → segments_version of the last change
+  const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
+  std::map<int, std::uint64_t> dirty_folders;  // → segments_version of the last change
   FarParts far;
   std::uint64_t flushes_begun = 0, flushes_ended = 0;
   bool flushing = false;

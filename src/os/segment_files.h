@@ -28,7 +28,6 @@ struct SegmentFile {
   std::atomic<std::uint32_t> syncs = 0;
   std::uint64_t filled_from = 0, filled_end = 0;  // surely without holes, see fill_ahead()
   std::atomic<std::uint64_t> unsent = 0;  // bytes written since the host last began to write it out
-  std::atomic<bool> sending = false;      // see write_behind()
 };
 using SegmentFilePointer = std::shared_ptr<SegmentFile>;
 
