@@ -107,8 +107,10 @@ bool KernelCache::executing_any(fs::InodeNumber inode) const {
 void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
   writers_.closed(inode, flags);
   const std::optional<NewFiles::Tail> tail = new_files_.closed(inode);
-  if (!tail || stopped_ || !gates_[inode].quiet()) return;
-  gates_[inode].stored({tail->offset, tail->offset + tail->bytes.size()});
+  if (!tail || stopped_) return;
+  const std::uint64_t end = tail->offset + tail->bytes.size();
+  if (!sizes_.is_sure_of_size(inode, end) || !gates_[inode].quiet()) return;
+  gates_[inode].stored({tail->offset, end});
   device_.notify(store_pages(raw(inode), tail->offset, tail->bytes));
 }
 
