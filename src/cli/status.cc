@@ -49,7 +49,8 @@ Result<nlohmann::json> find_out(const std::string& text) {
   } else {
     return fail(Errc::unavailable,
                 absl::StrCat(target.text, ": its daemon ",
-                             fuse::is_dead_mount(target.text) ? "has died" : "does not answer"));
+                             fuse::is_dead_mount(target.text) ? "has died (mount it again)"
+                                                              : "does not answer"));
   }
   return look_at_store(target.text);
 }

@@ -153,6 +153,13 @@ class Snapshots(harness.Case):
         finally:
             mount.umount()
 
+    def test_the_leases_that_it_has_kept_are_not_waited_for(self):
+        server = self.world.serve(self.world.mkfs(), lease=300)
+        mount = self.world.mount(server, "a")
+        (mount / "f").write_bytes(b"kept")
+        create(mount.path, "s")
+        self.assertEqual(self.look(server, "s"), describe(mount.path))
+
     def test_one_machine(self):
         chance = random.Random(1)
         store = self.world.mkfs()
