@@ -9,6 +9,8 @@
 #include <algorithm>
 #include <string>
 
+#include "fuse/onlookers.h"
+
 namespace plumeria::fuse {
 
 static bool is_in(std::string_view stack, std::string_view function) {
@@ -62,7 +64,10 @@ std::optional<bool> is_in_chown(std::uint32_t thread) {
   return call == SYS_fchown || call == SYS_fchownat;
 }
 
-Lister look_at_lister(std::uint32_t thread) {
+// For threads that have their reply. Those that wait for one are looked at directly.
+static thread_local Onlookers onlookers;
+
+static Lister see_lister(std::uint32_t thread) {
   ProcFile file(thread, "stack");
   const std::string stack(file.read());
   if (is_in(stack, "fuse_readdir")) {
@@ -76,6 +81,10 @@ Lister look_at_lister(std::uint32_t thread) {
   if (text[0] == 'r') return Lister::runs;  // "running"
   const long call = ::strtol(text.c_str(), nullptr, 10);
   return call == getdents || call == getdents64 ? Lister::inside : Lister::left;
+}
+
+Lister look_at_lister(std::uint32_t thread) {
+  return onlookers.look(thread, see_lister, Lister::inside);
 }
 
 Duration time_run(std::uint32_t thread) {
@@ -92,17 +101,34 @@ std::optional<bool> keeps_writers_out(std::uint32_t thread) {
   return std::ranges::any_of(calls, [where](const char* call) { return is_in(where, call); });
 }
 
-Taken has_taken_reply(std::uint32_t thread) {
-  const char state = state_in(ProcFile(thread, "stat").read());
-  if (state != 'R' && state != 'D')
-    return Taken::yes;  // It waits for something else, or has ended.
+// From /proc/THREAD/status, which never waits.
+static char state_of(std::uint32_t thread) {
+  constexpr std::string_view head = "\nState:\t";
+  ProcFile file(thread, "status");
+  const std::string_view text = file.read();
+  const std::size_t at = text.find(head);
+  return at == std::string_view::npos ? '\0' : text[at + head.size()];
+}
+
+static Taken see_sleeper(std::uint32_t thread) {
+  return is_in(ProcFile(thread, "stack").read(), "truncate_pagecache") ? Taken::cuts : Taken::yes;
+}
+
+static Taken see_runner(std::uint32_t thread) {
   // Of a thread that runs on another processor there is nothing to see.
   ProcFile stack(thread, "stack");
   const std::string_view where = stack.read();
   if (is_in(where, "truncate_pagecache")) return Taken::cuts;
-  if (state == 'D') return Taken::yes;
   if (where.empty()) return Taken::soon;
   return is_in(where, "fuse_") || is_in(where, "filemap_fault") ? Taken::no : Taken::yes;
+}
+
+Taken has_taken_reply(std::uint32_t thread) {
+  const char state = state_of(thread);
+  if (state != 'R' && state != 'D')
+    return Taken::yes;  // It waits for something else, or has ended.
+  if (state == 'D') return onlookers.look(thread, see_sleeper, Taken::cuts);
+  return onlookers.look(thread, see_runner, Taken::no);
 }
 
 }  // namespace plumeria::fuse

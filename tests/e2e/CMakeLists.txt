@@ -6,7 +6,7 @@ if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   set(run run)
 endif()
 foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
-    coherence_sizes coherence_locks coherence_model new_files xattrs posix space handles snapshot commands helper tools crash lease
+    coherence_sizes coherence_locks coherence_model new_files exec xattrs posix space handles snapshot commands helper tools crash lease
     lock_command lock_library lockd network security durability errors broken_disk damage fio stress_ng replay scale)
   add_program_test(NAME e2e.${name} LABELS e2e SERIAL TIMEOUT 7200 BUILDS plumeria plumeria-lock
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1

@@ -1,0 +1,45 @@
+#!/usr/bin/env python3
+"""A mount looks at the threads that it has answered. In Linux 6.x such a look waits while execve(2)
+closes files; 7.3 closes them before it takes that lock."""
+import ctypes
+import os
+import pathlib
+import signal
+
+import harness
+
+
+def list_first_part(folder):
+    ctypes.CDLL(None).getdents64(os.open(folder, os.O_RDONLY), ctypes.create_string_buffer(99), 99)
+
+
+class Exec(harness.SharedCase):
+    mount_count = 3
+
+    def goes_on_after(self, last_call, *arguments):
+        """The process stays in execve(2), where it closes a file of a mount that is stopped."""
+        third, hands, other = self.mounts[2], self.hands(), self.hands()
+        hands.do(os.open, third / self.id(), os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC)
+        os.mkdir(self.a / "first")  # The third mount keeps no lock that is needed from here on.
+        os.mkdir(self.b / "second")
+        hands.do(last_call, *arguments)
+        third.signal(signal.SIGSTOP)
+        try:
+            hands.begin(os.execv, "/bin/true", ["true"])
+            waits_in = pathlib.Path(f"/proc/{hands.process.pid}/wchan")
+            harness.wait_until(lambda: waits_in.read_bytes().startswith((b"request_", b"fuse_")),
+                               5, "the process closes its file")
+            other.begin(os.makedirs, self.b / "made" / "below")
+            other.result(5)
+        finally:
+            third.signal(signal.SIGCONT)
+
+    def test_after_a_listing(self):
+        self.goes_on_after(list_first_part, self.a)
+
+    def test_after_a_creation(self):
+        self.goes_on_after(os.mkdir, self.a / "made")
+
+
+if __name__ == "__main__":
+    harness.main()
