@@ -66,7 +66,7 @@ class Holder final : public clerk::RevokeHandler {
     if (signal_ != 0) {
       code = 128 + signal_;
     } else if (!pin) {
-      complain(pin.error().message());
+      complain(pin.error().code == Errc::again ? pin.error().what : pin.error().message());
       code = exit_without_lock(pin.error());
     } else {
       Task<int> running = run_command();
@@ -116,8 +116,9 @@ class Holder final : public clerk::RevokeHandler {
     }
     if (answer_ && *answer_) co_return std::move(*answer_);
     if (!answer_ && is_try()) co_return fail(Errc::unavailable, "lock service: it does not answer");
-    co_return fail(Errc::again, absl::StrCat(arguments_.table, "/", arguments_.name,
-                                             " is held by somebody else"));
+    const char* const why =
+        is_try() ? " is held by somebody else" : " was not free before the time ran out";
+    co_return fail(Errc::again, absl::StrCat(arguments_.table, "/", arguments_.name, why));
   }
 
   Task<void> wait_for_lock(lock::LockName name, lock::Mode mode) {
@@ -248,6 +249,9 @@ void add_lock(CLI::App& app, Exit& exit) {
       "grows with every grant: what the command writes to can refuse a smaller one than it has "
       "seen.\n"
       "With --range, compare these numbers only between ranges that overlap.\n"
+      "While the lease cannot be renewed the command is stopped (SIGSTOP).\n"
+      "After kill -9 of `plumeria lock` only the command itself is killed, not its children:\n"
+      "against those, PLUMERIA_FENCE is the protection.\n"
       "  plumeria lock exclusive nightly-backup --store 192.0.2.1:7411 -- backup /srv\n"
       "Exit codes: those of the command; 3 in use (--try); 5 nobody answers; 7 the lease was lost "
       "and the\n"

@@ -109,22 +109,21 @@ std::uint32_t inherit(Acl& acl, std::uint32_t mode) {
 }
 
 // acl(5), "Access check algorithm".
-bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group_of_file, const Caller& caller,
-            std::uint32_t wanted) {
+bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group_of_file, std::uint32_t uid,
+            std::uint32_t gid, std::span<const std::uint32_t> groups, std::uint32_t wanted) {
   const auto suffices = [wanted](std::uint32_t permissions) {
     return (permissions & wanted) == wanted;
   };
   const std::uint32_t masked = permissions_of(acl, mask, 7);
-  if (caller.uid == owner) return suffices(permissions_of(acl, user_obj, 0));
+  if (uid == owner) return suffices(permissions_of(acl, user_obj, 0));
   for (const AclEntry& entry : acl) {
-    if (entry.tag == user && entry.id == caller.uid) return suffices(entry.permissions & masked);
+    if (entry.tag == user && entry.id == uid) return suffices(entry.permissions & masked);
   }
   bool member = false;
   for (const AclEntry& entry : acl) {
     if (entry.tag != group && entry.tag != group_obj) continue;
     const std::uint32_t id = entry.tag == group ? entry.id : group_of_file;
-    const auto& groups = caller.groups;
-    if (id != caller.gid && std::find(groups.begin(), groups.end(), id) == groups.end()) continue;
+    if (id != gid && std::find(groups.begin(), groups.end(), id) == groups.end()) continue;
     if (suffices(entry.permissions & masked)) return true;
     member = true;
   }

@@ -6,12 +6,12 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string_view>
 #include <vector>
 
 #include "base/bytes.h"
 #include "base/result.h"
-#include "fs/operations.h"
 
 namespace plumeria::fs {
 
@@ -39,8 +39,8 @@ void change_mode(Acl& acl, std::uint32_t mode);
 // Makes the default list of a directory the access list of a file that is created there with
 // `mode`; returns the file's mode. The umask has no part in it.
 std::uint32_t inherit(Acl& acl, std::uint32_t mode);
-// Whether it grants all of `wanted` (as AclEntry::permissions) to the caller, who is not root.
-bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group, const Caller& caller,
-            std::uint32_t wanted);
+// Whether it grants all of `wanted` (as AclEntry::permissions) to the user `uid`, who is not root.
+bool grants(const Acl& acl, std::uint32_t owner, std::uint32_t group, std::uint32_t uid,
+            std::uint32_t gid, std::span<const std::uint32_t> groups, std::uint32_t wanted);
 
 }  // namespace plumeria::fs

@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "fs/operations.h"
+
 namespace plumeria::fs {
 namespace {
 
@@ -77,7 +79,7 @@ TEST(AclTest, NewFilesGetWhatBothModeAndDefaultListGrant) {
 
 TEST(AclTest, GrantsByTheMostSpecificEntry) {
   const auto may = [](const Caller& who, std::uint32_t wanted) {
-    return grants(extended(), 1000, 2000, who, wanted);
+    return grants(extended(), 1000, 2000, who.uid, who.gid, who.groups, wanted);
   };
   EXPECT_TRUE(may(caller(1000, 9), 7));
   EXPECT_TRUE(may(caller(1001, 9), 5));

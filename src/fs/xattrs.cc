@@ -195,7 +195,7 @@ Task<Result<bool>> FileSystem::may_open(BlockRef inode, Caller caller, bool read
   const auto list = all.xattrs.find(std::string(access_acl_name));
   if (list != all.xattrs.end()) {
     CO_TRY(const Acl acl, decode_acl(list->second));
-    co_return grants(acl, view.uid(), view.gid(), caller, wanted);
+    co_return grants(acl, view.uid(), view.gid(), caller.uid, caller.gid, caller.groups, wanted);
   }
   const auto& groups = caller.groups;
   std::uint32_t granted = view.mode();

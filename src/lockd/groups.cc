@@ -20,6 +20,8 @@ namespace {
 
 // A fence number is the server's epoch, which no server of this lock had before, and a count.
 constexpr int fence_grant_bits = 40;
+// Bytes. Well below the backlog at which a connection is no longer read.
+constexpr std::size_t queued_max_to_repeat = 256u << 10;
 
 }  // namespace
 
@@ -264,6 +266,11 @@ void Groups::tick() {
   }
   Decisions decisions;
   locks_.tick(now, decisions);
+  // Repetitions must not keep up a backlog that keeps their answers from being read.
+  std::erase_if(decisions, [this](const Decision& decision) {
+    return decision.kind == Decision::Kind::revoke &&
+           transport_.queued(peer_of(decision.lease)) > queued_max_to_repeat;
+  });
   carry_out(decisions);
 }
 

@@ -125,8 +125,9 @@ Task<Status> Leases::record_and_admit(lock::Join join) {
   table_.joined(world_.clock.now(), lease);
   groups_.joined(lease);
   members_.send_rolls();
-  log_info(
-      absl::StrCat(term_.describe(lease), " joined with slot ", term_.view().find(lease)->slot));
+  const std::uint32_t slot = term_.view().find(lease)->slot;
+  log_info(absl::StrCat(term_.describe(lease), " joined",
+                        slot == lock::no_slot ? "" : absl::StrCat(" with slot ", slot)));
   co_return Status{};
 }
 

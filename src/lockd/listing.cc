@@ -45,6 +45,12 @@ ListPage list_locks(const Groups& groups, TimePoint now, const ListQuestion& que
     const lock::ProgramName called = groups.called(name);
     size += lock_size + size_of(called.table) + size_of(called.name);
     const std::uint64_t first = name.number == question.from.number ? question.from.parties : 0;
+    // Parties may move between two pages, so only a lock that no page can hold is split.
+    if (!page.locks.empty() &&
+        size + (holders.size() + waiters.size()) * party_size > question.size_max) {
+      page.next = {name.number, 0};
+      return page;
+    }
     for (std::uint64_t i = first; i < holders.size() + waiters.size(); ++i) {
       size += party_size;
       if (size > question.size_max && !page.locks.empty()) {

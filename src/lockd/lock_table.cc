@@ -512,11 +512,26 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
 // it.
 void LockTable::expire_programs(TimePoint now, LockName name, const Entry& entry,
                                 Decisions& out) const {
+  const std::vector<Waiter>& queue = entry.contention->queue;
+  // Whether another lease has waited that long behind it, or behind more requests of its lease.
+  const auto holds_another_up = [&](std::size_t at) {
+    Range bytes = queue[at].bytes();
+    for (std::size_t i = at + 1; i < queue.size(); ++i) {
+      const Waiter& later = queue[i];
+      if (later.is_try || !later.bytes().overlaps(bytes)) continue;
+      if (later.lease != queue[at].lease) return now - later.since >= program_deadline_;
+      bytes = {std::min(bytes.first, later.bytes().first),
+               std::max(bytes.last, later.bytes().last)};
+    }
+    return false;
+  };
   absl::btree_set<LeaseNumber> late;
-  for (const Waiter& waiter : entry.contention->queue) {
+  for (std::size_t at = 0; at < queue.size(); ++at) {
+    const Waiter& waiter = queue[at];
     if (!waiter.has_asked || waiter.is_try || now - waiter.asked_at < program_deadline_) continue;
     const auto look_at = [&](LeaseNumber lease, Mode held) {
-      if (lease != waiter.lease && !lock::compatible(held, waiter.mode)) late.insert(lease);
+      if (lock::compatible(held, waiter.mode)) return;
+      if (lease != waiter.lease || holds_another_up(at)) late.insert(lease);
     };
     for (const Holder& holder : entry.holders) look_at(holder.lease, holder.mode);
     for (const RangeHolder& holder : entry.ranges) {

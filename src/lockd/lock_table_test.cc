@@ -107,6 +107,27 @@ TEST_F(LockTableTest, ADeadlineForProgramsEndsOnlyWhoKeepsAnotherWaitingThatLong
   EXPECT_EQ(out_.back().lease, lease(1));
 }
 
+TEST_F(LockTableTest, AHolderDoesNotEscapeTheDeadlineBehindItsOwnRequests) {
+  const LockName mine{lock::LockClass::program, 7};
+  table_.set_program_deadline(10s);
+  table_.forget(lock::GroupSet().set());
+  table_.reported(lease(1), {mine, Sequence{1}, Mode::shared, Range{1, 1}});
+  table_.start_granting(now_, out_);
+  const auto ask = [&](std::uint64_t from, std::uint64_t sequence, Range range) {
+    table_.request(now_, lease(from), {mine, Sequence{sequence}, Mode::exclusive, false, range},
+                   out_);
+  };
+  ask(1, 2, {1, 2});
+  ask(1, 3, {2, 3});
+  table_.tick(now_ += 20s, out_);
+  ask(2, 1, {3, 3});
+  table_.tick(now_ += 9s, out_);
+  EXPECT_EQ(count(Decision::Kind::expire), 0u);
+  table_.tick(now_ += 2s, out_);
+  ASSERT_EQ(count(Decision::Kind::expire), 1u);
+  EXPECT_EQ(out_.back().lease, lease(1));
+}
+
 TEST_F(LockTableTest, ModesThatGoTogetherAreGrantedTogether) {
   struct Row {
     Mode held, wanted;

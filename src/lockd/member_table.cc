@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
+
 namespace plumeria::lockd {
 
 namespace {
@@ -62,6 +64,13 @@ std::vector<lock::ServerPlace> MemberTable::places(bool known) const {
       places.push_back({instance, member.said.address});
   }
   return places;
+}
+
+void MemberTable::check_invariants() const {
+  CHECK(members_.size() < lock::lock_servers_max);  // The lead is one, too.
+  for (const auto& [instance, member] : members_) CHECK(member.said.instance == instance);
+  CHECK(dismissed_.size() <= dismissed_max);
+  for (const auto& [instance, why] : dismissed_) CHECK(!members_.contains(instance));
 }
 
 }  // namespace plumeria::lockd

@@ -85,4 +85,13 @@ void ReportTable::extend_all(TimePoint now) {
   for (auto& [lease, state] : leases_) state.due = std::max(state.due, now + patience_);
 }
 
+void ReportTable::check_invariants() const {
+  std::size_t missing = 0;
+  for (const auto& [lease, state] : leases_) {
+    CHECK(state.known <= epoch_);
+    if (state.known != epoch_ || epoch_ == Epoch::none) ++missing;
+  }
+  CHECK(missing == missing_);
+}
+
 }  // namespace plumeria::lockd

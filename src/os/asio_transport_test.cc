@@ -416,6 +416,31 @@ TEST_P(GarbageTest, WhoDoesNotReadItsAnswersIsNotHeardUntilItDoes) {
   ::close(fd);
 }
 
+TEST_P(GarbageTest, QuestionsThatCameTogetherWaitTooAndNobodyIsBlamedForThePause) {
+  Node server(executor, {.pause_max = 200ms});
+  int questions = 0;
+  server.transport->on_message(Channel::lock, [&](PeerId from, ByteView) {
+    ++questions;
+    for (int i = 0; i < 500; ++i) server.transport->send(from, Channel::lock, Bytes(60'000), {});
+  });
+  const int fd = raw_connection(*server.transport->listen(wanted_address()));
+  raw_send(fd, encode_handshake({.protocol_version = net::protocol_version}));
+  const FrameHeader question = encode_frame(Channel::lock, {}, 0);
+  Bytes three;
+  for (int i = 0; i < 3; ++i) three.insert(three.end(), question.begin(), question.end());
+  raw_send(fd, ByteView(three).first(three.size() - 1));
+  until([&] { return questions > 0; });
+  raw_send(fd, ByteView(three).last(1));
+  run_for(500ms);
+  EXPECT_EQ(questions, 1);
+  Bytes room(1u << 20);
+  until([&] {
+    (void)::recv(fd, room.data(), room.size(), MSG_DONTWAIT);
+    return questions == 3;
+  });
+  ::close(fd);
+}
+
 TEST_P(GarbageTest, WhoDoesNotGreetInTimeIsDisconnected) {
   Node server(executor, {.handshake_timeout = 20ms});
   const std::string address = *server.transport->listen(wanted_address());

@@ -120,13 +120,28 @@ void Connection::read_more() {
       });
 }
 
+// What has come already is taken first, in a later turn: this one may be inside send().
+void Connection::resume_reading() {
+  reading_waits_ = false;
+  since_ = last_came_ = executor_.now();  // The pause was ours.
+  executor_.post([self = shared_from_this()] {
+    self->take_messages();
+    if (self->tls_) self->take_decrypted();
+    if (self->owner_ != nullptr) self->read_more();
+  });
+}
+
 // So many bytes stand behind `end_` now.
 void Connection::came(std::size_t count) {
   last_came_ = executor_.now();
   if (begin_ == end_) since_ = last_came_;
   end_ += count;
   if (!established_ && !take_handshake()) return;
-  while (owner_ != nullptr && take_message()) {
+  take_messages();
+}
+
+void Connection::take_messages() {
+  while (owner_ != nullptr && backlog_ <= backlog_max && take_message()) {
   }
 }
 
@@ -149,7 +164,11 @@ void Connection::came_encrypted(std::size_t count) {
   write_now();  // our part of the negotiation, or why we end it
   if (owner_ == nullptr) return;
   if (!taken) return end(taken.error());
-  while (owner_ != nullptr) {
+  take_decrypted();
+}
+
+void Connection::take_decrypted() {
+  while (owner_ != nullptr && backlog_ <= backlog_max) {
     const MutableByteView room = MutableByteView(buffer_).subspan(end_);
     const Result<std::size_t> plain = tls_->read(room);
     if (!plain) return end(plain.error());
@@ -216,7 +235,7 @@ bool Connection::take_message() {
 }
 
 void Connection::look_for_patience(const AsioTransport::Options& options) {
-  if (owner_ == nullptr || !established_) return;
+  if (owner_ == nullptr || !established_ || reading_waits_) return;
   const TimePoint now = executor_.now();
   const bool half = begin_ < end_;
   if (!has_spoken_ && now - since_ > options.silence_max) {
@@ -358,7 +377,7 @@ void Connection::consume(std::size_t written) {
     if (outgoing_.front().holds_reading_up) backlog_ -= outgoing_.front().size();
     outgoing_.pop_front();
   }
-  if (reading_waits_) read_more();
+  if (reading_waits_ && backlog_ <= backlog_max) resume_reading();
 }
 
 bool is_end_of_peer(const Error& reason) {

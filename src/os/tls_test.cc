@@ -99,6 +99,28 @@ TEST_F(TlsTest, MachinesOfOneAuthorityTalk) {
   EXPECT_THAT(warnings, ElementsAre());
 }
 
+TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
+  constexpr int questions = 20;
+  AsioTransport server(executor, random, {.tls = server_identity});
+  AsioTransport client(executor, random, {.tls = issue("client", {})});
+  server.on_message(Channel::lock, [&](PeerId from, ByteView) {
+    EXPECT_LE(server.queued(from), 1u << 20);
+    server.send(from, Channel::lock, Bytes(600'000), {});
+  });
+  int answers = 0;
+  client.on_message(Channel::lock, [&](PeerId, ByteView) {
+    if (++answers == questions) executor.stop();
+  });
+  client.on_connection(Channel::lock, [&](PeerId peer, bool) {
+    for (int i = 0; i < questions; ++i) client.send(peer, Channel::lock, Bytes(10), {});
+  });
+  client.connect(*server.listen("127.0.0.1:0"));
+  timer = executor.at(executor.now() + 60s, [this] { executor.stop(); });
+  executor.run();
+  executor.cancel(timer);
+  EXPECT_EQ(answers, questions);
+}
+
 // Both ends are in this process, so each tells its side.
 TEST_F(TlsTest, OthersGetAClosedConnectionAndALineInTheLog) {
   EXPECT_TRUE(make_authority(folder + "/foreign", 10).has_value());

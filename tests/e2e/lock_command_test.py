@@ -131,7 +131,7 @@ class Locks(harness.Case):
         began = time.monotonic()
         done = self.run_lock("shared", "n", "--timeout", "0.5", "--", "true")
         self.assertEqual(done.returncode, 8)
-        self.assertIn("default/n", done.stderr)
+        self.assertIn("default/n was not free before the time ran out\n", done.stderr)
         self.assertGreater(time.monotonic() - began, 0.5)
         self.assertEqual(self.waiting("n"), 0)
         self.assertEqual(self.run_lock("shared", "n", "--timeout", "0", "--", "true").returncode, 3)

@@ -24,7 +24,7 @@ foreach(source base/bytes base/check base/checksum base/no_fault base/log base/r
     cli/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
     os/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/piece format/superblock
-    format/xattrs)
+    format/xattrs fs/acl os/far_parts)
   fuzz_object(src/${source}.cc object)
   list(APPEND fuzz_objects ${object})
 endforeach()

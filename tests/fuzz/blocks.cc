@@ -1,4 +1,5 @@
 // Metadata blocks of every region: as they come, and with a checksum that fits.
+// Also extended attributes, and the access control lists in them.
 #include <algorithm>
 
 #include "format/block.h"
@@ -6,12 +7,15 @@
 #include "format/layout.h"
 #include "format/log_chunk.h"
 #include "format/superblock.h"
+#include "format/xattrs.h"
+#include "fs/acl.h"
 #include "fuzz.h"
 
 namespace plumeria::fuzz {
 
 void run(ByteView bytes) {
   using namespace format;
+  if (const auto acl = fs::decode_acl(bytes)) CHECK(fs::encode_acl(*acl) == to_bytes(bytes));
   if (bytes.size() < 2) return;
   // The first bytes choose the place.
   constexpr std::uint64_t segments[] = {superblock_segment, piece_segment, inode_segment,
@@ -27,6 +31,12 @@ void run(ByteView bytes) {
   (void)decode_superblock(block);
   (void)decode_log_header(block, id);
   if (verify(block, id)) (void)check_contents(block, id);
+  if (const auto xattrs = decode_xattrs(block, id, owner_of(block))) {
+    CHECK(fits(*xattrs));
+    encode_xattrs(block, *xattrs);
+    const auto again = decode_xattrs(block, id, owner_of(block));
+    CHECK(again && *again == *xattrs);
+  }
 }
 
 }  // namespace plumeria::fuzz

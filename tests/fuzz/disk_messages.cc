@@ -1,6 +1,7 @@
-// What mounts and disk servers send each other.
+// What mounts and disk servers send each other, and a store's register of far parts.
 #include "disk/wire.h"
 #include "fuzz.h"
+#include "os/far_parts.h"
 
 namespace plumeria::fuzz {
 
@@ -13,6 +14,10 @@ void run(ByteView bytes) {
   (void)decode_segment_max(bytes);
   (void)decode_segments(bytes);
   (void)decode_snapshots(bytes);
+  if (const auto parts = os::FarParts::decode(bytes)) {
+    const auto again = os::FarParts::decode(parts->encode());
+    CHECK(again && again->encode() == parts->encode());
+  }
   ByteView payload;
   if (const auto request = decode_request(bytes, &payload)) {
     const Bytes again = encode(*request);

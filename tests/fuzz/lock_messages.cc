@@ -1,6 +1,7 @@
-// What clerks and lock servers send each other, and the view in its register.
+// What clerks and lock servers send each other, and what servers keep in registers.
 #include "fuzz.h"
 #include "lock/messages.h"
+#include "lock/server_end.h"
 #include "lock/view.h"
 
 namespace plumeria::fuzz {
@@ -36,6 +37,9 @@ void run(ByteView bytes) {
     Bytes whole = outbox.take({from, lock::Epoch{1}, lock::LeaseNumber{1}}).at(0);
     whole.insert(whole.end(), bytes.begin(), bytes.end());
     decode(whole, from);
+  }
+  if (const auto end = lock::decode_server_end(bytes)) {
+    CHECK(lock::encode_server_end(*end) == to_bytes(bytes));
   }
   const auto view = lock::decode_view(bytes);
   if (!view) return;
