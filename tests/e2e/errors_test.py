@@ -19,7 +19,7 @@ from harness import PLUMERIA, TREE, run
 
 fork = multiprocessing.get_context("fork")
 VERSION = 6
-GREETING_CHECKSUM = "27346970c7c600d5"  # XXH3 of the 40 bytes before it
+GREETING_CHECKSUM = "e4a7286e71046073"  # XXH3 of the 40 bytes before it
 
 
 def greeting(version=VERSION):
