@@ -21,6 +21,8 @@ using format::InodeView;
 
 // Not for files: for metadata in place, logs of new mounts, registers.
 constexpr std::uint64_t space_reserve = 16u << 20;
+// Other mounts are told of the same free space: each uses one such part of it, then asks again.
+constexpr std::uint64_t space_shares = 16;
 
 // Whether a file of `size` has a place for all bytes from `begin` to `end` already, or was promised
 // one. Of a segment that is known only if it has no holes.
@@ -548,7 +550,8 @@ Task<Status> FileSystem::take_space(std::uint64_t bytes) {
     auto usage = co_await core_.disk.usage();
     if (!usage) co_return fail(std::move(usage).error());
     const std::uint64_t promised = core_.dirty_bytes + space_reserve;
-    space_ = usage->available > promised ? usage->available - promised : 0;
+    const std::uint64_t free = usage->available > promised ? usage->available - promised : 0;
+    space_ = bytes <= free ? std::max(bytes, free / space_shares) : free / space_shares;
     segment_max_ = usage->segment_max;
   }
   if (bytes > space_) co_return fail(Errc::no_space);
