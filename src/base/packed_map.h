@@ -62,12 +62,19 @@ class PackedMap {
   // `see` takes a key and a value, and leaves the map alone.
   template <class See>
   void for_each(See see) const {
-    for (const Whole& one : whole_) see(one.key, one.value);
+    for_each_whole(see);
     for (const Packed& packed : packed_) {
       const Value value = packed.value();
       see(packed.key(), value);
     }
   }
+
+  // The same in two parts, for who can tell from few bytes, or knows that he wants no packed one.
+  template <class See>
+  void for_each_whole(See see) const {
+    for (const Whole& one : whole_) see(one.key, one.value);
+  }
+  const auto& packed() const { return packed_; }
 
   // What `see` makes of one value, which stays packed if it is. Requires: contains(key).
   template <class See>

@@ -6,7 +6,7 @@
 #include "base/number.h"
 #include "base/seeded_random.h"
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::file_lock_table_test {
 namespace {
 
 using lock::FileLockCall;
@@ -196,4 +196,4 @@ TEST_F(FileLockTableTest, RandomCallsKeepTheInvariants) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::file_lock_table_test

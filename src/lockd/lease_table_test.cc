@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::lease_table_test {
 namespace {
 
 constexpr LeaseNumber one{1}, two{2};
@@ -48,4 +48,4 @@ TEST(LeaseTableTest, ACondemnedLeaseEndsWhenItRunsOut) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::lease_table_test

@@ -105,6 +105,13 @@ void LockTable::remove_waiters(Entry& entry, LeaseNumber lease) {
   for (std::size_t i = queue.size(); i-- > 0;) {
     if (queue[i].lease == lease) remove_waiter(entry, queue[i]);
   }
+  stop_asking_if_nobody_waits(entry);
+}
+
+void LockTable::stop_asking_if_nobody_waits(Entry& entry) {
+  if (!entry.contention->queue.empty()) return;
+  for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
+  for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
 }
 
 void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& request,
@@ -214,10 +221,7 @@ bool LockTable::withdraw(Entry& entry, LeaseNumber from, const lock::Release& re
   if (waiter == nullptr || waiter->sequence != release.sequence) return false;
   rarely<"lock server: a request is withdrawn">();
   remove_waiter(entry, *waiter);
-  if (entry.contention->queue.empty()) {  // Nobody is asked for anything any more.
-    for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
-    for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
-  }
+  stop_asking_if_nobody_waits(entry);
   return true;
 }
 
@@ -285,18 +289,27 @@ void LockTable::forget(const lock::GroupSet& groups) {
   for (LockName name : names) erase(name);
 }
 
+// Leases come and go with each command, so a large table is searched only for holds that are not
+// among the entries in use. Those that are contended always are.
 std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) const {
   std::vector<LockName> names;
-  entries_.for_each([&](LockName name, const Entry& entry) {
+  std::uint64_t holds_left = contended ? 0 : held_by(lease);
+  const auto is_it = [lease](const auto& one) { return one.lease == lease; };
+  entries_.for_each_whole([&](LockName name, const Entry& entry) {
     if (contended && !entry.contention) return;
-    auto is_it = [lease](const auto& one) { return one.lease == lease; };
-    if (std::any_of(entry.holders.begin(), entry.holders.end(), is_it) ||
-        std::any_of(entry.ranges.begin(), entry.ranges.end(), is_it) ||
-        (entry.contention &&
-         std::any_of(entry.contention->queue.begin(), entry.contention->queue.end(), is_it))) {
+    const std::uint64_t holds = std::count_if(entry.holders.begin(), entry.holders.end(), is_it) +
+                                std::count_if(entry.ranges.begin(), entry.ranges.end(), is_it);
+    holds_left -= std::min(holds, holds_left);
+    if (holds > 0 || (entry.contention && std::ranges::any_of(entry.contention->queue, is_it))) {
       names.push_back(name);
     }
   });
+  for (const PackedEntry& packed : entries_.packed()) {
+    if (holds_left == 0) break;
+    if (LeaseNumber{packed.lease} != lease) continue;
+    names.push_back(packed.key());
+    --holds_left;
+  }
   std::sort(names.begin(), names.end());
   return names;
 }

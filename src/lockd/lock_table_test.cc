@@ -5,7 +5,7 @@
 #include "base/heap_size.h"
 #include "base/number.h"
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::lock_table_test {
 namespace {
 
 constexpr LockName name{lock::LockClass::inode, 1};
@@ -67,6 +67,25 @@ TEST_F(LockTableTest, TellsWhoHoldsAndWhoWaitsInWhichOrder) {
   EXPECT_EQ(all.waiters[0].lease, lease(2));
   EXPECT_EQ(all.waiters[1].lease, lease(1));
   EXPECT_EQ(all.waiters[1].since, TimePoint(9s));
+}
+
+TEST_F(LockTableTest, NobodyIsAskedForTheSakeOfALeaseThatIsOver) {
+  request(1, Mode::exclusive);
+  request(2, Mode::exclusive);
+  table_.dying(now_, lease(2), out_);
+  EXPECT_EQ(table_.parties(name).holders.at(0).asked_to_keep, Mode::exclusive);
+  EXPECT_EQ(table_.next_tick(), TimePoint::max());
+}
+
+TEST_F(LockTableTest, AllLocksOfALeaseGoWithItHoweverLongAgoTheyWereUsed) {
+  constexpr std::uint64_t locks = 20'000;
+  for (std::uint64_t i = 0; i < locks; ++i) {
+    table_.request(now_, lease(1 + i % 2),
+                   {{lock::LockClass::inode, i}, Sequence{i + 1}, Mode::exclusive, false}, out_);
+  }
+  table_.gone(now_, lease(1), out_);
+  EXPECT_EQ(table_.locks(), locks / 2);
+  EXPECT_EQ(table_.held_by(lease(2)), locks / 2);
 }
 
 // Its command may run for as long as it likes.
@@ -227,4 +246,4 @@ TEST_F(LockTableTest, ALockOfOneHolderIsSmall) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::lock_table_test

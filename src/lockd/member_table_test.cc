@@ -4,7 +4,7 @@
 
 #include "lockd/test_checked.h"
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::member_table_test {
 namespace {
 
 lock::Serve serve(std::uint64_t instance, bool leaves = false) {
@@ -74,4 +74,4 @@ TEST(MemberTableTest, WhoLeavesIsHeardButHasNoShare) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::member_table_test

@@ -4,7 +4,7 @@
 
 #include "lockd/test_checked.h"
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::report_table_test {
 namespace {
 
 constexpr LeaseNumber one{1}, two{2}, three{3};
@@ -69,4 +69,4 @@ TEST(ReportTableTest, OneThatDoesNotReportIsDue) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::report_table_test
