@@ -26,11 +26,11 @@ namespace {
 
 constexpr Duration join_patience = 10s;
 constexpr Duration end_patience = 5s;  // from SIGTERM to SIGKILL
-constexpr Duration end_look_again = 20ms;
+constexpr Duration end_look_again = 20ms, lease_look_again = 20ms;
 constexpr Duration try_patience = 10s;  // for any answer at all
 constexpr int exit_late = 8;            // of this command alone: --timeout has passed
 
-struct Arguments {
+struct LockArguments {
   std::string store, table{default_table}, name, mode, range;
   std::optional<double> patience_seconds;
   bool is_try = false;
@@ -40,7 +40,7 @@ struct Arguments {
 // The lock, and the command that runs under it.
 class Holder final : public clerk::RevokeHandler {
  public:
-  Holder(Runtime& runtime, const Arguments& arguments, std::string address)
+  Holder(Runtime& runtime, const LockArguments& arguments, std::string address)
       : world_(runtime.world()),
         arguments_(arguments),
         address_(std::move(address)),
@@ -71,6 +71,7 @@ class Holder final : public clerk::RevokeHandler {
     } else {
       Task<int> running = run_command();
       code = co_await running;
+      is_in_command_ = false;
       pin->drop();
     }
     // Whoever cannot be told finds out when the lease has run out.
@@ -81,7 +82,7 @@ class Holder final : public clerk::RevokeHandler {
   }
 
  private:
-  static clerk::ClerkOptions options(const Arguments& arguments) {
+  static clerk::ClerkOptions options(const LockArguments& arguments) {
     clerk::ClerkOptions options;
     options.label = os::process_label(arguments.command[0]);
     options.has_log = false;
@@ -141,7 +142,7 @@ class Holder final : public clerk::RevokeHandler {
   Task<int> run_command() {
     const std::vector<std::string> variables = {absl::StrCat("PLUMERIA_FENCE=", fence_),
                                                 absl::StrCat("PLUMERIA_STORE=", address_)};
-    while (is_suspended_ && !is_lost_ && signal_ == 0) co_await changed_.next();
+    co_await until_lease_is_sure();
     if (signal_ != 0) co_return 128 + signal_;
     if (is_lost_) {
       complain(absl::StrCat("the lock ", arguments_.table, "/", arguments_.name,
@@ -151,18 +152,33 @@ class Holder final : public clerk::RevokeHandler {
     const Status started =
         child_.start(arguments_.command, variables, [this] { changed_.notify_all(); });
     if (!started) co_return static_cast<int>(complain(started.error()));
+    is_in_command_ = true;
     while (child_.runs()) co_await changed_.next();
-    if (!is_lost_) co_return child_.exit_code();
-    // Others have the lock: nothing that the command has started goes on.
+    // This process may have stood still while the command went on.
+    co_await until_lease_is_sure();
+    if (clerk_.usable()) co_return child_.exit_code();
+    // Others may have the lock: nothing that the command has started goes on.
     while (!os::descendants().empty()) {
       Task<void> sleeping = sleep_for(world_, end_look_again);
       co_await sleeping;
     }
     if (kill_timer_ != TimerId::none) world_.executor.cancel(kill_timer_);
-    co_return static_cast<int>(Exit::lost);
+    co_return is_lost_ ? static_cast<int>(Exit::lost) : 128 + signal_;
+  }
+
+  // That it lasts, or is over; or until a signal comes.
+  Task<void> until_lease_is_sure() {
+    while (!clerk_.usable() && !is_lost_ && signal_ == 0)
+      co_await sleep_for(world_, lease_look_again);
   }
 
   void signalled(int signal) {
+    // A command that is stopped takes no signal, and must not run again without the lease.
+    if (is_in_command_ && !clerk_.usable() && !is_lost_) {
+      os::signal_descendants(SIGKILL);
+      signal_ = signal;
+      return;
+    }
     // At a terminal the command has got its own ^C, and decides itself.
     if (child_.runs() && (signal != SIGINT || !os::is_terminal(stdin))) {
       os::signal_descendants(signal);
@@ -181,19 +197,16 @@ class Holder final : public clerk::RevokeHandler {
   bool may_take(lock::LockName) override { return true; }  // unless it is pinned: in use
   // The lease may be over soon, and others have the lock: nothing is done under it until we know.
   Task<void> suspended(TimePoint) override {
-    is_suspended_ = true;
-    os::signal_descendants(SIGSTOP);
+    if (is_in_command_) os::signal_descendants(SIGSTOP);
     co_return;
   }
   void resumed() override {
-    is_suspended_ = false;
-    os::signal_descendants(SIGCONT);
-    changed_.notify_all();
+    if (is_in_command_) os::signal_descendants(SIGCONT);
   }
   void lost(std::string_view reason) override {
     is_lost_ = true;
     changed_.notify_all();
-    if (!child_.runs()) return;
+    if (!is_in_command_) return;
     complain(absl::StrCat("the lock ", arguments_.table, "/", arguments_.name, " is lost: ",
                           std::string(reason), "; ", arguments_.command[0], " is ended"));
     os::signal_descendants(SIGTERM);
@@ -205,7 +218,7 @@ class Holder final : public clerk::RevokeHandler {
   }
 
   const World world_;
-  const Arguments& arguments_;
+  const LockArguments& arguments_;
   const std::string address_;
   os::AsioTransport transport_;
   const net::PeerId server_;
@@ -215,12 +228,13 @@ class Holder final : public clerk::RevokeHandler {
   std::optional<Result<clerk::ProgramPin>> answer_;
   std::uint64_t fence_ = 0;
   int signal_ = 0;
-  bool is_joined_ = false, is_suspended_ = false, is_lost_ = false;
+  bool is_joined_ = false, is_lost_ = false;
+  bool is_in_command_ = false;  // from its start until it is known to have had the lock, or not
   TimerId kill_timer_{};
   TaskScope scope_;
 };
 
-void run(const Arguments& arguments, int& code) {
+void run_lock(const LockArguments& arguments, int& code) {
   auto address = lock_store(arguments.store);
   if (!address) {
     code = static_cast<int>(complain(address.error()));
@@ -240,7 +254,7 @@ void run(const Arguments& arguments, int& code) {
 }  // namespace
 
 void add_lock(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<LockArguments>();
   CLI::App* command =
       app.add_subcommand("lock", "Run a command while it holds a lock that other machines see");
   command->footer(
@@ -283,7 +297,7 @@ void add_lock(CLI::App& app, Exit& exit) {
   command->add_flag("--try", arguments->is_try, "do not wait")->excludes(timeout);
   command->callback([arguments, &exit] {
     int code = 0;
-    run(*arguments, code);
+    run_lock(*arguments, code);
     exit = static_cast<Exit>(code);
   });
 }

@@ -45,13 +45,15 @@ std::vector<pid_t> descendants() {
 }
 
 void signal_descendants(int number) {
+  // Who has got any other signal may go on starting processes, faster than they are found.
+  const bool halts = number == SIGSTOP || number == SIGKILL;
   std::set<pid_t> told;
   for (bool found = true; found;) {
     found = false;
     for (const pid_t pid : descendants()) {
       if (!told.insert(pid).second) continue;
       ::kill(pid, number);
-      found = true;
+      found = halts;
     }
   }
 }

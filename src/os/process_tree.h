@@ -15,7 +15,7 @@ namespace plumeria::os {
 void adopt_orphans();
 // Those that run, without what has ended and was not waited for.
 std::vector<pid_t> descendants();
-// Sends it to all of them, those included that are started meanwhile.
+// Sends it to all of them; SIGSTOP and SIGKILL also to those that are started meanwhile.
 void signal_descendants(int number);
 
 }  // namespace plumeria::os

@@ -134,6 +134,7 @@ class Locks(harness.Case):
         self.assertIn("default/n was not free before the time ran out\n", done.stderr)
         self.assertGreater(time.monotonic() - began, 0.5)
         self.assertEqual(self.waiting("n"), 0)
+        self.assertFalse(self.lock("n")["holders"][0]["asked"])
         self.assertEqual(self.run_lock("shared", "n", "--timeout", "0", "--", "true").returncode, 3)
         for number in (signal.SIGINT, signal.SIGTERM):
             waiter = self.waiter("exclusive", "n")
@@ -235,6 +236,53 @@ class Locks(harness.Case):
         self.assertEqual(holder.wait(30), 7)
         for pid in mark.read_text().split():
             self.assertFalse(os.path.exists(f"/proc/{pid}/fd/0"))
+
+    def state_of(self, pid):
+        """As ps(1) tells it; empty if there is no such process."""
+        return run("ps", "-o", "state=", "-p", pid, check=False).stdout.strip()
+
+    def test_a_command_that_ended_after_its_lease_has_not_succeeded(self):
+        go = self.world.folder / "go"
+        holder = self.holder("exclusive", "n",
+                             f"sh -c 'echo $$; until [ -e {go} ]; do sleep 0.05; done'")
+        command = int(holder.stdout.readline())
+        holder.send_signal(signal.SIGSTOP)
+        self.server.kill()  # So that no word about its lease waits for it.
+        self.server = self.world.serve(self.server.store, lease=LEASE, port=self.server.port)
+        self.holder("exclusive", "n", "true")
+        go.touch()
+        self.eventually(lambda: self.state_of(command) == "Z", 10, "the command has ended")
+        holder.send_signal(signal.SIGCONT)
+        self.assertEqual(holder.wait(30), 7)
+
+    def test_a_signal_ends_a_command_that_is_stopped(self):
+        holder = self.holder("exclusive", "n", "sh -c 'echo $$; exec sleep 100'")
+        command = int(holder.stdout.readline())
+        self.server.kill()
+        self.eventually(lambda: self.state_of(command) == "T", 2 * LEASE, "the command is stopped")
+        holder.terminate()
+        self.assertEqual(holder.wait(LEASE + 10), 128 + signal.SIGTERM)
+        self.assertEqual(self.state_of(command), "")
+
+    def test_what_a_command_leaves_running_is_not_left_stopped(self):
+        go = self.world.folder / "go"
+        holder = self.holder("exclusive", "n", "sh -c 'sleep 100 >/dev/null 2>&1 & echo $!; "
+                                               f"until [ -e {go} ]; do sleep 0.01; done'")
+        left = int(holder.stdout.readline())
+        self.addCleanup(os.kill, left, signal.SIGKILL)
+        self.server.kill()
+        go.touch()
+        self.assertEqual(holder.wait(LEASE + 10), 0)
+        self.assertEqual(self.state_of(left), "S")
+
+    def test_a_command_stands_still_while_its_lease_is_not_renewed(self):
+        holder = self.holder("exclusive", "n", "sh -c 'echo $$; exec sleep 100'")
+        command = int(holder.stdout.readline())
+        self.server.signal(signal.SIGSTOP)
+        self.eventually(lambda: self.state_of(command) == "T", 2 * LEASE, "the command is stopped")
+        self.server.signal(signal.SIGCONT)
+        self.eventually(lambda: self.state_of(command) == "S", 2 * LEASE, "the command goes on")
+        self.assertEqual(self.run_lock("exclusive", "n", "--try", "--", "true").returncode, 3)
 
     def test_bench(self):
         parts = json.loads(run(PLUMERIA, "bench", "lock", self.server.address, "--count", 200,
