@@ -455,6 +455,35 @@ TEST_F(SmallClerkCoreTest, TheLeastRecentlyUsedLocksAreGivenBack) {
   EXPECT_EQ(core_.held({lock::LockClass::inode, 0}), Mode::none);
 }
 
+class ForgetfulClerkCoreTest : public ClerkCoreTest {
+ protected:
+  ForgetfulClerkCoreTest() : ClerkCoreTest({.unused_max = 1h}) {}
+};
+
+TEST_F(ForgetfulClerkCoreTest, WhatIsNotUsedForAnHourIsGivenBack) {
+  const LockName unused{lock::LockClass::program, 1}, used{lock::LockClass::program, 2},
+      pinned{lock::LockClass::program, 3};
+  for (const LockName which : {unused, used, pinned}) hold(which, Mode::exclusive);
+  ASSERT_TRUE(core_.try_pin(now_, pinned, Mode::exclusive));
+  for (int minute = 1; minute <= 180; ++minute) {
+    now_ += 1min;
+    if (minute % 20 == 0) {
+      ASSERT_TRUE(core_.try_pin(now_, used, Mode::shared)) << minute;
+      core_.unpin(now_, used, Mode::shared, out_);
+    }
+    if (core_.next_tick() <= now_) core_.tick(now_, out_);
+    for (const Effect& effect : std::exchange(out_, {})) {
+      if (effect.kind == Effect::Kind::give_up) core_.given_up(now_, effect.name, out_);
+    }
+    core_.check_invariants();
+    if (minute < 30 || minute >= 60) {
+      EXPECT_EQ(core_.held(unused), minute < 30 ? Mode::exclusive : Mode::none) << minute;
+    }
+  }
+  EXPECT_FALSE(core_.revoking(pinned));
+  EXPECT_EQ(core_.held(pinned), Mode::exclusive);
+}
+
 class SleepyClerkCoreTest : public ClerkCoreTest {
  protected:
   SleepyClerkCoreTest() : ClerkCoreTest({.locks_max = 10, .awake_max = 2}) {}

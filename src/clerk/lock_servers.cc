@@ -14,7 +14,8 @@ using lock::LockName;
 
 namespace {
 
-constexpr Duration report_again_after = 250ms;
+// A page that is not answered is repeated ever more seldom: the server may be busy with thousands.
+constexpr Duration report_again_first = 250ms, report_again_most = 2s;
 // How a lock server beside the lead is found to be out of reach. The lead notices earlier if it is
 // dead, so what is left is a network that is broken for us.
 constexpr Duration ping_after = 2500ms, ping_again_after = 500ms;
@@ -202,13 +203,15 @@ void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileL
 
 // The page that is due, again and again. Names follow it: the server keeps only those of locks that
 // it knows.
-void LockServers::send_report(std::size_t place) {
+void LockServers::send_report(std::size_t place, bool is_repetition) {
   const lock::Report& page = servers_[place].report.front();
   send_to(place, page);
   for (std::size_t i = 0; i < page.holds.size(); ++i) {
     if (is_first_of_its_lock(page.holds, i)) send_name(page.holds[i].name);
   }
-  servers_[place].report_again_at = now() + report_again_after;
+  Duration& after = servers_[place].report_again_after;
+  after = is_repetition ? std::min(2 * after, report_again_most) : report_again_first;
+  servers_[place].report_again_at = now() + after;
 }
 
 bool LockServers::report_received(std::size_t place, std::uint32_t page) {
@@ -235,7 +238,7 @@ void LockServers::drop_reports() {
 
 void LockServers::tick() {
   for (std::size_t i = 0; i < servers_.size(); ++i) {
-    if (now() >= servers_[i].report_again_at) send_report(i);
+    if (now() >= servers_[i].report_again_at) send_report(i, /*is_repetition=*/true);
     if (now() < servers_[i].ping_at) continue;
     send_to(i, lock::Ping{});
     const int pings = ++servers_[i].pings;

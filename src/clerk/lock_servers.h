@@ -82,6 +82,7 @@ class LockServers {
     lock::Epoch known{};               // it knows what we held of its locks in this epoch
     std::vector<lock::Report> report;  // pages not yet received, in order
     TimePoint report_again_at = TimePoint::max();
+    Duration report_again_after{};
     int pings = 0;  // without an answer
     TimePoint ping_at = TimePoint::max();
   };
@@ -92,7 +93,7 @@ class LockServers {
   }
   void send_to(std::size_t place, const lock::Item& item);
   void send_name(lock::LockName name);
-  void send_report(std::size_t place);
+  void send_report(std::size_t place, bool is_repetition = false);
 
   World world_;
   net::Transport& transport_;

@@ -16,7 +16,7 @@ using lock::Sequence;
 namespace {
 
 constexpr Duration ask_again_first = 250ms, ask_again_most = 2s;
-constexpr int evict_looks = 16;                               // for each grant that comes
+constexpr int grants_looked_at = 16;                          // for each grant that comes
 constexpr std::uint64_t cut_units[] = {64u << 10, 4u << 10};  // bytes
 
 // The last boundary from `least` to `most` of the greatest unit that has one there.
@@ -261,7 +261,7 @@ void RangeCore::limit_spans(LockName name, RangeEffects& out) {
 
 // One after the other, round and round.
 void RangeCore::limit_grants(RangeEffects& out) {
-  for (int looks = 0; looks < evict_looks && entries_.size() > options_.grants_max; ++looks) {
+  for (int looks = 0; looks < grants_looked_at && entries_.size() > options_.grants_max; ++looks) {
     Place place = entries_.upper_bound(last_evicted_);
     if (place == entries_.end()) place = entries_.begin();
     last_evicted_ = place->first;
