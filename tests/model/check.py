@@ -88,9 +88,9 @@ MODELS = {
         ]),
     ],
     "groups": [
-        Search("2 clerks, 2 servers, 2 epochs", "-DEPOCHS=2 -DHEALS"),
-        Search("2 clerks, one of which dies, 2 servers, 2 epochs",
-               "-DEPOCHS=2 -DLEASE_ENDS -DHEALS"),
+        Search("2 clerks, 2 servers, 1 crash", "-DEPOCHS=2 -DCRASHES -DHEALS"),
+        Search("2 clerks, one dies, 2 servers, 1 crash",
+               "-DEPOCHS=2 -DCRASHES -DLEASE_ENDS -DHEALS"),
         Search("2 clerks, 2 servers, 2 epochs, fair", FAIR_MOVE, progress=True),
         Search("2 clerks, one of which dies, fair", f"{FAIR_MOVE} -DLEASE_ENDS", progress=True),
         *faults(FAIR_MOVE, [
@@ -105,6 +105,9 @@ MODELS = {
             ("old_server_believed", "holds|holder"),
             ("grants_during_rebuild", "holds|holder"),
             ("report_not_confirmed", "holds|holder"),
+        ]),
+        *faults("-DEPOCHS=2 -DALWAYS_MOVES -DCRASHES", [
+            ("restart_not_told", "holds|holder"),
         ]),
         *faults("-DEPOCHS=2 -DLEASE_ENDS", [
             ("expired_counts_as_gone", "changed"),

@@ -6,7 +6,8 @@
  * lock to the other server or leaves it where it is, while other locks move. Clerks and servers hear
  * of each layout at any time or never, so that a server that was paused is one that has not heard yet.
  * With LEASE_ENDS clerk 0 has the lock at first and may lose its lease; the lease itself is in
- * lease.pml. Each clerk asks at most ASKS times.
+ * lease.pml. With CRASHES a server may instead die with the lock, and be started again with an empty
+ * table in the next epoch; what it has sent is still on the way. Each clerk asks at most ASKS times.
  *
  * The network: whatever was sent once can be received at any time, any number of times or never.
  *
@@ -124,6 +125,21 @@ inline server_learns(s, e) {
     releases[1] = releases[1] & ~EPOCHS_BELOW(since[e])
   :: else
   fi
+}
+
+/* Until then it was silent, like any server that takes no step. */
+inline restart(s) {
+  forget(s);
+  reported[(s) * 2] = 0;
+  reported[(s) * 2 + 1] = 0;
+  epoch++;
+  owner[epoch] = s;
+#ifdef FAULT_RESTART_NOT_TOLD
+  since[epoch] = since[epoch - 1];
+#else
+  since[epoch] = epoch;
+#endif
+  server_learns(s, epoch)
 }
 
 #define HAS_IT(s, e) (owner[at[s]] == (s) && (e) >= since[at[s]] && (e) <= at[s])
@@ -369,6 +385,9 @@ end:
   do
   /* The lead. */
   :: d_step { epoch < EPOCHS -> epoch++; owner[epoch] = 1 - owner[epoch - 1]; since[epoch] = epoch }
+#ifdef CRASHES
+  :: d_step { epoch < EPOCHS -> next = owner[epoch]; restart(next); next = 0 }
+#endif
 #ifndef ALWAYS_MOVES
   :: d_step { epoch < EPOCHS -> epoch++; owner[epoch] = owner[epoch - 1];
        since[epoch] = since[epoch - 1] }

@@ -1,5 +1,5 @@
 /* The view change: a lock goes from one lock server to another (docs/protocol.md, "The view",
- * "Restart and rebuild", "More than one lock server").
+ * "Restart and rebuild"), if each server minds leases. groups.pml has what the code does instead.
  *
  * Two clerks, two servers, one lock, exclusive only. A server serves while its own lease on the view
  * lasts, which it renews by reading the register and finding its epoch there. At any time the other
