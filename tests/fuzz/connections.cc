@@ -9,7 +9,10 @@ namespace plumeria::fuzz {
 void run(ByteView bytes) {
   const os::Greeting ours{net::protocol_version, 3, 1, 7};
   (void)os::check_handshake_start(bytes, ours);
-  if (bytes.size() >= os::handshake_size) (void)os::decode_handshake(bytes, ours);
+  if (bytes.size() >= os::handshake_size) {
+    (void)os::decode_handshake(bytes, ours);
+    (void)os::decode_handshake(with_checksum(bytes.first(os::handshake_size - 8)), ours);
+  }
   if (bytes.size() >= os::frame_header_size) {
     const auto frame = os::decode_frame(bytes);
     const ByteView body = bytes.subspan(os::frame_header_size);

@@ -1,4 +1,5 @@
-// What mounts and disk servers send each other, and a store's register of far parts.
+// What mounts and disk servers send each other, and a store's lists of leases and far parts.
+#include "disk/admission.h"
 #include "disk/wire.h"
 #include "fuzz.h"
 #include "os/far_parts.h"
@@ -17,6 +18,11 @@ void run(ByteView bytes) {
   if (const auto parts = os::FarParts::decode(bytes)) {
     const auto again = os::FarParts::decode(parts->encode());
     CHECK(again && again->encode() == parts->encode());
+  }
+  (void)disk::Admission::decode(bytes);
+  if (const auto leases = disk::Admission::decode(with_checksum(bytes))) {
+    const auto again = disk::Admission::decode(leases->encode());
+    CHECK(again && again->encode() == leases->encode());
   }
   ByteView payload;
   if (const auto request = decode_request(bytes, &payload)) {

@@ -10,10 +10,19 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/checksum.h"
 
 namespace plumeria::fuzz {
 
 void run(ByteView bytes);
+
+// No fuzzer guesses a checksum, and what lies behind one wants trying as well.
+inline Bytes with_checksum(ByteView body, std::uint64_t seed = 0) {
+  Writer writer;
+  writer.put_raw(body);
+  writer.put(checksum(body, seed));
+  return writer.take();
+}
 
 }  // namespace plumeria::fuzz
 

@@ -41,7 +41,10 @@ void run(ByteView bytes) {
   if (const auto end = lock::decode_server_end(bytes)) {
     CHECK(lock::encode_server_end(*end) == to_bytes(bytes));
   }
-  const auto view = lock::decode_view(bytes);
+  (void)lock::decode_view(bytes);
+  if (bytes.size() < 4) return;
+  const auto magic = load<std::uint32_t>(bytes.data());  // is the seed of its checksum
+  const auto view = lock::decode_view(with_checksum(bytes, magic));
   if (!view) return;
   const auto again = lock::decode_view(lock::encode_view(*view));
   CHECK(again && *again == *view);
