@@ -2,7 +2,7 @@
 """Machines that are cut off, stop and die while others want their locks: nobody works under a lock
 that somebody else has, and those that are left go on. How long they had to wait is printed.
 
-    network_test.py --client NAME HISTORY       one of the programs (PLUMERIA_STORE is the server)
+    network_test.py --client NAME HISTORY LOCK  one of the programs (PLUMERIA_STORE is the server)
 """
 import bisect
 import contextlib
@@ -86,7 +86,7 @@ class Counter:
             return number
 
 
-def be_client(who, path):
+def be_client(who, path, name):
     library = ctypes.CDLL(str(LIBRARY))
     library.plumeria_lock_fence.restype = ctypes.c_uint64
     for function in ("fence", "check", "free"):
@@ -94,7 +94,7 @@ def be_client(who, path):
     client, lock = ctypes.c_void_p(), ctypes.c_void_p()
     while library.plumeria_lock_open(ctypes.byref(client), None, None) != 0:
         pass  # It has waited for an answer.
-    counter, request = Counter(path), Request(name=b"counter")
+    counter, request = Counter(path), Request(name=name.encode())
     while True:
         assert library.plumeria_lock_acquire(client, ctypes.byref(request), ctypes.byref(lock)) == 0
         number = None
@@ -135,6 +135,15 @@ class NetworkCase(harness.Case):
             self.server = self.world.serve(self.world.mkfs(), lease=self.lease,
                                            host=self.server_machine.address)
 
+    def start_member(self, place):
+        with place:
+            return harness.LockServer(self.world, self.server, f"lockd-{place.address}",
+                                      place.address)
+
+    def wait_for_shares(self, *members):
+        with self.server_machine:
+            wait_for_shares(self.server, *members)
+
     def go_on(self, workers):
         """Each of them does something from now on."""
         before = len(self.history.read())
@@ -153,22 +162,26 @@ class NetworkCase(harness.Case):
     def show_waits(self):
         bounds = (0.1, 0.3, 1, 2, 3, 5, 10, 20)  # seconds
         heads = [*(f"<{bound}" for bound in bounds), "more"]
-        print(f"\n{'longest wait of those left, s':40}" + "".join(f"{head:>5}" for head in heads))
+        self.show_row("longest wait of those left, s", heads)
         for what, waits in sorted(self.waits.items()):
             counts = [0] * len(heads)
             for wait in waits:
                 counts[bisect.bisect_right(bounds, wait)] += 1
-            print(f"{what:40}" + "".join(f"{count or '':>5}" for count in counts), flush=True)
+            self.show_row(what, (count or "" for count in counts))
+
+    @staticmethod
+    def show_row(what, cells):
+        print(f"figure: {what:40}" + "".join(f"{cell:>5}" for cell in cells), flush=True)
 
 
-class Programs(NetworkCase):
+class ProgramsCase(NetworkCase):
     """They all want one lock."""
     lease = 1.0
+    names = (f"client{number}" for number in itertools.count())
 
-    def setUp(self):
-        super().setUp()
+    def start_clients(self, lock_name):
+        self.lock_name = lock_name
         self.clients = {}  # name: (machine, process); who is not killed by us is to live
-        self.names = (f"client{number}" for number in itertools.count())
         self.addCleanup(self.end_clients)
         for _ in range(4):
             self.start_client(self.network.machine())
@@ -179,7 +192,7 @@ class Programs(NetworkCase):
         environment = {**os.environ, "PLUMERIA_STORE": self.server.address}
         with machine:
             process = subprocess.Popen([sys.executable, __file__, "--client", name,
-                                        self.history.path], env=environment)
+                                        self.history.path, self.lock_name], env=environment)
         self.clients[name] = machine, process
 
     def kill_client(self, name):
@@ -190,6 +203,32 @@ class Programs(NetworkCase):
     def end_clients(self):
         for name in list(self.clients):
             self.kill_client(name)
+
+    def finish(self):
+        self.end_clients()
+        self.show_waits()
+        self.check_history()
+
+    def check_history(self):
+        entries = [(float(when), int(number), int(fence))
+                   for _, when, number, fence in self.history.read()]
+        for (_, number, fence), (_, next_number, next_fence) in itertools.pairwise(entries):
+            self.assertIn(next_number, (number, number + 1))
+            self.assertLessEqual(fence, next_fence)
+        # Whoever was refused had lost the lock after he last made sure, not before.
+        fences = [fence for *_, fence in entries]
+        for who, held_at, fence in Counter(self.history.path).refused.read():
+            taken_at, *_ = entries[bisect.bisect_right(fences, int(fence))]
+            self.assertLess(float(held_at), taken_at, f"{who} held a lock that others had")
+        print(f"counted to {entries[-1][1]}")
+
+
+class Programs(ProgramsCase):
+    """The server of the store has their lock."""
+
+    def setUp(self):
+        super().setUp()
+        self.start_clients("counter")
 
     def lose_a_client(self, how):
         victim, *_ = self.history.read()[-1]  # It has the lock.
@@ -236,22 +275,54 @@ class Programs(NetworkCase):
         for _ in range(2 * ROUNDS):
             for lose, how in chance.sample(faults, len(faults)):
                 lose(how)
-        self.end_clients()
-        self.show_waits()
-        self.check_history()
+        self.finish()
 
-    def check_history(self):
-        entries = [(float(when), int(number), int(fence))
-                   for _, when, number, fence in self.history.read()]
-        for (_, number, fence), (_, next_number, next_fence) in itertools.pairwise(entries):
-            self.assertIn(next_number, (number, number + 1))
-            self.assertLessEqual(fence, next_fence)
-        # Whoever was refused had lost the lock after he last made sure, not before.
-        fences = [fence for *_, fence in entries]
-        for who, held_at, fence in Counter(self.history.path).refused.read():
-            taken_at, *_ = entries[bisect.bisect_right(fences, int(fence))]
-            self.assertLess(float(held_at), taken_at, f"{who} held a lock that others had")
-        print(f"counted to {entries[-1][1]}")
+
+class ProgramsOfLockd(ProgramsCase):
+    """Their lock is at one of two further servers, which is lost."""
+
+    def setUp(self):
+        super().setUp()
+        self.members = {}  # address: (machine, lock server)
+        for place in (self.network.machine() for _ in range(2)):
+            member = self.start_member(place)
+            self.members[member.address] = place, member
+        self.wait_for_shares(*(member for _, member in self.members.values()))
+        for number in itertools.count():
+            self.start_clients(f"counter{number}")
+            address = self.eventually(self.servers_with_locks, 20, "a server has the lock")[0][0]
+            if address in self.members:
+                break
+            self.end_clients()
+            self.eventually(lambda: not self.servers_with_locks(), 20, "their leases have ended")
+        self.place, self.member = self.members.pop(address)
+
+    def servers_with_locks(self):
+        with self.server_machine:
+            servers = self.server.status()["server"]["lock_servers"]
+        return [one["address"] for one in servers if one["locks"]]
+
+    def lose_it(self, what, fault, repair):
+        (_, other), = self.members.values()
+        with self.recovery(f"their lock server {what}", self.clients):
+            fault()
+            self.wait_for_shares(other)
+        repair()
+        self.wait_for_shares(other, self.member)
+        self.go_on(self.clients)
+        self.finish()
+
+    def test_it_is_killed(self):
+        def replace():
+            self.member = self.start_member(self.place)
+        self.lose_it("is killed", self.member.kill, replace)
+
+    def test_it_stands_still(self):
+        self.lose_it("stands still", lambda: self.member.signal(signal.SIGSTOP),
+                     lambda: self.member.signal(signal.SIGCONT))
+
+    def test_it_is_cut_off(self):
+        self.lose_it("is cut off", self.place.cut, self.place.join)
 
 
 class Mounts(NetworkCase):
@@ -271,15 +342,6 @@ class Mounts(NetworkCase):
         for i in range(FILES):
             (self.mount / f"f{i}").write_text("0")
         self.wait_for_shares(*self.members)
-
-    def start_member(self, place):
-        with place:
-            return harness.LockServer(self.world, self.server, f"lockd-{place.address}",
-                                      place.address)
-
-    def wait_for_shares(self, *members):
-        with self.server_machine:
-            wait_for_shares(self.server, *members)
 
     def lose_a_member(self, what, fault, repair):
         """The first one."""

@@ -400,10 +400,12 @@ Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode
 Task<void> Machine::write_fence(Machine* self, LockName name, std::uint64_t fence) {
   Writer writer;
   writer.put(fence);
-  Task<Status> writing =
-      self->disk_->write({guarded, 8 * name.number}, SharedBytes(writer.take()),
-                         self->clerk_->membership().lease, disk::Durability::logged);
+  const lock::LeaseNumber lease = self->clerk_->membership().lease;
+  const bool is_fenced = self->world_.disk_.is_fenced(lease) && !planted(Fault::no_fence);
+  Task<Status> writing = self->disk_->write({guarded, 8 * name.number}, SharedBytes(writer.take()),
+                                            lease, disk::Durability::logged);
   const Status written = co_await writing;
+  if (written && is_fenced) self->world_.simulation_.fail("a write of a fenced lease was taken");
   if (!written && written.error().code != Errc::fenced) {
     self->world_.simulation_.fail(written.error().message());
   }
