@@ -6,6 +6,7 @@ import fcntl
 import mmap
 import os
 import random
+import signal
 import struct
 import threading
 import time
@@ -34,6 +35,19 @@ def number_at(fd, start=0):
 def take(fd, kind, command=F_OFD_SETLK):
     """The first bytes, for the open file description."""
     fcntl.fcntl(fd, command, struct.pack("hhqqi4x", kind, os.SEEK_SET, 0, 10, 0))
+
+
+def wait_for_alarm(take_lock, fd):
+    """Waits for the lock until a signal's handler ends that; whether it did."""
+    def interrupt(*_):
+        raise InterruptedError
+    signal.signal(signal.SIGALRM, interrupt)
+    signal.setitimer(signal.ITIMER_REAL, 0.2)
+    try:
+        take_lock(fd, EXCLUSIVE)
+        return False
+    except InterruptedError:
+        return True
 
 
 class Locks(harness.SharedCase):
@@ -164,6 +178,16 @@ class Locks(harness.SharedCase):
             one.do(take, mine, UNLOCK)
             third.result(5)
             third.do(take, its, UNLOCK)
+            one.do(take, mine, EXCLUSIVE | NOW)
+            one.do(take, mine, UNLOCK)
+
+    def test_a_signal_ends_the_wait_and_its_request(self):
+        for take in (fcntl.lockf, fcntl.flock):
+            (one, mine), (other, theirs) = self.worker(self.a), self.worker(self.b)
+            one.do(take, mine, EXCLUSIVE)
+            other.begin(wait_for_alarm, take, theirs)
+            self.assertTrue(other.result(5))
+            one.do(take, mine, UNLOCK)
             one.do(take, mine, EXCLUSIVE | NOW)
             one.do(take, mine, UNLOCK)
 

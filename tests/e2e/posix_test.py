@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""The same calls on a plain directory of this machine, on one mount, and on two that take turns:
-every result, error, attribute and time stamp must be the same. What POSIX and Linux's manual pages
-promise for each call, by the groups of the public conformance suites."""
+"""The same calls on a plain directory of this machine, on an embedded mount, on a served one, and
+on two that take turns: every result, error, attribute and time stamp must be the same. What POSIX
+and Linux's manual pages promise for each call, by the groups of the public conformance suites.
+"""
 import errno
 import fcntl
 import os
@@ -22,6 +23,7 @@ RDWR, RDONLY, WRONLY, CREAT, EXCL = os.O_RDWR, os.O_RDONLY, os.O_WRONLY, os.O_CR
 OWNER, MEMBER, STRANGER = 65533, 65532, 65531  # users, and their groups
 KINDS = ("file", "directory", "fifo", "block", "char", "socket", "link")
 LONG, TOO_LONG = "n" * 255, "n" * 256
+EVERY_BYTE = os.fsdecode(bytes(range(1, 256)).replace(b"/", b""))
 UTIME_NOW, UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 
 
@@ -81,7 +83,7 @@ def names_and_paths(t):
     t.symlink("loop1", "loop2")
     for path in ("none", "none/x", "file/x", "file/", "self", "self/x", "loop1/x", TOO_LONG, LONG,
                  f"{LONG}/{TOO_LONG}", "", ".", "./", "..", "file/..", path_of(4095), path_of(4096),
-                 "none/", "\xff\xfe", " ", "a\nb"):
+                 "none/", "\xff\xfe", " ", "a\nb", os.fsdecode(b"\xff\xfe"), EVERY_BYTE):
         every_path_call(t, path)
     t.list(".")
     for depth in (39, 40, 41):  # so many links are followed, and no more
@@ -846,8 +848,21 @@ OF_ONE_KERNEL = (pipes, running_programs, leases)
 
 
 class Posix(harness.SharedCase):
-    """`seconds` is for all three runs of one script."""
+    """`seconds` is for all runs of one script."""
     seconds = 120
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.embedded = cls.world.mount(cls.world.mkfs("alone"), "embedded")
+
+    @classmethod
+    def tearDownClass(cls):
+        try:
+            cls.embedded.umount()
+            cls.world.fsck(cls.world.folder / "alone")
+        finally:
+            super().tearDownClass()
 
     def told(self, script, folders):
         with Tree(folders) as tree:
@@ -855,12 +870,13 @@ class Posix(harness.SharedCase):
         return tree.said
 
     def compare(self, script):
-        """Runs the script on the host, on one mount, on both."""
+        """Runs the script on the host, on the embedded mount, on one of the others, on both."""
         host = self.world.folder / f"host-{script.__name__}" / "tree"
         host.mkdir(parents=True)
         expected = self.told(script, [host])
         different = []
-        for name, mounts in (("one mount", self.mounts[:1]), ("two mounts", self.mounts)):
+        for name, mounts in (("embedded", [self.embedded]), ("one mount", self.mounts[:1]),
+                             ("two mounts", self.mounts)):
             if len(mounts) > 1 and script in OF_ONE_KERNEL:
                 continue
             folders = [mount / self.sides[0].name / name / "tree" for mount in mounts]

@@ -8,9 +8,8 @@ import harness
 
 REPLAY_MAX = 5.0  # seconds; far more than it takes, so that only what is wrong takes longer
 MEBIBYTE = 1 << 20
-LOG = 64 * MEBIBYTE  # the default
-# The log is trimmed when half of it is used; so it is made twice as large to hold what fills one.
-LONG_LOG = 2 * LOG
+# A log is trimmed when half of it is used; so this is twice the default, to hold what fills that.
+LOG = 128 * MEBIBYTE
 
 
 class Replay(harness.Case):
@@ -50,19 +49,18 @@ class Replay(harness.Case):
     def replay_after(self, make, content, share):
         """A mount that `make(path)`s files with that content dies when this share of its log is
         used; the next one must have them."""
-        size = LONG_LOG if harness.LONG else LOG
-        store = self.world.mkfs("store", "--log-size", f"{size // MEBIBYTE}M")
+        store = self.world.mkfs("store", "--log-size", f"{LOG // MEBIBYTE}M")
         # With a usual cache its dirty blocks would be written back first.
         mount = self.world.mount(store, "m", "--cache-size", "2G")
-        made, used = self.fill(mount, int(size * share), make)
+        made, used = self.fill(mount, int(LOG * share), make)
         mount.kill()
         mount.detach()
         start = time.monotonic()
         mount = self.world.mount(store, "m")
         took = time.monotonic() - start
         replay = mount.status()["server"]["first_replay"]
-        print(f"{used >> 20} MiB of log, {sum(made)} files: usable after {took:.2f} s, of which "
-              f"the replay was {replay['took_ms'] / 1000:.2f} s ({replay['records']} records, "
+        print(f"figure: {used >> 20} MiB of log, {sum(made)} files: usable after {took:.2f} s, "
+              f"the replay took {replay['took_ms'] / 1000:.2f} s ({replay['records']} records, "
               f"{replay['blocks_written']} blocks)", flush=True)
         self.assertGreater(replay["records"], sum(made) / 2, "the log was not full")
         self.assertLess(took, REPLAY_MAX)

@@ -84,8 +84,8 @@ class Scale(harness.Case):
         costs["unlink"] = (time.monotonic() - start) / len(set(names))
         with os.scandir(whole) as listed:
             self.assertEqual(sum(1 for _ in listed), count - len(set(names)))
-        print(f"{count} entries: " + ", ".join(f"{what} {cost * 1e6:.1f} us"
-                                               for what, cost in costs.items()) +
+        print(f"figure: {count} entries: " + ", ".join(f"{what} {cost * 1e6:.1f} us"
+                                                       for what, cost in costs.items()) +
               f"; {resident(mount)} MiB resident", flush=True)
         mount.umount()
         return costs

@@ -491,9 +491,9 @@ class Snapshots(harness.Case):
             snapshot("delete", mount.path, f"s{i}")
         worker.kill()
         worker.join(20)
-        print(f"pauses with a full dirty cache: {[round(p) for p in pauses]} ms, longest write "
-              f"{longest.value * 1000:.0f} ms, {SYNCS_IN_PAUSE} syncs of the disk alone "
-              f"{[round(s) for s in syncs]} ms")
+        print(f"figure: snapshots with a full dirty cache: pauses {[round(p) for p in pauses]} ms, "
+              f"longest write {longest.value * 1000:.0f} ms, {SYNCS_IN_PAUSE} syncs of the disk "
+              f"alone {[round(s) for s in syncs]} ms")
         # What the disk needs for syncs alone is none of our doing.
         self.assertLess(sorted(pauses)[2], max(PAUSE_MAX, sorted(syncs)[2]))
 
