@@ -11,13 +11,12 @@
 #include "base/checksum.h"
 #include "base/number.h"
 #include "sim/cluster.h"
+#include "sim/posix.h"
 #include "sim/reference.h"
 
 namespace plumeria::sim::ace {
 namespace {
 
-constexpr std::uint32_t type_mask = 0170000, type_directory = 0040000, type_symlink = 0120000,
-                        type_regular = 0100000;
 constexpr const char* attribute = "user.ace";
 
 // --- Operations ----------------------------------------------------------------------------------

@@ -5,7 +5,7 @@
 
 #include "sim/ace_run.h"
 
-namespace plumeria::sim::ace {
+namespace plumeria::sim::ace::ace_test {
 namespace {
 
 using testing::IsEmpty;
@@ -55,4 +55,4 @@ INSTANTIATE_TEST_SUITE_P(
     [](const auto& param_info) { return std::string(param_info.param.name); });
 
 }  // namespace
-}  // namespace plumeria::sim::ace
+}  // namespace plumeria::sim::ace::ace_test

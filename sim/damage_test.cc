@@ -14,7 +14,7 @@
 #include "format/block.h"
 #include "sim/damaged_medium.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::damage_test {
 namespace {
 
 using namespace damaged_medium;
@@ -250,4 +250,4 @@ INSTANTIATE_TEST_SUITE_P(OfEachKind, DamageTest,
                          });
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::damage_test

@@ -9,7 +9,7 @@
 #include "format/layout.h"
 #include "format/log_chunk.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::disk_test {
 namespace {
 
 using disk::Durability;
@@ -278,4 +278,4 @@ TEST_F(SimDiskTest, ExtentsAndSegmentsAreListed) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::disk_test

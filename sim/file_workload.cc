@@ -17,11 +17,11 @@ constexpr std::uint64_t record_size = 64;
 constexpr std::uint64_t appends_max = 150;
 constexpr int clients_per_mount = 3;
 
-enum class Kind { plain, mapped, list };
+enum class FileKind { plain, mapped, list };
 
 struct FileShape {
   std::string name;
-  Kind kind = Kind::plain;
+  FileKind kind = FileKind::plain;
   std::uint64_t base = 0;  // bytes before the first cell, a hole
 };
 
@@ -43,11 +43,11 @@ std::optional<std::uint64_t> number_in(ByteView bytes) {
 class FileWorkload final : public Workload {
  public:
   FileWorkload(Cluster& cluster, RandomStream random) : Workload(cluster, random) {
-    files_ = {{"inline", Kind::plain, 0},
-              {"small", Kind::plain, 2048},
-              {"large", Kind::plain, 60 * 1024},
-              {"mapped", Kind::mapped, 0},
-              {"list", Kind::list, 0}};
+    files_ = {{"inline", FileKind::plain, 0},
+              {"small", FileKind::plain, 2048},
+              {"large", FileKind::plain, 60 * 1024},
+              {"mapped", FileKind::mapped, 0},
+              {"list", FileKind::list, 0}};
     uses_.resize(cluster.mounts(), std::vector<Use>(files_.size()));
     histories_.resize(files_.size());
   }
@@ -83,7 +83,7 @@ class FileWorkload final : public Workload {
  private:
   std::string check_whole(std::size_t file) const {
     // A disk that fails takes what it likes; the list is one value anyway.
-    if (disk_has_failed_ || files_[file].kind == Kind::list) return "";
+    if (disk_has_failed_ || files_[file].kind == FileKind::list) return "";
     const std::string& name = files_[file].name;
     auto history = recorder_.with_losses(histories_[file], absl::StrCat(name, "/"));
     return verdict(check_file(cells, std::move(history)), name);
@@ -120,7 +120,7 @@ class FileWorkload final : public Workload {
     OpenFlags flags;
     flags.writable = flags.create = true;
     CO_TRY(const Descriptor descriptor, co_await kernel.open(shape.name, flags, 0644));
-    if (shape.kind == Kind::mapped) {
+    if (shape.kind == FileKind::mapped) {
       CO_TRY_STATUS(co_await kernel.ftruncate(descriptor, cells * cell_size));
     }
     CO_TRY_STATUS(co_await kernel.fsync(descriptor));
@@ -142,7 +142,7 @@ class FileWorkload final : public Workload {
     Kernel& kernel = cluster_.kernel(client->mount);
     OpenFlags flags;
     flags.writable = random_.chance(2, 3);
-    flags.append = flags.writable && shape.kind == Kind::list;
+    flags.append = flags.writable && shape.kind == FileKind::list;
     client->doing = absl::StrCat("open ", shape.name);
     auto descriptor = co_await kernel.open(shape.name, flags, 0);
     if (!descriptor) {
@@ -180,8 +180,8 @@ class FileWorkload final : public Workload {
     const FileShape& shape = files_[file];
     const std::uint64_t what = random_.below(10);
     if (what == 0) co_return co_await sync_file(client, file, descriptor);
-    if (shape.kind == Kind::list) co_return co_await append_record(client, file, descriptor);
-    if (shape.kind == Kind::mapped) co_return co_await store_cell(client, file, descriptor);
+    if (shape.kind == FileKind::list) co_return co_await append_record(client, file, descriptor);
+    if (shape.kind == FileKind::mapped) co_return co_await store_cell(client, file, descriptor);
     if (what == 1) co_return co_await truncate_file(client, file, descriptor);
     co_return co_await write_cells(client, file, descriptor);
   }
@@ -281,7 +281,7 @@ class FileWorkload final : public Workload {
 
   Task<bool> look(std::size_t mount, std::size_t file, Descriptor descriptor) {
     const FileShape& shape = files_[file];
-    if (shape.kind == Kind::list) co_return co_await read_list(mount, file, descriptor);
+    if (shape.kind == FileKind::list) co_return co_await read_list(mount, file, descriptor);
     if (random_.chance(1, 4)) co_return co_await look_at_size(mount, file, descriptor);
     const std::uint64_t first = random_.below(cells);
     const std::uint64_t count = random_.between(1, cells - first);
@@ -292,7 +292,7 @@ class FileWorkload final : public Workload {
     const Duration begin = cluster_.simulation().now();
     auto attributes = co_await cluster_.kernel(mount).fstat(descriptor);
     if (!attributes) co_return false;
-    if (files_[file].kind == Kind::plain) {
+    if (files_[file].kind == FileKind::plain) {
       recorder_.seen(size_key(files_[file]), identity(mount), Action::read, attributes->size,
                      begin);
       seen_whole(
@@ -366,7 +366,7 @@ class FileWorkload final : public Workload {
       co_return;
     }
     bool fine = co_await self->look_at_size(mount, file, *descriptor);
-    if (self->files_[file].kind == Kind::list) {
+    if (self->files_[file].kind == FileKind::list) {
       fine = co_await self->read_list(mount, file, *descriptor) && fine;
     } else {
       fine = co_await self->read_cells(mount, file, *descriptor, 0, cells) && fine;

@@ -4,7 +4,7 @@
 
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::full_disk_test {
 namespace {
 
 constexpr std::uint32_t record_size = 256u << 10;
@@ -55,4 +55,4 @@ TEST(FullDiskTest, AWriteUnderARevokeIsRefusedOrKept) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::full_disk_test

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace plumeria::sim {
+namespace plumeria::sim::history_test {
 namespace {
 
 Operation op(std::uint32_t mount, Action action, std::uint64_t argument, int called, int returned) {
@@ -129,4 +129,4 @@ TEST(HistoryTest, LongHistoriesOfFewClientsAreChecked) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::history_test

@@ -3,7 +3,7 @@
 
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::keep_test {
 namespace {
 
 constexpr Duration retries = 12s;  // in which what nobody keeps is reclaimed
@@ -85,4 +85,4 @@ TEST_P(KeepTest, WhatIsNotKeptIsGone) {
 INSTANTIATE_TEST_SUITE_P(RemovedByMount, KeepTest, testing::Values(0, 1));
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::keep_test

@@ -5,13 +5,10 @@
 #include <algorithm>
 
 #include "sim/kernel_model.h"
+#include "sim/posix.h"
 
 namespace plumeria::sim {
-namespace {
-
-constexpr std::uint32_t rename_exchange = 2;
-
-}  // namespace
+namespace {}  // namespace
 
 // --- Names ---------------------------------------------------------------------------------------
 

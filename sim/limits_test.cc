@@ -7,7 +7,7 @@
 #include "format/inode.h"
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::limits_test {
 namespace {
 
 class LimitsTest : public testing::Test {
@@ -69,4 +69,4 @@ TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::limits_test

@@ -5,7 +5,7 @@
 
 #include "lock/name.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::lock_order_test {
 namespace {
 
 using lock::LockClass;
@@ -72,4 +72,4 @@ TEST_F(LockOrderTest, ASharedLockAllowsNoChange) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::lock_order_test

@@ -12,7 +12,7 @@
 #include "format/superblock.h"
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::logged_data_test {
 namespace {
 
 using testing::IsEmpty;
@@ -441,4 +441,4 @@ INSTANTIATE_TEST_SUITE_P(
     [](const auto& param_info) { return std::string(param_info.param.name); });
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::logged_data_test

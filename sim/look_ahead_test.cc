@@ -5,7 +5,7 @@
 #include "sim/cluster.h"
 #include "sim/write_file.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::look_ahead_test {
 namespace {
 
 Task<Status> make_files(Kernel* kernel, std::uint64_t count) {
@@ -97,4 +97,4 @@ TEST(LookAheadTest, AMountThatEndsDoesNotWaitForWhatItFetches) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::look_ahead_test

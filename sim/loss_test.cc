@@ -7,7 +7,7 @@
 
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::loss_test {
 namespace {
 
 constexpr Duration limit = 100s;
@@ -334,4 +334,4 @@ INSTANTIATE_TEST_SUITE_P(Sizes, LostExtensionTest,
                                          100'000));  // in a segment
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::loss_test

@@ -12,14 +12,8 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr int clients_per_mount = 3;
-constexpr std::uint64_t directories = 2, names = 5;
-
-std::uint64_t identity_of(const Attributes& attributes) {
-  const std::uint64_t pair[2] = {raw(attributes.inode), attributes.generation};
-  return (checksum(std::as_bytes(std::span(pair))) >> 1) |
-         1;  // Neither 0 nor a name of something unseen.
-}
+constexpr int name_clients_per_mount = 3;
+constexpr std::uint64_t directories = 2, all_names = 5;
 
 class NameWorkload final : public Workload {
  public:
@@ -33,14 +27,14 @@ class NameWorkload final : public Workload {
   }
 
   void start_clients(std::size_t mount) override {
-    for (int i = 0; i < clients_per_mount; ++i) spawn_client(mount, client);
+    for (int i = 0; i < name_clients_per_mount; ++i) spawn_client(mount, client);
   }
 
   std::string verify() override {
     for (std::size_t mount = 0; mount < cluster_.mounts(); ++mount) {
       for (std::uint64_t i = 0; i < directories; ++i) {
         (void)cluster_.run(mount, list(this, mount, absl::StrCat("dir", i)));
-        for (std::uint64_t j = 0; j < names; ++j) {
+        for (std::uint64_t j = 0; j < all_names; ++j) {
           (void)cluster_.run(mount, look_at(this, mount, path_of(i, j)));
         }
       }
@@ -60,8 +54,8 @@ class NameWorkload final : public Workload {
     return verdict(check_names(recorder_.with_losses(history_, "dir")), "all names");
   }
   static std::uint64_t number_of(const std::string& path) {
-    for (std::uint64_t i = 0; i < directories * names; ++i) {
-      if (path_of(i / names, i % names) == path) return i;
+    for (std::uint64_t i = 0; i < directories * all_names; ++i) {
+      if (path_of(i / all_names, i % all_names) == path) return i;
     }
     CHECK(false);
     return 0;
@@ -107,7 +101,9 @@ class NameWorkload final : public Workload {
   static std::string path_of(std::uint64_t directory, std::uint64_t name) {
     return absl::StrCat("dir", directory, "/", name_of(name));
   }
-  std::string random_path() { return path_of(random_.below(directories), random_.below(names)); }
+  std::string random_path() {
+    return path_of(random_.below(directories), random_.below(all_names));
+  }
 
   static Task<Status> make_directories(NameWorkload* self) {
     Kernel& kernel = self->cluster_.kernel(0);
@@ -255,7 +251,7 @@ class NameWorkload final : public Workload {
     if (!listed) co_return;
     std::map<std::string, int> found;
     for (const ListedName& entry : *listed) ++found[absl::StrCat(directory, "/", entry.name)];
-    for (std::uint64_t j = 0; j < names; ++j) {
+    for (std::uint64_t j = 0; j < all_names; ++j) {
       const std::string path = absl::StrCat(directory, "/", name_of(j));
       const Action action = found.contains(path) ? Action::present : Action::absent;
       self->recorder_.seen(path, self->identity(mount), action, 0, begin);

@@ -5,7 +5,7 @@
 
 #include "sim/cluster.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::nameless_test {
 namespace {
 
 using testing::IsEmpty;
@@ -92,4 +92,4 @@ TEST_F(NamelessTest, GoesWhenItsMountDies) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::nameless_test

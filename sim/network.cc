@@ -10,7 +10,7 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr std::uint64_t million = 1'000'000;
+constexpr std::uint64_t per_million = 1'000'000;
 
 }  // namespace
 
@@ -87,23 +87,23 @@ void SimNetwork::transmit(std::uint64_t number, End to, Message message) {
   Connection& connection = found->second;
   ++count_.sent;
   count_.bytes += message.bytes.size();
-  if (random_.chance(options_.connection_broken, million)) {
+  if (random_.chance(options_.connection_broken, per_million)) {
     ++count_.lost;
     return break_connection(number, options_.break_notice_max);
   }
-  if (random_.chance(options_.lost, million)) {
+  if (random_.chance(options_.lost, per_million)) {
     ++count_.lost;
     return;
   }
-  if (random_.chance(options_.doubled, million)) {
+  if (random_.chance(options_.doubled, per_million)) {
     ++count_.doubled;
     put_under_way(number, to, message, simulation_.now() + delay() * 3);
   }
   Duration arrival = simulation_.now() + delay();
-  if (random_.chance(options_.delayed_long, million)) {
+  if (random_.chance(options_.delayed_long, per_million)) {
     ++count_.reordered;
     arrival += random_.between(Duration{0}, options_.long_delay_max);
-  } else if (random_.chance(options_.reordered, million)) {
+  } else if (random_.chance(options_.reordered, per_million)) {
     ++count_.reordered;
     arrival += random_.between(Duration{0}, options_.delay_max * 10);
   } else {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-namespace plumeria::sim {
+namespace plumeria::sim::network_test {
 namespace {
 
 using net::Channel;
@@ -172,4 +172,4 @@ TEST_F(SimNetworkTest, TooLongAMessageIsABrokenPromise) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::network_test

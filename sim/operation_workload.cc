@@ -18,17 +18,12 @@ namespace {
 
 using Kind = TreeCall::Kind;
 
-constexpr int clients_per_mount = 2;
+constexpr int operation_clients_per_mount = 2;
 // Calls come in bursts: so many of them meet, and few are to be judged.
 constexpr Duration burst = 100ms, burst_every = 1s;
 // A file's own number stands at its start. Nobody makes a file shorter than that, or a hole there.
 constexpr std::uint64_t kept_size = 4096, size_max = 200'000;
 constexpr const char* attribute_name = "user.value";
-
-std::uint64_t identity_of(const Attributes& attributes) {
-  const std::uint64_t pair[2] = {raw(attributes.inode), attributes.generation};
-  return (checksum(std::as_bytes(std::span(pair))) >> 1) | 1;
-}
 
 TreeType type_of(std::uint32_t mode) {
   if (S_ISDIR(mode)) return TreeType::directory;
@@ -63,7 +58,7 @@ class OperationWorkload final : public Workload {
   }
 
   void start_clients(std::size_t mount) override {
-    for (int i = 0; i < clients_per_mount; ++i) spawn_client(mount, client);
+    for (int i = 0; i < operation_clients_per_mount; ++i) spawn_client(mount, client);
   }
 
   std::string verify() override {

@@ -12,7 +12,7 @@
 #include "sim/cluster.h"
 #include "sim/tree_run.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::power_cut_test {
 namespace {
 
 using testing::AnyOf;
@@ -31,7 +31,7 @@ OpenFlags to_write(bool create) {
   return flags;
 }
 
-Task<Status> write_file(Kernel* kernel, std::string path, Bytes content) {
+Task<Status> write_new_file(Kernel* kernel, std::string path, Bytes content) {
   CO_TRY(const Descriptor file, co_await kernel->open(path, to_write(true), 0644));
   CO_TRY(const std::uint64_t written, co_await kernel->pwrite(file, 0, std::move(content)));
   CHECK(written > 0);
@@ -42,10 +42,10 @@ Task<Status> write_file(Kernel* kernel, std::string path, Bytes content) {
 Task<Status> make_tree(Kernel* kernel) {
   CO_TRY_STATUS(co_await kernel->mkdir("a", 0755));
   CO_TRY_STATUS(co_await kernel->mkdir("b", 0755));
-  CO_TRY_STATUS(co_await write_file(kernel, "a/small", filled(1000, 1)));
-  CO_TRY_STATUS(co_await write_file(kernel, "a/middle", filled(30'000, 2)));
-  CO_TRY_STATUS(co_await write_file(kernel, "b/large", filled(150'000, 3)));
-  CO_TRY_STATUS(co_await write_file(kernel, "b/described", filled(10, 6)));
+  CO_TRY_STATUS(co_await write_new_file(kernel, "a/small", filled(1000, 1)));
+  CO_TRY_STATUS(co_await write_new_file(kernel, "a/middle", filled(30'000, 2)));
+  CO_TRY_STATUS(co_await write_new_file(kernel, "b/large", filled(150'000, 3)));
+  CO_TRY_STATUS(co_await write_new_file(kernel, "b/described", filled(10, 6)));
   CO_TRY_STATUS(co_await kernel->setxattr("b/described", "user.x", filled(2000, 7), 0));
   co_return co_await kernel->sync();
 }
@@ -76,7 +76,7 @@ Task<Status> truncate_file(Kernel* kernel) {
 }
 // From its inode to small blocks.
 Task<Status> outgrow_inode(Kernel* kernel) {
-  return write_file(kernel, "a/small", filled(10'000, 8));
+  return write_new_file(kernel, "a/small", filled(10'000, 8));
 }
 Task<Status> append_to_file(Kernel* kernel) {
   OpenFlags flags = to_write(false);
@@ -325,7 +325,7 @@ TEST_F(NewPieceTest, IsInUseOrNotAfterAPowerCutAtAnyChange) {
     if (round % 2 == 0) cluster.crash_mount(1);
     cluster.wait_until_all_up(limit);
     EXPECT_THAT(tree(cluster, 1), AnyOf(result ? after_ : before_, after_));
-    EXPECT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "next", filled(10'000, 9))));
+    EXPECT_TRUE(cluster.run(0, write_new_file(&cluster.kernel(0), "next", filled(10'000, 9))));
     expect_clean(cluster);
   }
   EXPECT_FALSE(cut) << "the operation never ends";
@@ -347,4 +347,4 @@ INSTANTIATE_TEST_SUITE_P(
     [](const auto& param_info) { return std::string(param_info.param.name); });
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::power_cut_test

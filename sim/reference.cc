@@ -8,6 +8,7 @@
 #include "base/number.h"
 #include "format/xattrs.h"
 #include "fs/acl.h"
+#include "sim/posix.h"
 
 namespace plumeria::sim {
 namespace {
@@ -16,10 +17,7 @@ using fs::Attributes;
 using fs::Covered;
 using fs::InodeNumber;
 
-constexpr std::uint32_t type_mask = 0170000, type_directory = 0040000, type_regular = 0100000,
-                        type_symlink = 0120000, type_character = 0020000;
 constexpr std::uint32_t set_gid = 02000, set_uid = 04000, group_execute = 010;
-constexpr std::uint32_t rename_no_replace = 1, rename_exchange = 2, rename_whiteout = 4;
 constexpr WallTime now{0};
 const std::string access_list(fs::access_acl_name), default_list(fs::default_acl_name);
 

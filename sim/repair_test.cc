@@ -19,7 +19,7 @@
 #include "check/check.h"
 #include "sim/damaged_medium.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::repair_test {
 namespace {
 
 using namespace damaged_medium;
@@ -499,4 +499,4 @@ TEST_F(WorseDamageTest, PowerCutsMakeNothingWorse) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::repair_test

@@ -8,7 +8,7 @@
 #include "sim/cluster.h"
 #include "sim/write_file.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::reuse_test {
 namespace {
 
 using testing::IsEmpty;
@@ -129,4 +129,4 @@ TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnPieceAlone) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::reuse_test

@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace plumeria::sim {
+namespace plumeria::sim::run_test {
 namespace {
 
 using testing::IsEmpty;
@@ -45,4 +45,4 @@ INSTANTIATE_TEST_SUITE_P(Workloads, RunTest,
                          });
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::run_test

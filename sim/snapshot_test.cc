@@ -10,7 +10,7 @@
 #include "sim/tree_run.h"
 #include "sim/write_file.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::snapshot_test {
 namespace {
 
 using testing::AnyOf;
@@ -257,4 +257,4 @@ INSTANTIATE_TEST_SUITE_P(Stores, SnapshotTest, testing::Values(true, false),
                          });
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::snapshot_test

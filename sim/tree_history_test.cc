@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::sim {
+namespace plumeria::sim::tree_history_test {
 namespace {
 
 using Kind = TreeCall::Kind;
@@ -136,4 +136,4 @@ TEST(TreeHistoryTest, AMountThatIsLostTakesItsLastCallsWithIt) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::tree_history_test

@@ -12,14 +12,12 @@
 #include "base/number.h"
 #include "base/rare.h"
 #include "fs/acl.h"
+#include "sim/posix.h"
 #include "sim/reference.h"
 #include "sim/snapshot_look.h"
 
 namespace plumeria::sim {
 namespace {
-
-constexpr std::uint32_t type_mask = 0170000, type_directory = 0040000, type_symlink = 0120000,
-                        type_regular = 0100000;
 
 enum class Do {
   make_file,

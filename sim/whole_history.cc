@@ -13,7 +13,7 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr std::uint64_t steps_max = 1'000'000;
+constexpr std::uint64_t whole_steps_max = 1'000'000;
 
 // Mounts of which the history tells that they lost something: only of them anything before a change
 // need be remembered.
@@ -241,12 +241,12 @@ struct NameModel {
 
 CheckResult check_file(std::uint64_t cells, std::vector<FileOperation> operations) {
   FileModel model{cells, losers_of(operations)};
-  return OrderSearch<FileModel>(std::move(model), std::move(operations), steps_max).run();
+  return OrderSearch<FileModel>(std::move(model), std::move(operations), whole_steps_max).run();
 }
 
 CheckResult check_names(std::vector<NameOperation> operations) {
   NameModel model{losers_of(operations)};
-  return OrderSearch<NameModel>(std::move(model), std::move(operations), steps_max).run();
+  return OrderSearch<NameModel>(std::move(model), std::move(operations), whole_steps_max).run();
 }
 
 }  // namespace plumeria::sim

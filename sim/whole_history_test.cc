@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::sim {
+namespace plumeria::sim::whole_history_test {
 namespace {
 
 using File = FileOperation::Kind;
@@ -173,4 +173,4 @@ TEST(WholeHistoryTest, AMountThatIsLostLeavesAnyOfItsContentsSinceTheLastThatWas
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::whole_history_test

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/checksum.h"
 #include "base/rare.h"
 
 namespace plumeria::sim {
@@ -177,6 +178,11 @@ void Workload::violate(std::string what) {
   if (violation_.empty()) {
     violation_ = absl::StrCat("at ", cluster_.simulation().now() / 1us, " us: ", what);
   }
+}
+
+std::uint64_t identity_of(const Attributes& attributes) {
+  const std::uint64_t pair[2] = {raw(attributes.inode), attributes.generation};
+  return (checksum(std::as_bytes(std::span(pair))) >> 1) | 1;
 }
 
 }  // namespace plumeria::sim

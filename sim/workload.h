@@ -173,4 +173,7 @@ std::unique_ptr<Workload> make_name_workload(Cluster& cluster, RandomStream rand
 // Every operation on names, attributes and space, in one small tree.
 std::unique_ptr<Workload> make_operation_workload(Cluster& cluster, RandomStream random);
 
+// What histories call the file that has these: neither 0 nor a name of something unseen.
+std::uint64_t identity_of(const Attributes& attributes);
+
 }  // namespace plumeria::sim

@@ -14,7 +14,7 @@
 namespace plumeria::sim {
 namespace {
 
-constexpr std::int64_t million = 1'000'000;
+constexpr std::int64_t parts_of_rate = 1'000'000;
 // 2026-01-01 00:00:00 UTC: what a wall clock without skew shows at the start.
 constexpr std::int64_t wall_start = 1'767'225'600ll * 1'000'000'000ll;
 
@@ -80,15 +80,17 @@ Node::Node(Simulation& simulation, std::string name, std::uint64_t index, Skew s
 Node::~Node() = default;
 
 std::int64_t Node::local_elapsed() const {
-  const std::int64_t elapsed = simulation_.now().count(), rate = million + skew_.drift_ppm;
-  return elapsed / million * rate + elapsed % million * rate / million;  // without an overflow
+  const std::int64_t elapsed = simulation_.now().count(), rate = parts_of_rate + skew_.drift_ppm;
+  return elapsed / parts_of_rate * rate +
+         elapsed % parts_of_rate * rate / parts_of_rate;  // without an overflow
 }
 
 Duration Node::true_elapsed(TimePoint when) const {
   const auto local = static_cast<__int128>((when.time_since_epoch() - skew_.boot_offset).count());
   if (local <= 0) return Duration{0};
-  const __int128 rate = million + skew_.drift_ppm;
-  return Duration(static_cast<Duration::rep>((local * million + rate - 1) / rate));  // Never early.
+  const __int128 rate = parts_of_rate + skew_.drift_ppm;
+  return Duration(
+      static_cast<Duration::rep>((local * parts_of_rate + rate - 1) / rate));  // Never early.
 }
 
 TimePoint Node::NodeClock::now() const {

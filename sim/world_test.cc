@@ -13,7 +13,7 @@
 #include "base/errand.h"
 #include "sim/which_run.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::world_test {
 namespace {
 
 using testing::ElementsAre;
@@ -203,4 +203,4 @@ TEST(NodeTest, TryRunTellsOfACrash) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::world_test

@@ -7,7 +7,7 @@
 #include "sim/cluster.h"
 #include "sim/write_file.h"
 
-namespace plumeria::sim {
+namespace plumeria::sim::write_back_test {
 namespace {
 
 constexpr std::uint64_t files = 3000;
@@ -242,4 +242,4 @@ TEST(WriteBackTest, ATruncationIsKeptThoughTheFileIsClosedMeanwhile) {
 }
 
 }  // namespace
-}  // namespace plumeria::sim
+}  // namespace plumeria::sim::write_back_test

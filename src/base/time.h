@@ -25,4 +25,9 @@ using TimePoint = BootClock::time_point;
 
 enum class WallTime : std::int64_t {};
 
+// For reports; rounded towards zero.
+constexpr std::int64_t whole_milliseconds(Duration duration) {
+  return std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
+}
+
 }  // namespace plumeria

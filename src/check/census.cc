@@ -6,14 +6,14 @@
 #include <algorithm>
 #include <string>
 
+#include "check/store_reader.h"
+
 namespace plumeria::check {
 namespace {
 
 using format::BlockId;
 using format::OrphanKind;
 using format::Unit;
-
-constexpr std::uint64_t root_inode = 1;
 
 std::string name_of(Unit unit, std::uint64_t number) {
   switch (unit) {
@@ -25,10 +25,6 @@ std::string name_of(Unit unit, std::uint64_t number) {
       return absl::StrCat("small block ", number);
   }
   return "";
-}
-
-std::string segment_name(std::uint64_t segment) {
-  return absl::StrCat("data segment ", absl::Hex(segment));
 }
 
 }  // namespace

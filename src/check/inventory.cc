@@ -20,10 +20,6 @@ using format::Unit;
 constexpr std::uint64_t version_max = 1ull << 56;  // no store lives so long
 constexpr std::uint64_t attempts_max = 10'000;     // to find one wrong bit: some minutes
 
-std::string segment_name(std::uint64_t segment) {
-  return absl::StrCat("data segment ", absl::Hex(segment));
-}
-
 // Also of a type that there is, and of a number that is used.
 Status check_inode(ByteView block, std::uint64_t number) {
   TRY_STATUS(format::check_inode(block, number));

@@ -32,8 +32,6 @@
 
 namespace plumeria::check {
 
-constexpr std::uint64_t root_inode = 1;
-
 // The version that a block tells. 0 if it tells none, or one that can only come from damage: then
 // whatever is above it would leave no room for later ones.
 std::uint64_t claimed_version(ByteView block);

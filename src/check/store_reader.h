@@ -5,9 +5,11 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
+#include <absl/strings/str_cat.h>
 
 #include <cstdint>
 #include <map>
+#include <string>
 #include <vector>
 
 #include "base/bytes.h"
@@ -19,6 +21,13 @@
 #include "format/geometry.h"
 
 namespace plumeria::check {
+
+constexpr std::uint64_t root_inode = 1;
+
+// As reports call it.
+inline std::string segment_name(std::uint64_t segment) {
+  return absl::StrCat("data segment ", absl::Hex(segment));
+}
 
 class StoreReader {
  public:

@@ -22,7 +22,7 @@ constexpr std::uint64_t quick_files = 400, quick_size = 16u << 20;
 constexpr std::uint64_t threads_max = 1024, files_max = 100'000'000;
 constexpr std::uint64_t size_min = 1u << 20, size_max = 1ull << 44;
 
-struct Arguments {
+struct BenchArguments {
   std::string directory;
   std::optional<std::uint64_t> files, size;
   std::uint64_t threads = 1;
@@ -62,7 +62,7 @@ class Watch {
   bool ended_ = false;
 };
 
-Exit run(const Arguments& arguments) {
+Exit run_bench(const BenchArguments& arguments) {
   auto path = directory_path(arguments.directory);
   if (!path) return complain(path.error());
   os::BenchPlan plan;
@@ -83,7 +83,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_bench(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<BenchArguments>();
   CLI::App* command = app.add_subcommand(
       "bench", "Measure a directory of any file system, or the lock service (bench lock)");
   command->footer(
@@ -115,7 +115,7 @@ void add_bench(CLI::App& app, Exit& exit) {
   command->callback([arguments, command, &exit] {
     if (!command->get_subcommands().empty()) return;
     if (arguments->directory.empty()) throw CLI::RequiredError("DIR");
-    exit = run(*arguments);
+    exit = run_bench(*arguments);
   });
 }
 

@@ -25,10 +25,10 @@ namespace plumeria::cli {
 namespace {
 
 constexpr const char* table = "plumeria bench";
-constexpr Duration join_patience = 10s;
+constexpr Duration bench_join_patience = 10s;
 constexpr int together = 256;  // requests on their way in the pipelined part
 
-struct Arguments {
+struct BenchLockArguments {
   std::string store;
   std::uint64_t count = 20'000;
   bool json = false;
@@ -92,7 +92,7 @@ class Client final : public clerk::RevokeHandler {
   }
 
   Task<Status> join() {
-    Task<Result<clerk::Membership>> joining = clerk_.join(join_patience);
+    Task<Result<clerk::Membership>> joining = clerk_.join(bench_join_patience);
     const Result<clerk::Membership> joined = co_await joining;
     if (!joined) co_return fail(joined.error());
     co_return Status{};
@@ -123,7 +123,7 @@ class Client final : public clerk::RevokeHandler {
   clerk::Clerk clerk_;
 };
 
-Task<Status> use(clerk::Clerk& clerk, lock::LockName name) {
+Task<Status> use_once(clerk::Clerk& clerk, lock::LockName name) {
   Task<Result<clerk::Pin>> acquiring = clerk.acquire(name, lock::Mode::exclusive);
   const Result<clerk::Pin> pin = co_await acquiring;
   if (!pin) co_return fail(pin.error());
@@ -132,7 +132,7 @@ Task<Status> use(clerk::Clerk& clerk, lock::LockName name) {
 
 class Bench {
  public:
-  Bench(const Arguments& arguments, std::string address)
+  Bench(const BenchLockArguments& arguments, std::string address)
       : count_(arguments.count),
         address_(std::move(address)),
         run_(absl::StrCat(os::process_id(), "-", raw(runtime_.executor.wall()), "-")),
@@ -170,7 +170,7 @@ class Bench {
     Status status = co_await joining;
     const lock::LockName lock = client.lock(std::move(name));
     while (status) {
-      Task<Status> using_it = use(client.clerk(), lock);
+      Task<Status> using_it = use_once(client.clerk(), lock);
       status = co_await using_it;
       co_await yield_to(executor);
     }
@@ -178,12 +178,12 @@ class Bench {
 
   Task<Result<Part>> sticky() {
     const lock::LockName name = client_.lock(run_ + "sticky");
-    Task<Status> first = use(client_.clerk(), name);
+    Task<Status> first = use_once(client_.clerk(), name);
     CO_TRY_STATUS(co_await first);
     const std::uint64_t times_more = 100;
     const Times times(runtime_.executor);
     for (std::uint64_t i = 0; i < times_more * count_; ++i) {
-      Task<Status> again = use(client_.clerk(), name);
+      Task<Status> again = use_once(client_.clerk(), name);
       CO_TRY_STATUS(co_await again);
       if (i % 1024 == 0) co_await yield_to(runtime_.executor);  // The lease wants to be renewed.
     }
@@ -195,7 +195,7 @@ class Bench {
     for (std::uint64_t i = 0; i < count_; ++i) {
       const lock::LockName name = client_.lock(absl::StrCat(run_, i));
       times.begin();
-      Task<Status> using_it = use(client_.clerk(), name);
+      Task<Status> using_it = use_once(client_.clerk(), name);
       CO_TRY_STATUS(co_await using_it);
       times.end();
     }
@@ -206,7 +206,7 @@ class Bench {
                              Event* changed, Status* result) {
     while (*next < until && *result) {
       const lock::LockName name = bench->client_.lock(absl::StrCat(bench->run_, (*next)++));
-      Task<Status> using_it = use(bench->client_.clerk(), name);
+      Task<Status> using_it = use_once(bench->client_.clerk(), name);
       const Status used = co_await using_it;
       if (!used) *result = used;
     }
@@ -241,7 +241,7 @@ class Bench {
       const bool is_elsewhere = client_.clerk().held(lock) == lock::Mode::none;
       if (is_elsewhere && ++handed == first) times.emplace(runtime_.executor);
       if (times) times->begin();
-      Task<Status> using_it = use(client_.clerk(), lock);
+      Task<Status> using_it = use_once(client_.clerk(), lock);
       CO_TRY_STATUS(co_await using_it);
       if (is_elsewhere && times) times->end();
       co_await yield_to(runtime_.executor);
@@ -277,7 +277,7 @@ nlohmann::json json_of(const std::vector<Part>& parts) {
   return {{"parts", std::move(all)}};
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_bench_lock(const BenchLockArguments& arguments) {
   const auto address = lock_store(arguments.store);
   if (!address) return complain(address.error());
   std::vector<Part> parts;
@@ -298,7 +298,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_bench_lock(CLI::App& bench, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<BenchLockArguments>();
   auto contended = std::make_shared<std::string>();
   CLI::App* command =
       bench.add_subcommand("lock", "Measure the locks of programs, beside a bare TCP round trip");
@@ -318,7 +318,7 @@ void add_bench_lock(CLI::App& bench, Exit& exit) {
   command->add_option("--contend", *contended)->group("");  // the second process
   command->callback([arguments, contended, &exit] {
     if (!contended->empty()) return Bench::contend(arguments->store, *contended);
-    exit = run(*arguments);
+    exit = run_bench_lock(*arguments);
   });
 }
 

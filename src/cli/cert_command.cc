@@ -11,7 +11,7 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct CertArguments {
   std::string authority, folder, machine;
   std::vector<std::string> names;
   int days = 0;
@@ -45,7 +45,7 @@ void add_cert(CLI::App& app, Exit& exit) {
       "--tls.\n" +
       exit_codes());
 
-  auto init = std::make_shared<Arguments>();
+  auto init = std::make_shared<CertArguments>();
   CLI::App* make = command->add_subcommand("init", "Make an authority");
   make->footer("  plumeria cert init ca\n" + exit_codes());
   make->add_option("FOLDER", init->authority, "to be made")->required()->type_name("");
@@ -55,7 +55,7 @@ void add_cert(CLI::App& app, Exit& exit) {
                   absl::StrCat("made ", init->authority, "; whoever has ca.key lets people in"));
   });
 
-  auto issue = std::make_shared<Arguments>();
+  auto issue = std::make_shared<CertArguments>();
   CLI::App* sign = command->add_subcommand("issue", "Make the certificate of one machine");
   sign->footer("  plumeria cert issue ca disk1.tls disk1 192.0.2.1\n" + exit_codes());
   sign->add_option("AUTHORITY", issue->authority, "the folder that init made")

@@ -22,14 +22,14 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct FsckArguments {
   std::string store, snapshot;
   std::size_t findings_max = 200;
   bool repair = false;
 };
 
 constexpr Duration progress_interval = 250ms;
-constexpr Duration patience = 30s;  // with the server of a snapshot's store
+constexpr Duration server_patience = 30s;  // with the server of a snapshot's store
 
 // Shows on a terminal how far it is, in one line that is written over and goes before any other.
 class Progress final : public check::Observer {
@@ -75,7 +75,7 @@ std::string summary(const check::Report& report) {
 }
 
 // Checks, and prints what is found.
-Result<check::Report> check_and_print(Runtime& runtime, const Arguments& arguments,
+Result<check::Report> check_and_print(Runtime& runtime, const FsckArguments& arguments,
                                       disk::VirtualDisk& disk, const std::string& half_damaged,
                                       Progress& progress) {
   check::Options options;
@@ -99,7 +99,7 @@ std::string verdict(const check::Report& report) {
 }
 
 // `what` is its name. Nothing is being changed, so it can end anywhere.
-Exit check_disk(Runtime& runtime, const Arguments& arguments, disk::VirtualDisk& disk,
+Exit check_disk(Runtime& runtime, const FsckArguments& arguments, disk::VirtualDisk& disk,
                 const std::string& half_damaged, const std::string& what) {
   Progress progress(runtime.executor);
   runtime.on_signal([&progress](int) {
@@ -114,14 +114,14 @@ Exit check_disk(Runtime& runtime, const Arguments& arguments, disk::VirtualDisk&
   return report->is_clean() ? Exit::ok : Exit::damaged;
 }
 
-Exit run_check(Runtime& runtime, const Arguments& arguments, const std::string& path) {
+Exit run_check(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
   auto store = open_store(runtime, path, /*read_only=*/true);
   if (!store) return complain(store.error());
   return check_disk(runtime, arguments, *store->disk, store->disk->half_damaged(), path);
 }
 
 // The store may be in use meanwhile.
-Exit run_check_of_snapshot(Runtime& runtime, const Arguments& arguments) {
+Exit run_check_of_snapshot(Runtime& runtime, const FsckArguments& arguments) {
   const auto place = find_snapshot_place(arguments.store);
   if (!place) return complain(place.error());
   os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
@@ -129,7 +129,7 @@ Exit run_check_of_snapshot(Runtime& runtime, const Arguments& arguments) {
   if (!below) return complain(below.error());
   if (below->remote != nullptr) {
     const Status connected = runtime.executor.run_until_done(
-        meet(runtime.world(), transport, *below->remote, patience, tell_terminal));
+        meet(runtime.world(), transport, *below->remote, server_patience, tell_terminal));
     if (!connected) return complain(connected.error());
   }
   const auto snapshot =
@@ -157,7 +157,7 @@ Exit complain_of_repair(const Error& error, const std::string& path) {
   }
 }
 
-Exit run_repair(Runtime& runtime, const Arguments& arguments, const std::string& path) {
+Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
   auto disk = os::HostStore::open(runtime.executor, runtime.pool, path, {});
   if (!disk) return complain(disk.error());
   Progress progress(runtime.executor);
@@ -189,7 +189,7 @@ Exit run_repair(Runtime& runtime, const Arguments& arguments, const std::string&
   return repaired->has_changed() ? Exit::repaired : Exit::ok;
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_fsck(const FsckArguments& arguments) {
   if (!arguments.snapshot.empty()) {
     Runtime runtime;
     return run_check_of_snapshot(runtime, arguments);
@@ -204,7 +204,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_fsck(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<FsckArguments>();
   CLI::App* command = app.add_subcommand(
       "fsck", "Check a store that nobody uses, exit code 4 if it is damaged; or repair it");
   command->footer(
@@ -237,7 +237,7 @@ void add_fsck(CLI::App& app, Exit& exit) {
   command->add_option("--findings", arguments->findings_max, "how many lines of each kind to print")
       ->type_name("NUMBER")
       ->capture_default_str();
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_fsck(*arguments); });
 }
 
 }  // namespace plumeria::cli

@@ -15,10 +15,6 @@ namespace {
 
 using Json = nlohmann::json;
 
-std::int64_t milliseconds(Duration duration) {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
-}
-
 Json party_to_json(const lockd::ProgramParty& party) {
   Json one = {{"lease", raw(party.lease)}, {"mode", lock::mode_name(party.mode)}};
   if (party.range) one["range"] = lock::to_string(*party.range);
@@ -30,14 +26,14 @@ Json holder_to_json(const lockd::ProgramParty& party) {
   one["asked"] = party.is_asked;
   if (party.fence != 0) {  // A holder of a server before this one: neither is known.
     one["fence"] = party.fence;
-    one["held_ms"] = milliseconds(party.since);
+    one["held_ms"] = whole_milliseconds(party.since);
   }
   return one;
 }
 
 Json waiter_to_json(const lockd::ProgramParty& party) {
   Json one = party_to_json(party);
-  one["waits_ms"] = milliseconds(party.since);
+  one["waits_ms"] = whole_milliseconds(party.since);
   return one;
 }
 

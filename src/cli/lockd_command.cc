@@ -21,7 +21,7 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct LockdArguments {
   std::string store, listen = "127.0.0.1:0", address;
   bool insecure = false;
   double timeout = 30;  // seconds
@@ -34,7 +34,7 @@ bool is_any_address(const std::string& address) {
   return host == "0.0.0.0" || host == "[::]";
 }
 
-nlohmann::json status(const lockd::Member& member, const Arguments& arguments,
+nlohmann::json status(const lockd::Member& member, const LockdArguments& arguments,
                       const std::string& address) {
   return {{"what", absl::StrCat("lock server at ", address, " beside ", arguments.store)},
           {"pid", os::process_id()},
@@ -43,7 +43,7 @@ nlohmann::json status(const lockd::Member& member, const Arguments& arguments,
 }
 
 // Start to stop.
-Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const Arguments& arguments,
+Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArguments& arguments,
                                Event& stop, const bool& stop_asked) {
   os::AsioTransport transport(
       runtime.executor, runtime.random,
@@ -79,7 +79,7 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const Arguments
   co_return left;
 }
 
-Exit run(Arguments arguments) {
+Exit run_lockd(LockdArguments arguments) {
   auto address = lock_store(arguments.store);
   if (!address) return complain(address.error());
   arguments.store = *address;
@@ -113,7 +113,7 @@ CLI::Validator address_check() {
 }  // namespace
 
 void add_lockd(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<LockdArguments>();
   CLI::App* command =
       app.add_subcommand("lockd", "Be one more lock server of a store that is served");
   command->footer(
@@ -147,7 +147,7 @@ void add_lockd(CLI::App& app, Exit& exit) {
       ->type_name("SECONDS")
       ->capture_default_str();
   add_launch_options(*command, arguments->launch);
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_lockd(*arguments); });
 }
 
 }  // namespace plumeria::cli

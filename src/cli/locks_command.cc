@@ -15,14 +15,14 @@
 namespace plumeria::cli {
 namespace {
 
-constexpr Duration patience = 5s;
+constexpr Duration list_patience = 5s;
 
 Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
   TRY(const std::string lead, lock_store(store));
   std::map<std::string, AdminClient> servers;
   const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
     const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
-    return server->second.ask(question, patience);
+    return server->second.ask(question, list_patience);
   };
   return gather_locks(ask_server, choice);
 }

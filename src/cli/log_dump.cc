@@ -72,10 +72,10 @@ json chunk_json(const format::ChunkHeader& chunk) {
           {"first", chunk.first},       {"last", chunk.last},    {"records", json::array()}};
 }
 
-std::uint64_t number(const json& value) { return value.get<std::uint64_t>(); }
+std::uint64_t number_of(const json& value) { return value.get<std::uint64_t>(); }
 std::string text(const json& value) { return value.get<std::string>(); }
 std::string count(const json& value, const char* noun) {
-  return absl::StrCat(number(value), " ", noun, number(value) == 1 ? "" : "s");
+  return absl::StrCat(number_of(value), " ", noun, number_of(value) == 1 ? "" : "s");
 }
 
 // The same as text, as far as each of these has it.
@@ -83,20 +83,20 @@ std::string header_text(const char* which, const json& header) {
   return absl::StrFormat(
       "  %s header: generation %d, %s, lease %d, from position %d and record %d on, durable to "
       "%d\n",
-      which, number(header["generation"]), text(header["state"]), number(header["lease"]),
-      number(header["start"]), number(header["first"]), number(header["durable"]));
+      which, number_of(header["generation"]), text(header["state"]), number_of(header["lease"]),
+      number_of(header["start"]), number_of(header["first"]), number_of(header["durable"]));
 }
 
 std::string log_text(const json& log) {
-  std::string result = absl::StrCat("\nlog of slot ", number(log["slot"]), ": ");
+  std::string result = absl::StrCat("\nlog of slot ", number_of(log["slot"]), ": ");
   if (!log.contains("header")) return result + "no header\n";
-  if (number(log["header"]["generation"]) == 0) return result + "never used\n";
+  if (number_of(log["header"]["generation"]) == 0) return result + "never used\n";
   absl::StrAppend(&result, text(log["header"]["state"]));
   const json owner = log.value("owner", json::object());  // null: nobody; empty: unknown
   if (owner.is_null() && log["header"]["state"] == "in use") {
     absl::StrAppend(&result, ", but no lease has this slot: nothing in it counts");
   } else if (owner.is_object() && !owner.empty()) {
-    absl::StrAppend(&result, ", of lease ", number(owner["lease"]), " (", text(owner["label"]),
+    absl::StrAppend(&result, ", of lease ", number_of(owner["lease"]), " (", text(owner["label"]),
                     ", ", text(owner["state"]), ")");
   }
   absl::StrAppend(&result, "\n", header_text("valid", log["header"]));
@@ -109,23 +109,23 @@ std::string log_text(const json& log) {
 
 std::string change_text(const json& change) {
   std::string result = absl::StrFormat("      %-24s version %-8d %s of %s\n", text(change["block"]),
-                                       number(change["version"]), text(change["kind"]),
+                                       number_of(change["version"]), text(change["kind"]),
                                        count(change["bytes"], "byte"));
   if (!change.contains("ranges")) return result;
   for (const json& range : change["ranges"]) {
-    absl::StrAppendFormat(&result, "        at %-5d %s: %s\n", number(range["offset"]),
+    absl::StrAppendFormat(&result, "        at %-5d %s: %s\n", number_of(range["offset"]),
                           count(range["length"], "byte"), text(range["bytes"]));
   }
   return result;
 }
 
 std::string chunk_text(const json& chunk) {
-  std::string result =
-      absl::StrFormat("  chunk at position %d: %s, records %d to %d; before it durable to %d\n",
-                      number(chunk["position"]), count(chunk["bytes"], "byte"),
-                      number(chunk["first"]), number(chunk["last"]), number(chunk["durable"]));
+  std::string result = absl::StrFormat(
+      "  chunk at position %d: %s, records %d to %d; before it durable to %d\n",
+      number_of(chunk["position"]), count(chunk["bytes"], "byte"), number_of(chunk["first"]),
+      number_of(chunk["last"]), number_of(chunk["durable"]));
   for (const json& record : chunk["records"]) {
-    absl::StrAppend(&result, "    record ", number(record["number"]), ": ",
+    absl::StrAppend(&result, "    record ", number_of(record["number"]), ": ",
                     count(record["bytes"], "byte"), "\n");
     if (record.contains("damage")) {
       absl::StrAppend(&result, "      damaged: ", text(record["damage"]), "\n");
@@ -141,10 +141,11 @@ std::string end_text(const json& end) {
   std::string result = absl::StrCat("  ", ended);
   if (ended == "damaged") absl::StrAppend(&result, ": ", text(end["damage"]), "; after");
   if (ended == "torn") {
-    absl::StrAppend(&result, ": a chunk was begun at position ", number(end["position"]),
+    absl::StrAppend(&result, ": a chunk was begun at position ", number_of(end["position"]),
                     " and is not whole, as a crash leaves it; after");
   }
-  if (ended == "end") absl::StrAppend(&result, " at position ", number(end["position"]), " after");
+  if (ended == "end")
+    absl::StrAppend(&result, " at position ", number_of(end["position"]), " after");
   if (ended == "empty") absl::StrAppend(&result, ": no record counts; after");
   return absl::StrCat(result, " ", count(end["record_count"], "record"), " in ",
                       count(end["chunk_count"], "chunk"), "\n");
@@ -158,7 +159,7 @@ class Printer {
 
   void begin(const json& store) {
     if (json_) return print_(open(store) + ", \"logs\": [");
-    print_(absl::StrCat("store ", text(store["store"]), ", logs of ", number(store["log_size"]),
+    print_(absl::StrCat("store ", text(store["store"]), ", logs of ", number_of(store["log_size"]),
                         " bytes\n"));
     if (store.contains("view_damage")) {
       print_(absl::StrCat("who owns which log is unknown: ", text(store["view_damage"]), "\n"));
@@ -358,13 +359,14 @@ class LogDump {
 Result<BlockFilter> parse_block_filter(const std::string& text) {
   const std::size_t colon = text.find(':');
   const std::string kind = text.substr(0, colon);
-  std::uint64_t number = 0;
-  const bool has_number = colon != text.npos && absl::SimpleAtoi(text.substr(colon + 1), &number);
-  if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number};
-  if (has_number && kind == "piece") return BlockFilter{format::piece_segment, number};
-  if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number};
-  if (has_number && kind == "orphans" && number < format::slot_limit) {
-    return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number)), std::nullopt};
+  std::uint64_t number_of = 0;
+  const bool has_number =
+      colon != text.npos && absl::SimpleAtoi(text.substr(colon + 1), &number_of);
+  if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number_of};
+  if (has_number && kind == "piece") return BlockFilter{format::piece_segment, number_of};
+  if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number_of};
+  if (has_number && kind == "orphans" && number_of < format::slot_limit) {
+    return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number_of)), std::nullopt};
   }
   return fail(Errc::invalid, absl::StrCat("\"", text,
                                           "\" is not inode:NUMBER, piece:NUMBER, directory:NUMBER "

@@ -13,13 +13,13 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct LogdumpArguments {
   std::string store, block;
   std::optional<std::uint32_t> slot;
   bool json = false, verbose = false;
 };
 
-Exit run(const Arguments& arguments) {
+Exit run_logdump(const LogdumpArguments& arguments) {
   auto path = directory_path(arguments.store);
   if (!path) return complain(path.error());
   Runtime runtime;
@@ -47,7 +47,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_logdump(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<LogdumpArguments>();
   CLI::App* command = app.add_subcommand(
       "logdump", "Print the logs of a store that nobody uses: their headers, chunks and records");
   command->footer(
@@ -71,7 +71,7 @@ void add_logdump(CLI::App& app, Exit& exit) {
       ->type_name("KIND:NUMBER");
   command->add_flag("-v,--verbose", arguments->verbose, "with the bytes that deltas replace");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_logdump(*arguments); });
 }
 
 }  // namespace plumeria::cli

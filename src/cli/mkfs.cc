@@ -13,7 +13,7 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct MkfsArguments {
   std::string store, label;
   std::uint64_t log_size = wal::log_size_default;
   format::Geometry geometry;
@@ -31,7 +31,7 @@ Task<Status> format(os::HostStore& disk, mount::FormatOptions options) {
   co_return co_await disk.close();
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_mkfs(const MkfsArguments& arguments) {
   Runtime runtime;
   auto disk = os::HostStore::create(runtime.executor, runtime.pool, arguments.store, {});
   if (!disk) return complain(disk.error());
@@ -58,7 +58,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_mkfs(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<MkfsArguments>();
   CLI::App* command = app.add_subcommand(
       "mkfs", "Make an empty store in a directory that is empty or does not exist yet");
   command->footer(absl::StrCat(
@@ -95,7 +95,7 @@ void add_mkfs(CLI::App& app, Exit& exit) {
       ->check(seconds_between(lease_seconds_min, lease_seconds_max))
       ->type_name("SECONDS")
       ->capture_default_str();
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_mkfs(*arguments); });
 }
 
 }  // namespace plumeria::cli

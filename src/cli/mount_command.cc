@@ -40,7 +40,7 @@ constexpr Duration patience_for_status = 2s;
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
-struct Arguments {
+struct MountArguments {
   std::string target, directory;
   std::string snapshot;  // empty: the store itself
   std::vector<std::string> options;
@@ -238,7 +238,7 @@ Status check_mount_point(const std::string& directory, bool over_files) {
 }
 
 // What can be found wrong before anything starts.
-Result<Target> check(const Arguments& arguments, Wanted& wanted) {
+Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   fuse::MountPoint& point = wanted.point;
   TRY(Target target, resolve(arguments.target));
   TRY(point.directory, directory_path(arguments.directory));
@@ -251,12 +251,12 @@ Result<Target> check(const Arguments& arguments, Wanted& wanted) {
   return target;
 }
 
-Status remount_at(const Arguments& arguments) {
+Status remount_at(const MountArguments& arguments) {
   TRY(const std::string directory, directory_path(arguments.directory));
   return fuse::remount(directory, absl::StrJoin(arguments.options, ","));
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_mount(const MountArguments& arguments) {
   Wanted wanted;
   wanted.snapshot = arguments.snapshot;
   const std::string wrong = apply_options(arguments.options, wanted);
@@ -308,7 +308,7 @@ Exit run(const Arguments& arguments) {
 }
 
 // What both commands have behind the thing to mount.
-void add_arguments(CLI::App* command, const std::shared_ptr<Arguments>& arguments) {
+void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arguments) {
   command->add_option("DIR", arguments->directory, "the mount point, an existing directory")
       ->required()
       ->check(not_empty())
@@ -333,7 +333,7 @@ void add_arguments(CLI::App* command, const std::shared_ptr<Arguments>& argument
 }  // namespace
 
 void add_mount(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<MountArguments>();
   CLI::App* command =
       app.add_subcommand("mount", "Mount a store of this machine, or what a server shares");
   command->footer(
@@ -352,11 +352,11 @@ void add_mount(CLI::App& app, Exit& exit) {
       ->check(not_empty())
       ->type_name("");
   add_arguments(command, arguments);
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_mount(*arguments); });
 }
 
 void add_mount_of_snapshot(CLI::App& snapshots, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<MountArguments>();
   CLI::App* command =
       snapshots.add_subcommand("mount", "Mount a snapshot, read-only, beside the store in use");
   command->footer(
@@ -375,7 +375,7 @@ void add_mount_of_snapshot(CLI::App& snapshots, Exit& exit) {
       ->check(not_empty())
       ->type_name("");
   add_arguments(command, arguments);
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_mount(*arguments); });
 }
 
 }  // namespace plumeria::cli

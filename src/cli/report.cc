@@ -12,17 +12,13 @@ namespace {
 
 using nlohmann::json;
 
-std::int64_t milliseconds(Duration duration) {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(duration).count();
-}
-
 json replay_report(const recovery::ReplayReport& replay) {
   return {{"logs", replay.logs},
           {"records", replay.records},
           {"changes", replay.changes},
           {"blocks_written", replay.blocks_written},
           {"bytes_read", replay.bytes_read},
-          {"took_ms", milliseconds(replay.took)}};
+          {"took_ms", whole_milliseconds(replay.took)}};
 }
 
 json lease_report(const lockd::LeaseStatus& lease) {
@@ -30,7 +26,7 @@ json lease_report(const lockd::LeaseStatus& lease) {
                  {"state", lease.state},
                  {"label", lease.label},
                  {"locks", lease.locks},
-                 {"left_ms", milliseconds(lease.left)}};
+                 {"left_ms", whole_milliseconds(lease.left)}};
   if (lease.slot != lock::no_slot) report["slot"] = lease.slot;  // Programs have no log.
   return report;
 }
@@ -143,8 +139,8 @@ json report(const mount::MountStatus& status) {
        {{"number", raw(clerk.membership.lease)},
         {"slot", clerk.membership.slot},
         {"state", state},
-        {"left_ms", milliseconds(clerk.lease_left)},
-        {"duration_ms", milliseconds(clerk.membership.lease_duration)}}},
+        {"left_ms", whole_milliseconds(clerk.lease_left)},
+        {"duration_ms", whole_milliseconds(clerk.membership.lease_duration)}}},
       {"locks",
        {{"shared", clerk.locks_shared},
         {"exclusive", clerk.locks_exclusive},

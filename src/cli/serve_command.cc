@@ -26,7 +26,7 @@ namespace {
 // Where the life of this process before was to be found, if its disk broke.
 constexpr const char* address_variable = "PLUMERIA_SERVED_AT";
 
-struct Arguments {
+struct ServeArguments {
   std::string store, listen{os::default_listen_address};
   bool insecure = false;
   double lease_seconds = 0;            // 0: the store's own
@@ -36,7 +36,7 @@ struct Arguments {
 
 // Everything that runs while the store is served.
 struct Service {
-  Service(Runtime& runtime, OpenStore open, const Arguments& arguments)
+  Service(Runtime& runtime, OpenStore open, const ServeArguments& arguments)
       : world(runtime.world()),
         store(std::move(open)),
         transport(runtime.executor, runtime.random,
@@ -55,7 +55,7 @@ struct Service {
   static std::size_t connections_max() {
     return std::min<std::size_t>(4096, os::open_files_max() / 2);
   }
-  static serve::ServerOptions options(const OpenStore& store, const Arguments& arguments) {
+  static serve::ServerOptions options(const OpenStore& store, const ServeArguments& arguments) {
     serve::ServerOptions options;
     options.log_size = store.superblock.log_size;
     options.geometry = store.superblock.geometry;
@@ -115,7 +115,7 @@ Task<Status> serve_until_asked(Service& service, Launch& launch, std::string lis
   co_return stopped;
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_serve(const ServeArguments& arguments) {
   auto path = directory_path(arguments.store);
   if (!path && !Launch::is_next_life()) return complain(path.error());
   LaunchOptions launch_options = arguments.launch;
@@ -155,7 +155,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_serve(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<ServeArguments>();
   CLI::App* command = app.add_subcommand(
       "serve", "Serve a store to mounts of this and other machines, and be their lock server");
   command->footer(
@@ -193,7 +193,7 @@ void add_serve(CLI::App& app, Exit& exit) {
       ->check(seconds_between(1, 1e9))
       ->type_name("SECONDS");
   add_launch_options(*command, arguments->launch);
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_serve(*arguments); });
 }
 
 }  // namespace plumeria::cli

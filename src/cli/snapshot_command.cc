@@ -31,7 +31,7 @@ namespace {
 
 using Kind = SnapshotPlace::Kind;
 
-struct Arguments {
+struct SnapshotArguments {
   std::string target, name;
   double patience_seconds = 60;
   bool json = false;
@@ -97,14 +97,14 @@ Result<std::vector<disk::Snapshot>> list_at(const SnapshotPlace& place, Duration
 }
 
 Result<nlohmann::json> ask_mount(const SnapshotPlace& place, const char* question,
-                                 const Arguments& arguments) {
+                                 const SnapshotArguments& arguments) {
   const nlohmann::json text{{"ask", question}, {"name", arguments.name}};
   TRY(nlohmann::json answer, ask(place.address, text, arguments.patience()));
   TRY_STATUS(error_in(answer));
   return answer;
 }
 
-Result<nlohmann::json> create(const Arguments& arguments) {
+Result<nlohmann::json> create(const SnapshotArguments& arguments) {
   TRY_STATUS(disk::check_snapshot_name(arguments.name));
   TRY(const SnapshotPlace place, find_snapshot_place(arguments.target));
   if (place.kind == Kind::mount_of_store) return ask_mount(place, "snapshot create", arguments);
@@ -148,7 +148,7 @@ Result<nlohmann::json> remove_from_unused(const std::string& path, const std::st
   return nlohmann::json::object();
 }
 
-Result<nlohmann::json> remove(const Arguments& arguments) {
+Result<nlohmann::json> remove(const SnapshotArguments& arguments) {
   TRY(const SnapshotPlace place, find_snapshot_place(arguments.target));
   if (place.kind == Kind::mount_of_store) return ask_mount(place, "snapshot delete", arguments);
   if (place.kind == Kind::unused_store) return remove_from_unused(place.text, arguments.name);
@@ -165,7 +165,7 @@ Result<nlohmann::json> remove(const Arguments& arguments) {
   return do_at(place, arguments.patience(), deed);
 }
 
-Exit run_create(const Arguments& arguments) {
+Exit run_create(const SnapshotArguments& arguments) {
   const auto made = create(arguments);
   if (!made) return complain(made.error());
   if (arguments.json) {
@@ -177,12 +177,12 @@ Exit run_create(const Arguments& arguments) {
   return Exit::ok;
 }
 
-Exit run_delete(const Arguments& arguments) {
+Exit run_delete(const SnapshotArguments& arguments) {
   const auto removed = remove(arguments);
   return removed ? Exit::ok : complain(removed.error());
 }
 
-Exit run_list(const Arguments& arguments) {
+Exit run_list(const SnapshotArguments& arguments) {
   const auto place = find_snapshot_place(arguments.target);
   if (!place) return complain(place.error());
   const auto all = list_at(*place, arguments.patience());
@@ -205,7 +205,7 @@ Exit run_list(const Arguments& arguments) {
   return Exit::ok;
 }
 
-void add_target(CLI::App& command, Arguments& arguments) {
+void add_target(CLI::App& command, SnapshotArguments& arguments) {
   command
       .add_option("TARGET", arguments.target,
                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`")
@@ -218,7 +218,7 @@ void add_target(CLI::App& command, Arguments& arguments) {
       ->capture_default_str();
 }
 
-void add_name(CLI::App& command, Arguments& arguments) {
+void add_name(CLI::App& command, SnapshotArguments& arguments) {
   command.add_option("NAME", arguments.name, "of the snapshot: letters, digits and -_.:+@=")
       ->required()
       ->check(not_empty())
@@ -238,8 +238,8 @@ void add_snapshot(CLI::App& app, Exit& exit) {
       "  plumeria snapshot delete /mnt monday\n" +
       exit_codes());
   const auto add = [&](const char* name, const char* what, bool named,
-                       Exit (*run)(const Arguments&), bool has_json) {
-    auto arguments = std::make_shared<Arguments>();
+                       Exit (*run)(const SnapshotArguments&), bool has_json) {
+    auto arguments = std::make_shared<SnapshotArguments>();
     CLI::App* command = group->add_subcommand(name, what);
     command->footer(absl::StrCat("  plumeria snapshot ", name, " /mnt", named ? " monday\n" : "\n",
                                  exit_codes()));

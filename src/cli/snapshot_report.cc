@@ -7,7 +7,7 @@ namespace plumeria::cli {
 
 namespace {
 
-double milliseconds(Duration time) {
+double exact_milliseconds(Duration time) {
   return std::chrono::duration<double, std::milli>(time).count();
 }
 
@@ -25,8 +25,8 @@ std::string name_in(const nlohmann::json& question) {
 nlohmann::json report_made(const mount::SnapshotMade& made, const std::string& name) {
   return {{"name", name},
           {"id", static_cast<std::uint64_t>(made.id)},
-          {"prepared_ms", milliseconds(made.prepared)},
-          {"paused_ms", milliseconds(made.paused)}};
+          {"prepared_ms", exact_milliseconds(made.prepared)},
+          {"paused_ms", exact_milliseconds(made.paused)}};
 }
 
 Status error_in(const nlohmann::json& answer) {

@@ -14,12 +14,12 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct StatusArguments {
   std::string target;
   bool json = false;
 };
 
-constexpr Duration patience = 5s;
+constexpr Duration status_patience = 5s;
 
 // A store that nobody serves or mounts on this machine: what it says itself.
 Result<nlohmann::json> look_at_store(const std::string& path) {
@@ -32,13 +32,13 @@ Result<nlohmann::json> look_at_store(const std::string& path) {
 Result<nlohmann::json> find_out(const std::string& text) {
   TRY(const Target target, resolve(text));
   if (target.is_address) {
-    auto answer = ask(target.text, "status", patience);
+    auto answer = ask(target.text, "status", status_patience);
     if (!answer) return fail(with_hint(answer.error(), target));
     return answer;
   }
   const bool is_mount = fuse::is_mounted(target.text);
   auto answer = ask(is_mount ? admin_address_of_mount(target.text) : admin_address(target.text),
-                    "status", patience);
+                    "status", status_patience);
   if (answer || answer.error().code != Errc::unavailable) return answer;
   if (!is_mount) {
     const std::string above = fuse::mount_point_above(target.text);
@@ -55,7 +55,7 @@ Result<nlohmann::json> find_out(const std::string& text) {
   return look_at_store(target.text);
 }
 
-Exit run(const Arguments& arguments) {
+Exit run_status(const StatusArguments& arguments) {
   const auto found = find_out(arguments.target);
   if (!found) return complain(found.error());
   const std::string text = arguments.json ? found->dump(2) + "\n" : to_text(*found);
@@ -66,7 +66,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_status(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<StatusArguments>();
   CLI::App* command = app.add_subcommand(
       "status", "Show leases, locks, log and cache of a mount, a server or a store");
   command->footer(
@@ -83,7 +83,7 @@ void add_status(CLI::App& app, Exit& exit) {
       ->check(not_empty())
       ->type_name("");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_status(*arguments); });
 }
 
 }  // namespace plumeria::cli

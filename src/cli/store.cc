@@ -19,7 +19,7 @@ namespace {
 
 constexpr Duration patience_with_holder = 300ms;  // who may not have said yet that he ends
 constexpr Duration patience_with_end = 60s;       // with all that he still writes
-constexpr Duration look_again = 10ms;
+constexpr Duration store_look_again = 10ms;
 
 // umount(8) and a signal return before the daemon has written everything back.
 Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const std::string& path,
@@ -32,7 +32,7 @@ Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const st
     const bool ends = store.error().what.find(os::ending_mark) != std::string::npos;
     const Duration waited = runtime.executor.now() - begun;
     if (waited > (ends ? patience_with_end : patience_with_holder)) return store;
-    runtime.executor.run_until_done(sleep_for(runtime.world(), look_again));
+    runtime.executor.run_until_done(sleep_for(runtime.world(), store_look_again));
   }
 }
 

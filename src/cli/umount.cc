@@ -14,13 +14,13 @@
 namespace plumeria::cli {
 namespace {
 
-struct Arguments {
+struct UmountArguments {
   std::string directory;
   bool lazy = false;
   double patience_seconds = 60;
 };
 
-Exit run(const Arguments& arguments) {
+Exit run_umount(const UmountArguments& arguments) {
   auto path = directory_path(arguments.directory);
   if (!path) return complain(path.error());
   const std::optional<fuse::MountEntry> mount = fuse::find_mount(*path);
@@ -77,7 +77,7 @@ Exit run(const Arguments& arguments) {
 }  // namespace
 
 void add_umount(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<Arguments>();
+  auto arguments = std::make_shared<UmountArguments>();
   CLI::App* command =
       app.add_subcommand("umount", "Unmount, and wait until everything is written to the store");
   command->footer(
@@ -97,7 +97,7 @@ void add_umount(CLI::App& app, Exit& exit) {
       ->check(seconds_between(0, 86400))
       ->type_name("SECONDS")
       ->capture_default_str();
-  command->callback([arguments, &exit] { exit = run(*arguments); });
+  command->callback([arguments, &exit] { exit = run_umount(*arguments); });
 }
 
 }  // namespace plumeria::cli

@@ -9,12 +9,12 @@ namespace plumeria::format {
 namespace {
 
 constexpr std::uint32_t chunk_magic = 0x434d4c50;  // "PLMC"
-constexpr std::size_t checksum_at = 64;
+constexpr std::size_t chunk_checksum_at = 64;
 constexpr std::size_t initial_capacity = 4096;
 
 // Of a chunk with its padding.
 std::uint64_t chunk_checksum(ByteView chunk) {
-  return checksum(chunk.subspan(chunk_header_size), checksum(chunk.first(checksum_at)));
+  return checksum(chunk.subspan(chunk_header_size), checksum(chunk.first(chunk_checksum_at)));
 }
 
 }  // namespace
@@ -105,7 +105,7 @@ Bytes ChunkBuilder::finish(ChunkHeader& header) && {
   store(to + 48, header.last);
   store(to + 56, header.predecessor);
   header.checksum = chunk_checksum(bytes_);
-  store(to + checksum_at, header.checksum);
+  store(to + chunk_checksum_at, header.checksum);
   return std::move(bytes_);
 }
 
@@ -125,7 +125,7 @@ std::optional<ChunkHeader> peek_chunk(ByteView bytes) {
   header.first = load<std::uint64_t>(from + 40);
   header.last = load<std::uint64_t>(from + 48);
   header.predecessor = load<std::uint64_t>(from + 56);
-  header.checksum = load<std::uint64_t>(from + checksum_at);
+  header.checksum = load<std::uint64_t>(from + chunk_checksum_at);
   if (header.size() > chunk_size_max) return std::nullopt;
   return header;
 }

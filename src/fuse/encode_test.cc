@@ -8,7 +8,7 @@
 #include "base/number.h"
 #include "fuse/errno.h"
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::encode_test {
 namespace {
 
 TEST(EncodeTest, TimesBeforeTheEpochKeepTheirNanoseconds) {
@@ -96,4 +96,4 @@ TEST(ErrnoTest, TroublesOfTheWorldAreInputOutputErrors) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::encode_test

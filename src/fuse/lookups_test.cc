@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::lookups_test {
 namespace {
 
 constexpr fs::InodeNumber inode{5};
@@ -55,4 +55,4 @@ TEST(LookupsTest, ARemovedDirectoryIsAsItWasToldLastButWithoutLinks) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::lookups_test

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t threads_max = 8;
 constexpr std::size_t tries_max = 1024;  // of threads that have not come back
-constexpr Duration patience = 2s;
+constexpr Duration move_patience = 2s;
 
 }  // namespace
 
@@ -51,7 +51,7 @@ Task<void> MovedDirectories::settle(Request request, std::string name) {
   // This is the second try already, and we would wait for each other.
   if (request.inode == last.parent.inode && name == last.name) co_return;
   const std::shared_ptr<Watch> watch = move(last);
-  const TimePoint end = executor_.now() + patience;
+  const TimePoint end = executor_.now() + move_patience;
   const TimerId timer = executor_.at(end, [watch] { watch->changed.notify_all(); });
   while (!watch->done && executor_.now() < end) co_await watch->changed.next();
   executor_.cancel(timer);
@@ -62,7 +62,7 @@ std::shared_ptr<Watch> MovedDirectories::move(const Try& last) {
   const std::shared_ptr<Watch> watch = entry->second.watch;
   if (!is_new) return watch;
   const auto there = std::make_shared<std::optional<std::uint64_t>>();  // the job's, until it ends
-  const auto work = [this, last, there, end = executor_.now() + patience] {
+  const auto work = [this, last, there, end = executor_.now() + move_patience] {
     int error = ESTALE;
     while (error == ESTALE && executor_.now() < end) {
       *there = device_.look_up(raw(last.parent.inode), last.parent.generation, last.name, error);

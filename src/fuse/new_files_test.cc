@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::new_files_test {
 namespace {
 
 constexpr fs::InodeNumber file{7};
@@ -52,4 +52,4 @@ TEST_F(NewFilesTest, TheOldestFileMakesRoom) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::new_files_test

@@ -10,7 +10,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr Duration patience = 10ms;
+constexpr Duration onlooker_patience = 10ms;
 constexpr std::size_t onlookers_max = 16;
 
 }  // namespace
@@ -65,7 +65,7 @@ bool Onlookers::run(std::uint32_t thread, std::function<void()> work) {
   one->work = std::move(work);
   one->thread = thread;
   one->changed.notify_all();
-  return one->changed.wait_for(lock, patience, [one] { return !one->work; });
+  return one->changed.wait_for(lock, onlooker_patience, [one] { return !one->work; });
 }
 
 }  // namespace plumeria::fuse

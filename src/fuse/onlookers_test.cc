@@ -4,7 +4,7 @@
 
 #include <mutex>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::onlookers_test {
 namespace {
 
 constexpr std::uint32_t in_exec = 1, other = 2;
@@ -31,4 +31,4 @@ TEST(OnlookersTest, ALookThatWaitsHoldsUpNeitherTheCallerNorOtherLooks) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::onlookers_test

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::page_gate_test {
 namespace {
 
 using ::testing::ElementsAre;
@@ -362,4 +362,4 @@ TEST(PageGate, ALongWriteDoesNotPassForEver) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::page_gate_test

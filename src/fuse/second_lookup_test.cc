@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::second_lookup_test {
 namespace {
 
 constexpr lock::LockName open_lock{lock::LockClass::open, 5};
@@ -64,4 +64,4 @@ TEST_F(SecondLookupTest, AllIsLetGoWithTheLocks) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::second_lookup_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::size_belief_test {
 namespace {
 
 bool is_surely(const SizeBelief& belief, std::uint64_t size) {
@@ -94,4 +94,4 @@ TEST(SizeBelief, GrowthThatMeetsATruncationMayHaveComeFirstOrLast) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::size_belief_test

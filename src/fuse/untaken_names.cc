@@ -9,7 +9,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr Duration look_interval = 50us;
+constexpr Duration listing_look_interval = 50us;
 
 }  // namespace
 
@@ -78,7 +78,7 @@ Task<bool> UntakenListings::wait(std::optional<fs::InodeNumber> directory) {
       for (auto& [thread, listing] : listings_) listing.is_late |= listing.directory == directory;
       co_return false;
     }
-    co_await sleep_until(executor_, executor_.now() + look_interval);
+    co_await sleep_until(executor_, executor_.now() + listing_look_interval);
   }
   co_return true;
 }

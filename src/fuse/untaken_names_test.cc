@@ -4,7 +4,7 @@
 
 #include "os/real_world.h"
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::untaken_names_test {
 namespace {
 
 constexpr fs::InodeNumber made{5}, other{6};
@@ -124,4 +124,4 @@ TEST_F(UntakenNamesTest, ALateListingAnswersNothingAndHoldsNoFurtherLockUp) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::untaken_names_test

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-namespace plumeria::fuse {
+namespace plumeria::fuse::untaken_reads_test {
 namespace {
 
 constexpr fs::InodeNumber file{5}, other{6};
@@ -51,4 +51,4 @@ TEST_F(UntakenReadsTest, RemembersThoseThatAreNotTakenHoweverMany) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::fuse::untaken_reads_test

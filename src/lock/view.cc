@@ -12,9 +12,9 @@
 namespace plumeria::lock {
 namespace {
 
-constexpr std::uint32_t magic = 0x57564c50;  // "PLVW"
-constexpr std::uint16_t layout_version = 1;
-constexpr std::uint64_t checksum_seed = magic;
+constexpr std::uint32_t view_magic = 0x57564c50;  // "PLVW"
+constexpr std::uint16_t view_version = 1;
+constexpr std::uint64_t checksum_seed = view_magic;
 constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
 constexpr std::uint8_t flag_in_process = 2;
@@ -99,8 +99,8 @@ std::uint32_t View::lowest_free_slot() const {
 Bytes encode_view(const View& view) {
   CHECK(check(view).has_value());
   Writer writer;
-  writer.put(magic);
-  writer.put(layout_version);
+  writer.put(view_magic);
+  writer.put(view_version);
   writer.put(std::uint16_t{0});
   writer.put(view.epoch);
   writer.put(view.next_lease);
@@ -125,16 +125,16 @@ Bytes encode_view(const View& view) {
 
 Result<View> decode_view(ByteView bytes) {
   Reader reader(bytes);
-  if (reader.get<std::uint32_t>() != magic) return fail(corrupt("no magic"));
+  if (reader.get<std::uint32_t>() != view_magic) return fail(corrupt("no magic"));
   const auto version = reader.get<std::uint16_t>();
   if (bytes.size() < checksum_size) return fail(corrupt("too short"));
   const ByteView body = bytes.first(bytes.size() - checksum_size);
   if (load<std::uint64_t>(bytes.data() + body.size()) != checksum(body, checksum_seed)) {
     return fail(corrupt("wrong checksum"));
   }
-  if (version != layout_version) {
+  if (version != view_version) {
     return fail(Errc::version, absl::StrCat("register view has layout ", version,
-                                            ", this program knows ", layout_version));
+                                            ", this program knows ", view_version));
   }
   reader = Reader(body);
   reader.get_raw(8);

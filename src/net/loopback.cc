@@ -11,8 +11,6 @@ namespace plumeria::net {
 
 namespace {
 
-constexpr std::size_t channels = 4;
-
 Bytes joined(Bytes head, const SharedBytes& payload) {
   head.insert(head.end(), payload.view().begin(), payload.view().end());
   return head;

@@ -31,6 +31,7 @@ enum class PeerId : std::uint64_t { none = 0 };
 
 // Who the message is for, at the receiver.
 enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3 };
+constexpr std::size_t channels = 4;  // above the number of each
 
 constexpr std::size_t message_size_max = (4u << 20) + 4096;
 

@@ -33,7 +33,6 @@ namespace {
 using Endpoint = asio::generic::stream_protocol::endpoint;
 using Acceptor = asio::basic_socket_acceptor<asio::generic::stream_protocol>;
 
-constexpr std::size_t channels = 4;
 constexpr std::string_view local_peer = "unix socket";
 
 std::string describe_endpoint(const Endpoint& endpoint) {
@@ -115,8 +114,8 @@ struct AsioTransport::State final : public ConnectionOwner,
   asio::io_context& io;
   asio::ip::tcp::resolver resolver;
   Greeting greeting;
-  std::array<std::shared_ptr<MessageHandler>, channels> message_handlers;
-  std::array<std::shared_ptr<ConnectionHandler>, channels> connection_handlers;
+  std::array<std::shared_ptr<MessageHandler>, net::channels> message_handlers;
+  std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
   std::map<PeerId, Peer> peers;
   std::uint64_t last_peer = 0;
   std::size_t accepted_count = 0;
@@ -430,7 +429,7 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
 
 void AsioTransport::State::report(PeerId peer, bool connected) {
   const auto self = shared_from_this();  // A handler may end the transport.
-  for (std::size_t channel = 0; channel < channels; ++channel) {
+  for (std::size_t channel = 0; channel < net::channels; ++channel) {
     const auto handler = connection_handlers.at(channel);
     if (handler && *handler) (*handler)(peer, connected);
   }

@@ -9,7 +9,7 @@ namespace plumeria::os {
 
 namespace {
 
-constexpr std::uint64_t magic = 0x414952454d554c50;  // "PLUMERIA"
+constexpr std::uint64_t handshake_magic = 0x414952454d554c50;  // "PLUMERIA"
 
 std::uint32_t short_checksum(ByteView bytes) { return static_cast<std::uint32_t>(checksum(bytes)); }
 
@@ -24,7 +24,7 @@ bool begins_tls(ByteView bytes) {
 
 Handshake encode_handshake(const Greeting& ours) {
   Handshake bytes{};
-  store(bytes.data(), magic);
+  store(bytes.data(), handshake_magic);
   store(bytes.data() + 8, ours.protocol_version);
   store(bytes.data() + 16, ours.features);
   store(bytes.data() + 24, ours.features_needed);
@@ -34,14 +34,15 @@ Handshake encode_handshake(const Greeting& ours) {
 }
 
 bool begins_handshake(ByteView bytes) {
-  return bytes.size() >= sizeof magic && load<std::uint64_t>(bytes.data()) == magic;
+  return bytes.size() >= sizeof handshake_magic &&
+         load<std::uint64_t>(bytes.data()) == handshake_magic;
 }
 
 Status check_handshake_start(ByteView bytes, const Greeting& ours) {
   if (begins_tls(bytes)) {
     return fail(Errc::corrupt, "speaks TLS, and this side has no certificate (see --tls)");
   }
-  if (bytes.size() >= sizeof magic && !begins_handshake(bytes)) {
+  if (bytes.size() >= sizeof handshake_magic && !begins_handshake(bytes)) {
     return fail(Errc::corrupt, "does not speak Plumeria's protocol");
   }
   if (bytes.size() < handshake_start) return {};

@@ -13,6 +13,9 @@
 
 namespace plumeria::os {
 
+// What the host caches and allocates at least.
+constexpr std::uint64_t host_page = 4096;
+
 // Owns a file descriptor.
 class FileDescriptor {
  public:

@@ -22,7 +22,6 @@
 namespace plumeria::os {
 namespace {
 
-constexpr std::uint64_t page = 4096;
 // Beyond this many files one syncfs() is cheaper than so many fdatasync()s.
 constexpr std::size_t files_synced_singly = 32;
 // Freeing more than this at once goes to the pool.
@@ -81,7 +80,8 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   const int fd = file.file.get();
   const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_HOLE);
   // Beyond the end of the file all is a hole.
-  const std::uint64_t hole = begin < 0 ? from / page * page : static_cast<std::uint64_t>(begin);
+  const std::uint64_t hole =
+      begin < 0 ? from / host_page * host_page : static_cast<std::uint64_t>(begin);
   std::uint64_t filled_end = hole;
   if (hole < end) {
     const off_t data = ::lseek(fd, static_cast<off_t>(hole), SEEK_DATA);

@@ -16,7 +16,6 @@
 namespace plumeria::os {
 namespace {
 
-constexpr std::uint64_t page = 4096;
 // What snapshots need is copied in rounds of at most this.
 constexpr std::uint64_t kept_at_once_max = 32u << 20;
 constexpr std::uint64_t kept_reserve_max = 512u << 20;
@@ -66,8 +65,9 @@ std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
   constexpr std::size_t remembered_max = 1000;
   if (ahead.size() > remembered_max) ahead.clear();
   Ahead& last = ahead[segment];
-  const bool follows = last.end != 0 && last.end / page == range.from / page;
-  last.window = follows ? std::clamp<std::uint64_t>(2 * last.window, 4 * page, keep_ahead_max) : 0;
+  const bool follows = last.end != 0 && last.end / host_page == range.from / host_page;
+  last.window =
+      follows ? std::clamp<std::uint64_t>(2 * last.window, 4 * host_page, keep_ahead_max) : 0;
   const std::uint64_t end = range.end > no_end - last.window ? no_end : range.end + last.window;
   last.end = end;
   return end;
@@ -80,18 +80,19 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
   for (const auto& [segment, range] : wanted) {
     CO_TRY(const SegmentFilePointer file, files.find(segment));
     const std::uint64_t length = file ? file->length : 0;
-    Range whole{range.from / page * page, range.end > no_end - page ? no_end : range.end};
-    if (whole.end < no_end) whole.end = (whole.end + page - 1) / page * page;
+    Range whole{range.from / host_page * host_page,
+                range.end > no_end - host_page ? no_end : range.end};
+    if (whole.end < no_end) whole.end = (whole.end + host_page - 1) / host_page * host_page;
     if (whole.from < length && whole.end < length) whole.end = look_ahead(segment, whole);
     // There was nothing behind the end: then all of that is settled.
     if (whole.end >= length) whole.end = no_end;
-    if (whole.from > length) whole.from = (length + page - 1) / page * page;
+    if (whole.from > length) whole.from = (length + host_page - 1) / host_page * host_page;
     for (const Range& gap : snapshots.gaps(segment, whole)) {
       for (Range part : planned[segment].gaps(gap.from, gap.end)) {
         const std::uint64_t stored = std::clamp(length, part.from, part.end) - part.from;
         if (bytes + stored > kept_at_once_max) {
           if (bytes >= kept_at_once_max) break;
-          part.end = part.from + (kept_at_once_max - bytes) / page * page;
+          part.end = part.from + (kept_at_once_max - bytes) / host_page * host_page;
           if (part.from >= part.end) break;
         }
         bytes += std::min(stored, part.end - part.from);

@@ -14,7 +14,7 @@ namespace {
 constexpr std::uint64_t slot_magic = 0x31544f4c53554c50;  // "PLUSLOT1"
 constexpr std::uint64_t header_size = 32;
 constexpr std::uint64_t slot_size_min = 16u << 10;
-constexpr std::uint64_t file_size_max = 16u << 20;
+constexpr std::uint64_t slot_file_size_max = 16u << 20;
 
 std::uint64_t checksum_of(std::uint64_t sequence, ByteView value) {
   return checksum(value, sequence ^ slot_magic);
@@ -66,7 +66,7 @@ Result<SlotFile> SlotFile::create(std::string directory, std::string name, ByteV
 
 Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool read_only) {
   SlotFile file(std::move(directory), std::move(name));
-  TRY(const Bytes content, read_file(file.path_, file_size_max));
+  TRY(const Bytes content, read_file(file.path_, slot_file_size_max));
   if (content.size() < 2 * header_size || content.size() % 1024 != 0) {
     return fail(Errc::corrupt, file.path_);
   }

@@ -27,7 +27,6 @@ constexpr std::uint64_t list_magic = 0x31535041'4e53504cu;       // "LPSNAPS1"
 constexpr std::uint64_t registers_magic = 0x31474552'4e53504cu;  // "LPSNREG1"
 constexpr std::uint64_t index_magic = 0x31584449'4e53504cu;      // "LPSNIDX1"
 constexpr std::size_t record_size = 48;
-constexpr std::uint64_t page = 4096;
 constexpr std::size_t copy_size = 1u << 20;
 constexpr std::size_t registers_size_max = 64u << 20;
 constexpr std::uint64_t index_size_max = 16ull << 30;
@@ -106,7 +105,7 @@ Result<Registers> read_registers(const std::string& path) {
   return registers;
 }
 
-std::vector<std::string> names_in(const std::string& path) {
+std::vector<std::string> names_if_any(const std::string& path) {
   std::vector<std::string> names;
   std::error_code ignored;
   for (const auto& entry : std::filesystem::directory_iterator(path, ignored)) {
@@ -163,7 +162,7 @@ Status open_snapshot(KeptSnapshot& snapshot, bool read_only, bool was_clean) {
   TRY(snapshot.data, open_file(snapshot.folder + "/data", flags));
   TRY(snapshot.registers, read_registers(snapshot.folder + "/registers"));
   TRY_STATUS(read_index(snapshot, read_only, was_clean));
-  for (const std::string& name : names_in(snapshot.folder + "/segments")) {
+  for (const std::string& name : names_if_any(snapshot.folder + "/segments")) {
     std::uint64_t number = 0;
     if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
   }
@@ -203,7 +202,8 @@ Status copy_part(KeptSnapshot& snapshot, const ToKeep& part, std::uint64_t& data
     const off_t hole = ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
     if (hole < 0) return fail(host_error(errno, "seek", part.file->path));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
-    const std::uint64_t place = (data_end + page - 1) / page * page + run.from % page;
+    const std::uint64_t place =
+        (data_end + host_page - 1) / host_page * host_page + run.from % host_page;
     TRY_STATUS(copy_run(snapshot, part, run, place));
     data_end = place + (run.end - run.from);
     kept.push_back({part.segment, run, place});
@@ -232,7 +232,7 @@ Status write_index(KeptSnapshot& snapshot, const std::vector<NowKept>& kept) {
   return {};
 }
 
-void punch(int fd, Range range) {
+void punch_if_possible(int fd, Range range) {
   (void)!::fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(range.from),
                      static_cast<off_t>(range.end - range.from));
 }
@@ -244,7 +244,7 @@ std::uint64_t blocks_of(const std::string& path) {
 }
 
 void remove_unlisted(const std::string& folder, const std::vector<KeptSnapshotPointer>& listed) {
-  for (const std::string& name : names_in(folder)) {
+  for (const std::string& name : names_if_any(folder)) {
     std::uint64_t number = 0;
     if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
     const auto is_it = [&](const KeptSnapshotPointer& s) { return raw(s->id) == number; };
@@ -334,20 +334,20 @@ std::uint64_t space_of(const KeptSnapshot& snapshot) {
   for (const char* file : {"/index", "/data", "/registers"}) {
     bytes += blocks_of(snapshot.folder + file);
   }
-  for (const std::string& name : names_in(snapshot.folder + "/segments")) {
+  for (const std::string& name : names_if_any(snapshot.folder + "/segments")) {
     bytes += blocks_of(absl::StrCat(snapshot.folder, "/segments/", name));
   }
   return bytes;
 }
 
 void give_back(const Unneeded& unneeded) {
-  for (const Range& range : unneeded.of_data) punch(unneeded.rest->data.get(), range);
+  for (const Range& range : unneeded.of_data) punch_if_possible(unneeded.rest->data.get(), range);
   for (const Segment segment : unneeded.whole) {
     (void)!::unlink(unneeded.rest->whole_path(segment).c_str());
   }
   for (const auto& [segment, range] : unneeded.parts_of_whole) {
     const auto file = open_file(unneeded.rest->whole_path(segment), O_RDWR);
-    if (file) punch(file->get(), range);
+    if (file) punch_if_possible(file->get(), range);
   }
 }
 

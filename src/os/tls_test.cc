@@ -14,7 +14,7 @@
 #include "os/asio_transport.h"
 #include "os/certificates.h"
 
-namespace plumeria::os {
+namespace plumeria::os::tls_test {
 namespace {
 
 using net::Channel;
@@ -178,4 +178,4 @@ TEST_F(TlsTest, MistakesAreNamed) {
 }
 
 }  // namespace
-}  // namespace plumeria::os
+}  // namespace plumeria::os::tls_test

@@ -63,15 +63,15 @@ class Window {
   std::uint64_t bytes_read_ = 0;
 };
 
-struct Chunk {
+struct FoundChunk {
   ChunkHeader header;
   SharedBytes bytes;
 };
 
 // The whole chunk at `position`, if there is one of this slot.
-Task<Result<std::optional<Chunk>>> chunk_at(Window& window, std::uint32_t slot,
-                                            std::uint64_t position) {
-  std::optional<Chunk> none;
+Task<Result<std::optional<FoundChunk>>> chunk_at(Window& window, std::uint32_t slot,
+                                                 std::uint64_t position) {
+  std::optional<FoundChunk> none;
   if (position + log_sector > window.end()) co_return none;
   CO_TRY(SharedBytes bytes, co_await window.at(position, log_sector));
   const std::optional<ChunkHeader> claim = format::peek_chunk(bytes.view());
@@ -83,11 +83,11 @@ Task<Result<std::optional<Chunk>>> chunk_at(Window& window, std::uint32_t slot,
   }
   const std::optional<ChunkHeader> header = format::decode_chunk(bytes.view());
   if (!header) co_return none;
-  std::optional<Chunk> chunk = Chunk{*header, bytes.slice(0, header->size())};
+  std::optional<FoundChunk> chunk = FoundChunk{*header, bytes.slice(0, header->size())};
   co_return chunk;
 }
 
-Status visit_records(const Chunk& chunk, RecordVisitor& visitor) {
+Status visit_records(const FoundChunk& chunk, RecordVisitor& visitor) {
   TRY(const std::vector<ByteView> records, format::chunk_records(chunk.header, chunk.bytes.view()));
   LogRecord record;
   record.number = LogPosition{chunk.header.first};
@@ -117,7 +117,8 @@ Task<Status> visit_chain(Window& window, LogContents& contents, std::uint64_t ri
   std::uint64_t predecessor = log.predecessor;
   std::uint64_t first = log.first;
   while (true) {
-    CO_TRY(const std::optional<Chunk> chunk, co_await chunk_at(window, log.slot, contents.end));
+    CO_TRY(const std::optional<FoundChunk> chunk,
+           co_await chunk_at(window, log.slot, contents.end));
     if (!chunk) {
       CO_TRY(contents.torn, co_await is_torn_at_end(window, contents));
       break;
@@ -156,7 +157,7 @@ Task<Status> look_for_damage(Window& window, const LogContents& contents, std::u
   }
   std::uint64_t at = contents.end;
   while (at < contents.header.start + ring) {
-    CO_TRY(const std::optional<Chunk> chunk, co_await chunk_at(window, slot, at));
+    CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, at));
     if (!chunk || chunk->header.position % ring != at % ring) {
       at += log_sector;
       continue;
@@ -249,7 +250,7 @@ Task<Result<std::optional<LogHeader>>> lost_first_header(disk::VirtualDisk& disk
   if (!state.other_damaged || state.header.state == format::LogState::in_use) co_return header;
   const std::uint64_t start = state.header.start;
   Window window(disk, slot, log_size - log_ring_start, start + format::chunk_size_max);
-  CO_TRY(const std::optional<Chunk> chunk, co_await chunk_at(window, slot, start));
+  CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, start));
   const std::uint64_t predecessor = format::first_predecessor(slot, raw(lease));
   if (!chunk || chunk->header.lease != raw(lease) || chunk->header.position != start ||
       chunk->header.first != 1 || chunk->header.predecessor != predecessor) {

@@ -6,7 +6,7 @@
 #include "lockd/listing.h"
 #include "sim/world.h"
 
-namespace plumeria::lockd {
+namespace plumeria::lockd::groups_test {
 namespace {
 
 class LoneGroupsTest : public ::testing::Test {
@@ -68,4 +68,4 @@ TEST_F(LoneGroupsTest, ALockThatFitsOnAPageIsNotSplit) {
 }
 
 }  // namespace
-}  // namespace plumeria::lockd
+}  // namespace plumeria::lockd::groups_test

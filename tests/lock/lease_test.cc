@@ -5,7 +5,7 @@
 #include "clerk/lease_keeper.h"
 #include "lockd/lease_table.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::lease_test {
 namespace {
 
 constexpr lock::LeaseNumber lease{1};
@@ -47,4 +47,4 @@ TEST(LeaseTest, TheClerkHasStoppedWhenTheServerEndsIt) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::lease_test

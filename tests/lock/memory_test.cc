@@ -8,7 +8,7 @@
 #include "lockd/groups.h"
 #include "service_fixture.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::memory_test {
 namespace {
 
 #ifdef __SANITIZE_ADDRESS__
@@ -216,4 +216,4 @@ TEST_F(ReportSizeTest, LongNamesMakeShortPages) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::memory_test

@@ -9,7 +9,7 @@
 #include "core_world.h"
 #include "flags.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::random_test {
 namespace {
 
 constexpr int steps = 2500;
@@ -164,4 +164,4 @@ TEST(RandomDeathTest, GrantingBeforeEverybodyHasReportedIsFound) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::random_test

@@ -16,7 +16,7 @@
 #include "flags.h"
 #include "lockd/lock_table.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::range_test {
 namespace {
 
 using lock::Mode;
@@ -369,4 +369,4 @@ TEST(RangeDeathTest, GrantingWhileARevokeIsOnItsWayIsFound) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::range_test

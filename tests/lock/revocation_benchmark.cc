@@ -16,7 +16,7 @@
 #include "lockd/lock_table.h"
 #include "os/asio_transport.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::revocation_benchmark {
 namespace {
 
 using lock::Direction;
@@ -199,4 +199,4 @@ BENCHMARK_CAPTURE(revocation, by_requester_who_connects, Way::by_requester_who_c
     ->Apply(holders);
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::revocation_benchmark

@@ -13,7 +13,7 @@
 #include "lockd/groups.h"
 #include "service_fixture.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::servers_test {
 namespace {
 
 std::uint64_t times(std::string_view text) {
@@ -403,4 +403,4 @@ TEST_F(ServersTest, FiftyClerksAndFiveServers) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::servers_test

@@ -22,7 +22,7 @@
 #include "os/host_store.h"
 #include "os/real_world.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::service_benchmark {
 namespace {
 
 using lock::LockName;
@@ -194,7 +194,7 @@ void revoke_readers(benchmark::State& state) {
 BENCHMARK(revoke_readers)->Arg(10)->Arg(5000)->Iterations(10)->Unit(benchmark::kMillisecond);
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::service_benchmark
 
 int main(int argc, char** argv) {
   plumeria::set_log_sink([](plumeria::Severity, std::string_view) {});

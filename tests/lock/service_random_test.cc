@@ -7,7 +7,7 @@
 #include "flags.h"
 #include "service_fixture.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::service_random_test {
 namespace {
 
 void disturb_a_member(ServiceWorld& world, sim::RandomStream& chance, const std::string& client) {
@@ -203,4 +203,4 @@ TEST_F(PlantedFaultDeathTest, GrantingWhileARevokeIsOnItsWayIsFound) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::service_random_test

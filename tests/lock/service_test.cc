@@ -8,7 +8,7 @@
 #include "lock/view.h"
 #include "service_fixture.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::service_test {
 namespace {
 
 TEST_F(ServiceTest, JoiningGivesALeaseASlotAndTheStoresTime) {
@@ -509,4 +509,4 @@ TEST_F(PlantedFaultDeathTest, CountingTheLeaseFromTheReplyIsFound) {
 }
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::service_test

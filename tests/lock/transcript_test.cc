@@ -12,7 +12,7 @@
 #include "core_world.h"
 #include "flags.h"
 
-namespace plumeria::lock_test {
+namespace plumeria::lock_test::transcript_test {
 
 namespace {
 
@@ -141,4 +141,4 @@ INSTANTIATE_TEST_SUITE_P(Files, TranscriptTest,
                          [](const auto& test) { return test.param; });
 
 }  // namespace
-}  // namespace plumeria::lock_test
+}  // namespace plumeria::lock_test::transcript_test
