@@ -13,6 +13,10 @@ set(CMAKE_CXX_FLAGS_DEBUG "-O1 -g1")
 
 set(PLUMERIA_SANITIZE "" CACHE STRING "Sanitizers to build with, e.g. address,undefined")
 
+# The sources of a target are compiled as one (ARCHITECTURE.md, "The build").
+option(CMAKE_UNITY_BUILD "Compile the sources of each target as one" ON)
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
+
 find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
@@ -28,6 +32,12 @@ pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 add_library(plumeria_options INTERFACE)
 target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Werror -Wshadow -Wnon-virtual-dtor
   -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)
+# Messages name files from the root of the tree, so that a ccache knows them in another clone.
+target_compile_options(plumeria_options INTERFACE -ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
+if(CMAKE_UNITY_BUILD)
+  # GCC takes each source that is included for a header.
+  target_compile_options(plumeria_options INTERFACE -Wno-subobject-linkage)
+endif()
 target_include_directories(plumeria_options INTERFACE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR})
 if(PLUMERIA_SANITIZE)
   target_compile_options(plumeria_options INTERFACE -fsanitize=${PLUMERIA_SANITIZE}

@@ -12,6 +12,7 @@ if(NOT CMAKE_SCRIPT_MODE_FILE)
         -P ${PLUMERIA_COMMIT_SCRIPT}
       VERBATIM)
     target_sources(${target} PRIVATE ${source})
+    set_source_files_properties(${source} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     add_dependencies(${target} ${target}_commit)
   endfunction()
   return()

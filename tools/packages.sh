@@ -2,7 +2,7 @@
 # get them.
 
 packages_build="g++ cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
-  libbenchmark-dev libcli11-dev libexpected-dev libfuse3-dev libgmock-dev libgtest-dev libspdlog-dev
+  libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libspdlog-dev
   libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
 packages_test="clang-14 clang-format-14 dpkg-dev e2fsprogs fio gcc iproute2 libclang-rt-14-dev
   libsqlite3-dev make man-db mount perl-modules-5.36 procps psmisc python3 spin sqlite3

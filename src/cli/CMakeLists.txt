@@ -18,3 +18,5 @@ add_unit_tests(cli SOURCES admin_test.cc cli_test.cc hostile_peer_test.cc lock_r
 add_executable(plumeria main.cc)
 target_link_libraries(plumeria PRIVATE cli)
 set_target_properties(plumeria PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
+# tests/lint/symbols.py allows it more than the others, by its name.
+set_source_files_properties(main.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

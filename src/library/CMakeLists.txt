@@ -8,6 +8,8 @@ foreach(layer base clerk lock net)
   list(APPEND sources ${layer_sources})
 endforeach()
 add_library(plumeria-lock SHARED ${sources})
+# tests/lint/symbols.py looks at the library's own sources apart from those of `os`.
+set_source_files_properties(c_api.cc client.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(plumeria-lock PRIVATE plumeria_options absl::any_invocable absl::btree
   absl::flat_hash_map absl::strings OpenSSL::SSL PkgConfig::XXHASH Threads::Threads)
 target_include_directories(plumeria-lock PUBLIC ${CMAKE_SOURCE_DIR}/include)

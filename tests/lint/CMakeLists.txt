@@ -8,8 +8,6 @@ add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plume
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
 # The flags of the product, as far as they decide whether a header compiles.
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(FUSE_FLAGS REQUIRED fuse3)
 add_program_test(NAME lint.headers LABELS lint TIMEOUT 900
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
-    ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I. ${FUSE_FLAGS_CFLAGS})
+    ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)

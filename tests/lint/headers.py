@@ -3,7 +3,7 @@
 
     headers.py BUILD COMPILER FLAG...    run from the root of the tree; exits 1 if one does not
 
-A header that a source of the folder BUILD includes before anything else has shown it there. The
+A header that is compiled before anything else in the folder BUILD has shown it there. The
 others are compiled here, with FLAGs. Those in include/ are compiled as strictly as a program that
 uses them may be, and the ones that end with .h as C as well.
 """
@@ -12,27 +12,32 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 
 USERS_FLAGS = ["-Iinclude", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", "-Werror"]
+EMPTY = "tests/lint/nothing.c"
 
 
 def compile_alone(header, *command):
-    run = subprocess.run([*command, "-fsyntax-only", "-"], input=f'#include "{header}"\n',
+    ccache = ["ccache"] if shutil.which("ccache") else []
+    run = subprocess.run([*ccache, *command, "-fsyntax-only", "-include", str(header), EMPTY],
                          capture_output=True, text=True, check=False)
     return header, run.returncode, run.stderr
 
 
+def first_include(source):
+    """As it is named there; of sources that are compiled as one, that of the first."""
+    include = re.search(r'^#include "(.+)"$|^#', pathlib.Path(source).read_text(), re.MULTILINE)
+    name = include and include.group(1)
+    return first_include(name) if name and name.endswith(".cc") else name
+
+
 def included_first(build):
-    """What the sources of a build folder include before anything else, as they name it."""
+    """What is compiled before anything else in a build folder."""
     commands = json.loads((pathlib.Path(build) / "compile_commands.json").read_text())
-    found = set()
-    for source in {command["file"] for command in commands}:
-        include = re.search(r'^#include "(.+)"$|^#', pathlib.Path(source).read_text(), re.MULTILINE)
-        if include and include.group(1):
-            found.add(include.group(1))
-    return found
+    return {first_include(command["file"]) for command in commands}
 
 
 def main():

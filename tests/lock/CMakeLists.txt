@@ -4,8 +4,8 @@ add_executable(lock_service_test main.cc core_world.cc groups_test.cc lease_test
   servers_test.cc service_random_test.cc service_test.cc service_world.cc transcript_test.cc
   ${CMAKE_SOURCE_DIR}/sim/tell_run.cc)
 target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim GTest::gmock GTest::gtest)
-target_compile_definitions(lock_service_test
-  PRIVATE PLUMERIA_LOCK_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
+set_source_files_properties(transcript_test.cc
+  PROPERTIES COMPILE_DEFINITIONS PLUMERIA_LOCK_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
 add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
   VARIANTS release asan LABELS lock
   BUILDS lock_service_test)

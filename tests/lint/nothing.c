@@ -1,0 +1,2 @@
+/* What headers.py compiles behind each header. ISO C wants a declaration in every file. */
+typedef int plumeria_nothing;
