@@ -29,7 +29,7 @@ constexpr std::uint64_t inline_discard_max = 16u << 20;
 // A region that was synced so often is filled ahead in such steps.
 constexpr std::uint32_t syncs_to_fill = 4;
 constexpr std::uint64_t fill_step = 256u << 10;
-constexpr std::uint64_t write_behind_step = 4u << 20;
+constexpr std::uint64_t write_behind_step = 4u << 20, write_behind_least = 64u << 10;
 
 std::size_t choose_open_files_max(std::size_t asked) {
   if (asked > 0) return asked;
@@ -62,9 +62,11 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
 
 // Data of files are flushed within seconds anyway. Left alone the host would begin to write them
 // only then, and the disk be idle until somebody waits for it. Errors are told by that flush.
-// One file at a time, because it may wait for the disk, and others need the pool too.
+// One file at a time, because it may wait for the disk, and others need the pool too. Small writes
+// do not count: their neighbours may follow, and the disk do the same pages again and again.
 void write_behind(ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
                   const SegmentFilePointer& file, std::uint64_t bytes) {
+  if (bytes < write_behind_least) return;
   if ((file->unsent += bytes) < write_behind_step || std::exchange(*is_busy, true)) return;
   file->unsent = 0;
   pool.submit([file] { (void)::sync_file_range(file->file.get(), 0, 0, SYNC_FILE_RANGE_WRITE); },
