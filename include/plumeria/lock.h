@@ -1,9 +1,9 @@
 /* libplumeria-lock: locks that programs on several machines share, kept by `plumeria serve`.
  *
  * A lock is a name. Any number of holders share it, or one has it alone. It is held under a lease
- * that the library renews: a program that dies, hangs or is cut off loses its locks after at most
- * one lease (10 s unless the server says otherwise), and others go on. So does one that keeps
- * others waiting beyond `plumeria serve --revoke-deadline`, if that is set.
+ * that a thread of the library renews: a program that dies, is stopped or is cut off loses its
+ * locks after at most one lease (10 s unless the server says otherwise), and others go on. One that
+ * merely hangs keeps them, unless `plumeria serve --revoke-deadline` limits how long others wait.
  *
  *   plumeria_lock_client *client;
  *   int error = plumeria_lock_open(&client, "192.0.2.1:7411", NULL);
@@ -15,10 +15,10 @@
  *     plumeria_lock_free(lock);
  *   }
  *
- * What is released stays with this program until another one asks for it, and is then given up
- * without anybody here noticing: to acquire it again before costs no message. Two acquisitions with
- * the same fence number had nobody between them who was in conflict, so what was read under the
- * first is still true.
+ * What is released stays with this program until another one asks for it, or for up to an hour, and
+ * is then given up without anybody here noticing: to acquire it again before costs no message. Two
+ * acquisitions with the same fence number had no other client between them that was in conflict, so
+ * only this one can have changed what was read under the first.
  *
  * Errors   Functions return 0 or a number of errno.h:
  *            EINVAL        a name, table, mode, range, address or TLS folder that cannot be
