@@ -100,6 +100,22 @@ TEST(ReuseTest, InodesThatOthersRemovedAreNotInTheWay) {
   EXPECT_LT(cluster.mount(0).status().clerk.locks_exclusive, 1000u);
 }
 
+TEST(ReuseTest, InodesThatOthersRemovedComeBackManyAtATime) {
+  ClusterOptions options;
+  options.mounts = 2;
+  options.cache_size = 128ull << 20;
+  options.log_size = 64ull << 20;
+  Cluster cluster(options);
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0))));
+  ASSERT_TRUE(cluster.run(1, remove_files(&cluster.kernel(1))));
+  const clerk::ClerkStatus before = cluster.mount(0).status().clerk;
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0))));
+  const clerk::ClerkStatus after = cluster.mount(0).status().clerk;
+  EXPECT_LT(after.requests - before.requests, 4 * files);
+  EXPECT_LT(after.messages_sent - before.messages_sent, files / 20);
+}
+
 // Blocks must not be taken again before the record that freed them is durable. With more of them
 // than a piece has, no other piece may be taken for full.
 TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnPieceAlone) {

@@ -8,13 +8,14 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/rare.h"
 #include "format/layout.h"
 #include "fs/logged_data.h"
 
 namespace plumeria::fs {
 namespace {
 
-constexpr std::uint64_t prefetch_batch = 256;
+constexpr std::uint64_t prefetch_batch = 256, batches_passed_over = 4;
 // Operations that may be between pin() and the transaction that takes directory blocks.
 constexpr std::uint32_t operations_side_by_side = 32;
 // Free small blocks that the log holds data of: more of them are not looked at for one file.
@@ -244,6 +245,7 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piec
 // pick_inode() begins at one that it can have, however many there are before whose locks others
 // keep.
 Task<void> Allocator::refill() {
+  const Mutex::Guard alone = co_await refilling_.lock();  // One batch serves all who wait.
   auto piece = co_await pin({.inodes = 1});
   if (!piece) co_return;
   const std::uint64_t count = format::units_per_piece(Unit::inode);
@@ -285,12 +287,20 @@ Task<void> Allocator::refill() {
       return core_.clerk.held(name) == Mode::exclusive;
     });
     if (here != names.end()) inode_hint_ = here->number;
+    batches_refused_ = granted > 0 ? 0 : batches_refused_ + 1;
     if (granted > 0) co_return;
   }
-  // All of these are with other mounts since they freed them, or busy. Wait for one, holding
-  // nothing.
+  piece->pin.drop();  // Who waits holds nothing.
+  if (!busy) {
+    if (batches_refused_ < batches_passed_over) {
+      inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
+      co_return;
+    }
+    rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
+    co_await core_.clerk.prefetch(names, Mode::exclusive, false);
+  }
+  // A prefetch does not wait for what somebody else here has asked for.
   const LockName wanted = busy ? *busy : names.front();
-  piece->pin.drop();
   auto pin = co_await core_.clerk.acquire(wanted, Mode::exclusive);
   inode_hint_ = wanted.number;
 }

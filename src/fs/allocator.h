@@ -106,7 +106,9 @@ class Allocator {
   // No piece below has room for this unit, as far as is known. What is freed lowers it: else files
   // that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
-  std::uint64_t inode_hint_ = 0;                 // where pick_inode() looks first
+  std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
+  Mutex refilling_{core_.world.executor};
+  std::uint64_t batches_refused_ = 0;            // in a row, of refill()
   absl::flat_hash_set<std::uint64_t> unusable_;  // pieces that are damaged
   // Small blocks that are free in their piece and must not be taken yet: chosen, or freed by a
   // record that may not be durable.
