@@ -105,13 +105,6 @@ void LockTable::remove_waiters(Entry& entry, LeaseNumber lease) {
   for (std::size_t i = queue.size(); i-- > 0;) {
     if (queue[i].lease == lease) remove_waiter(entry, queue[i]);
   }
-  stop_asking_if_nobody_waits(entry);
-}
-
-void LockTable::stop_asking_if_nobody_waits(Entry& entry) {
-  if (!entry.contention->queue.empty()) return;
-  for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
-  for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
 }
 
 void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& request,
@@ -221,7 +214,6 @@ bool LockTable::withdraw(Entry& entry, LeaseNumber from, const lock::Release& re
   if (waiter == nullptr || waiter->sequence != release.sequence) return false;
   rarely<"lock server: a request is withdrawn">();
   remove_waiter(entry, *waiter);
-  stop_asking_if_nobody_waits(entry);
   return true;
 }
 
@@ -469,7 +461,12 @@ void LockTable::schedule(LockName name, Contention& contention, TimePoint at) {
 
 // Stops repeating when no holder is asked any more, and drops what only contention needs.
 void LockTable::end_transition_if_over(LockName name, Entry& entry) {
-  if (!entry.contention || awaits_answers(entry)) return;
+  if (!entry.contention) return;
+  if (entry.contention->queue.empty()) {  // Nobody is asked for anything any more.
+    for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
+    for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
+  }
+  if (awaits_answers(entry)) return;
   schedule(name, *entry.contention, TimePoint::max());
   if (entry.contention->queue.empty()) entry.contention.reset();
 }
@@ -644,7 +641,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
   CHECK(!in_transition || entry.contention);
   if (!entry.contention) return;
   const Contention& contention = *entry.contention;
-  CHECK(!contention.queue.empty() || in_transition);
+  CHECK(!contention.queue.empty());
   for (const Waiter& waiter : contention.queue) {
     CHECK(waiter.range || seen.insert(waiter.lease).second);
     CHECK(waiter.is_try == (waiter.round != 0));
@@ -657,21 +654,22 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
 }
 
 void LockTable::check_invariants() const {
-  std::uint64_t waiting = 0, held = 0, counted = 0, timed = 0, listed = 0;
+  std::uint64_t waiting = 0, timed = 0, listed = 0;
+  absl::flat_hash_map<LeaseNumber, std::uint64_t> held;
   entries_.for_each([&](LockName name, const Entry& entry) {
     check_entry(name, entry);
     if (name.lock_class == lock::LockClass::program) {
       CHECK(of_programs_.contains(name.number));
       ++listed;
     }
-    held += entry.holders.size() + entry.ranges.size();
+    for (const Holder& holder : entry.holders) ++held[holder.lease];
+    for (const RangeHolder& holder : entry.ranges) ++held[holder.lease];
     if (!entry.contention) return;
     waiting += entry.contention->queue.size();
     if (entry.contention->again_at != TimePoint::max()) ++timed;
   });
-  for (const auto& [lease, count] : held_) counted += count;
   CHECK(waiting == waiting_);
-  CHECK(held == counted);
+  CHECK(held == held_);
   CHECK(listed == of_programs_.size());
   CHECK(timed == timers_.size());
 }

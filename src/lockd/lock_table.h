@@ -190,7 +190,6 @@ class LockTable {
   static Waiter* find_range_waiter(Entry& entry, LeaseNumber lease, Sequence sequence);
   void remove_waiter(Entry& entry, const Waiter& waiter);
   void remove_waiters(Entry& entry, LeaseNumber lease);
-  static void stop_asking_if_nobody_waits(Entry& entry);
   bool is_new(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   bool is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   void repeat_answer(const Entry& entry, const Holder& holder, LockName name, Decisions& out);

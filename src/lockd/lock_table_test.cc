@@ -77,6 +77,15 @@ TEST_F(LockTableTest, NobodyIsAskedForTheSakeOfALeaseThatIsOver) {
   EXPECT_EQ(table_.next_tick(), TimePoint::max());
 }
 
+TEST_F(LockTableTest, NobodyIsAskedOnceTheReaderBehindAWriterThatHasGoneIsServed) {
+  request(1, Mode::shared);
+  request(2, Mode::exclusive);
+  request(3, Mode::shared);
+  table_.dying(now_, lease(2), out_);
+  EXPECT_EQ(table_.mode_of(lease(3), name), Mode::shared);
+  EXPECT_EQ(table_.next_tick(), TimePoint::max());
+}
+
 TEST_F(LockTableTest, AllLocksOfALeaseGoWithItHoweverLongAgoTheyWereUsed) {
   constexpr std::uint64_t locks = 20'000;
   for (std::uint64_t i = 0; i < locks; ++i) {
