@@ -75,6 +75,7 @@ class Holder final : public clerk::RevokeHandler {
       pin->drop();
     }
     // Whoever cannot be told finds out when the lease has run out.
+    if (signal_ != 0 && !clerk_.usable()) co_return code;
     Task<Status> leaving = clerk_.leave();
     Status left = co_await leaving;
     (void)left;
@@ -156,7 +157,7 @@ class Holder final : public clerk::RevokeHandler {
     while (child_.runs()) co_await changed_.next();
     // This process may have stood still while the command went on.
     co_await until_lease_is_sure();
-    if (clerk_.usable()) co_return child_.exit_code();
+    if (clerk_.usable() && !is_killed_) co_return child_.exit_code();
     // Others may have the lock: nothing that the command has started goes on.
     while (!os::descendants().empty()) {
       Task<void> sleeping = sleep_for(world_, end_look_again);
@@ -176,6 +177,7 @@ class Holder final : public clerk::RevokeHandler {
     // A command that is stopped takes no signal, and must not run again without the lease.
     if (is_in_command_ && !clerk_.usable() && !is_lost_) {
       os::signal_descendants(SIGKILL);
+      is_killed_ = true;
       signal_ = signal;
       return;
     }
@@ -228,7 +230,7 @@ class Holder final : public clerk::RevokeHandler {
   std::optional<Result<clerk::ProgramPin>> answer_;
   std::uint64_t fence_ = 0;
   int signal_ = 0;
-  bool is_joined_ = false, is_lost_ = false;
+  bool is_joined_ = false, is_lost_ = false, is_killed_ = false;
   bool is_in_command_ = false;  // from its start until it is known to have had the lock, or not
   TimerId kill_timer_{};
   TaskScope scope_;

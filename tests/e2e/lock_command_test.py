@@ -261,7 +261,7 @@ class Locks(harness.Case):
         self.server.kill()
         self.eventually(lambda: self.state_of(command) == "T", 2 * LEASE, "the command is stopped")
         holder.terminate()
-        self.assertEqual(holder.wait(LEASE + 10), 128 + signal.SIGTERM)
+        self.assertEqual(holder.wait(10), 128 + signal.SIGTERM)
         self.assertEqual(self.state_of(command), "")
 
     def test_what_a_command_leaves_running_is_not_left_stopped(self):
