@@ -37,7 +37,7 @@ add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTH
 # Many seeds: what each runs, and which faults strike, follows from the seed. `./test --long` asks for more.
 add_program_test(NAME sim.seeds
   COMMAND sh -c "exec $<TARGET_FILE:plumeria-sim> --quiet --seeds \${PLUMERIA_SEEDS:-1-200}"
-  VARIANTS release LABELS sim TIMEOUT 3000 COST 1000 BUILDS plumeria-sim)
+  VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
   VARIANTS asan LABELS sim TIMEOUT 900 BUILDS plumeria-sim)

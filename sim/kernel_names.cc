@@ -8,7 +8,6 @@
 #include "sim/posix.h"
 
 namespace plumeria::sim {
-namespace {}  // namespace
 
 // --- Names ---------------------------------------------------------------------------------------
 

@@ -359,14 +359,13 @@ class LogDump {
 Result<BlockFilter> parse_block_filter(const std::string& text) {
   const std::size_t colon = text.find(':');
   const std::string kind = text.substr(0, colon);
-  std::uint64_t number_of = 0;
-  const bool has_number =
-      colon != text.npos && absl::SimpleAtoi(text.substr(colon + 1), &number_of);
-  if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number_of};
-  if (has_number && kind == "piece") return BlockFilter{format::piece_segment, number_of};
-  if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number_of};
-  if (has_number && kind == "orphans" && number_of < format::slot_limit) {
-    return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number_of)), std::nullopt};
+  std::uint64_t number = 0;
+  const bool has_number = colon != text.npos && absl::SimpleAtoi(text.substr(colon + 1), &number);
+  if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number};
+  if (has_number && kind == "piece") return BlockFilter{format::piece_segment, number};
+  if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number};
+  if (has_number && kind == "orphans" && number < format::slot_limit) {
+    return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number)), std::nullopt};
   }
   return fail(Errc::invalid, absl::StrCat("\"", text,
                                           "\" is not inode:NUMBER, piece:NUMBER, directory:NUMBER "

@@ -1,6 +1,7 @@
 # The lock service for programs: libplumeria-lock. What it needs of the layers below is compiled once
 # more, for a shared library whose symbols are its own: the product itself does not pay for that.
-set(sources c_api.cc client.cc ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
+set(own_sources c_api.cc client.cc)
+set(sources ${own_sources} ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
   ../os/guest_threads.cc ../os/monitor.cc ../os/real_world.cc ../os/this_process.cc ../os/tls.cc)
 foreach(layer base clerk lock net)
   get_target_property(layer_sources ${layer} SOURCES)
@@ -9,7 +10,7 @@ foreach(layer base clerk lock net)
 endforeach()
 add_library(plumeria-lock SHARED ${sources})
 # tests/lint/symbols.py looks at the library's own sources apart from those of `os`.
-set_source_files_properties(c_api.cc client.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(${own_sources} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 target_link_libraries(plumeria-lock PRIVATE plumeria_options absl::any_invocable absl::btree
   absl::flat_hash_map absl::strings OpenSSL::SSL PkgConfig::XXHASH Threads::Threads)
 target_include_directories(plumeria-lock PUBLIC ${CMAKE_SOURCE_DIR}/include)

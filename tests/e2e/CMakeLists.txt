@@ -5,10 +5,17 @@ set(run)
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   set(run run)
 endif()
+# No unit test has a kernel, and with it the threads that tell it what to forget.
+set(with_sanitizers coherence_data)
 foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
     coherence_sizes coherence_locks coherence_model new_files exec xattrs posix space handles snapshot commands helper tools crash lease
     lock_command lock_library lockd network security durability errors broken_disk damage fio stress_ng replay scale)
-  add_program_test(NAME e2e.${name} LABELS e2e SERIAL TIMEOUT 7200 BUILDS plumeria plumeria-lock
+  set(variants release)
+  if(name IN_LIST with_sanitizers)
+    list(APPEND variants asan tsan)
+  endif()
+  add_program_test(NAME e2e.${name} VARIANTS ${variants} LABELS e2e SERIAL TIMEOUT 14400
+    BUILDS plumeria plumeria-lock
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
       python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
 endforeach()

@@ -22,6 +22,13 @@ void decode(ByteView bytes, lock::Direction from) {
   CHECK(again == message->items);
 }
 
+void decode_view(ByteView bytes) {
+  const auto view = lock::decode_view(bytes);
+  if (!view) return;
+  const auto again = lock::decode_view(lock::encode_view(*view));
+  CHECK(again && *again == *view);
+}
+
 }  // namespace
 
 void run(ByteView bytes) {
@@ -41,13 +48,9 @@ void run(ByteView bytes) {
   if (const auto end = lock::decode_server_end(bytes)) {
     CHECK(lock::encode_server_end(*end) == to_bytes(bytes));
   }
-  (void)lock::decode_view(bytes);
-  if (bytes.size() < 4) return;
-  const auto magic = load<std::uint32_t>(bytes.data());  // is the seed of its checksum
-  const auto view = lock::decode_view(with_checksum(bytes, magic));
-  if (!view) return;
-  const auto again = lock::decode_view(lock::encode_view(*view));
-  CHECK(again && *again == *view);
+  decode_view(bytes);
+  // Its magic is the seed of its checksum.
+  if (bytes.size() >= 4) decode_view(with_checksum(bytes, load<std::uint32_t>(bytes.data())));
 }
 
 }  // namespace plumeria::fuzz
