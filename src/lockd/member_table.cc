@@ -43,8 +43,13 @@ bool MemberTable::dismiss(std::uint64_t instance, const std::string& why) {
 }
 
 bool MemberTable::drop_silent(TimePoint now) {
-  return absl::erase_if(members_, [now](const auto& one) { return one.second.silent_at <= now; }) >
-         0;
+  bool any_stayed = false;
+  absl::erase_if(members_, [&](const auto& one) {
+    const bool is_silent = one.second.silent_at <= now;
+    any_stayed |= is_silent && !one.second.said.leaves;
+    return is_silent;
+  });
+  return any_stayed;
 }
 
 TimePoint MemberTable::next_silent() const {

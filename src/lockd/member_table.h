@@ -38,7 +38,7 @@ class MemberTable {
   void disconnected(TimePoint now, net::PeerId peer);
   // It is not to come back with this instance number; nothing if it is not here.
   bool dismiss(std::uint64_t instance, const std::string& why);
-  // Those who have been silent too long go; true if there were any.
+  // Those who have been silent too long go; true if one of them had not said that it leaves.
   bool drop_silent(TimePoint now);
   TimePoint next_silent() const;
   void extend_all(TimePoint now);  // the lead was stopped itself

@@ -29,6 +29,13 @@ TEST(MemberTableTest, WhoIsSilentTooLongGoes) {
   EXPECT_EQ(table->sharing()[0].instance, 2u);
 }
 
+TEST(MemberTableTest, WhoHasSaidThatItLeavesIsNotMissed) {
+  Checked<MemberTable> table;
+  EXPECT_TRUE(table->heard(TimePoint{}, peer, serve(1, /*leaves=*/true)).has_value());
+  EXPECT_FALSE(table->drop_silent(TimePoint{member_silence_max}));
+  EXPECT_TRUE(table->members().empty());
+}
+
 TEST(MemberTableTest, ABrokenConnectionLeavesTimeForAnotherOne) {
   Checked<MemberTable> table;
   EXPECT_TRUE(table->heard(TimePoint{}, peer, serve(1)).has_value());
