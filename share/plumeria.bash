@@ -18,7 +18,7 @@ _plumeria_options() {
     "snapshot mount") echo "--tls -o --cache-size --timeout $daemon" ;;
     status) echo "--tls --json" ;;
     lock) echo "--tls --store --table --range --timeout --try" ;;
-    locks) echo "--tls --table --json" ;;
+    locks) echo "--tls --store --table --json" ;;
     who) echo "--tls --store --table" ;;
     fsck) echo "--tls --findings --repair --snapshot" ;;
     logdump) echo "--slot --block --verbose -v --json" ;;

@@ -67,7 +67,7 @@ void add_locks(CLI::App& app, Exit& exit) {
       "  plumeria locks 192.0.2.1:7411 --table jobs\n" +
       exit_codes());
   command
-      ->add_option("STORE", arguments->store,
+      ->add_option("STORE,--store", arguments->store,
                    "its folder, or HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
       ->type_name("");
   command->add_option("--table", arguments->table, "only of this table")->type_name("TABLE");

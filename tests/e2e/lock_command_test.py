@@ -180,7 +180,7 @@ class Locks(harness.Case):
         self.holder("shared", os.fsdecode(b"\xff"), "sleep 100", "--table", "bytes")
         self.assertEqual({lock["name"] for lock in self.locks("--table", "names")}, {long, odd})
         self.assertEqual([lock["name"] for lock in self.locks("--table", "bytes")], ["\ufffd"])
-        self.assertIn("bytes/", run(PLUMERIA, "locks", self.server.address).stdout)
+        self.assertIn("bytes/", run(PLUMERIA, "locks", "--store", self.server.address).stdout)
 
     def test_a_killed_holder(self):
         mark = self.world.folder / "mark"
