@@ -73,13 +73,15 @@ class Machine:
         roots = {str(self.folder / "upper"): pathlib.Path("/"), str(self.folder / "tree"): TREE}
         roots |= {f"{self.folder}/root{path}": pathlib.Path(path) for path in EMPTY}
         listed = subprocess.run(
-            ["nsenter", "--target", self.pid, "--mount", "find", *roots, "-mindepth", "1",
+            ["nsenter", "--target", self.pid, "--mount", "find", *roots, "-xdev", "-mindepth", "1",
              "-printf", "%y %H %P\\0"],
             stdout=subprocess.PIPE, check=True, timeout=60).stdout.decode().split("\0")
         found = []
         for line in filter(None, listed):
             kind, folder, name = line.split(" ", 2)
             path = roots[folder] / name
+            if path in (TREE, *TREE.parents):  # It may lie below one of those that are empty.
+                continue
             # A folder has a layer, too, when something in it has changed.
             if kind != "d" or str(roots[folder]) in EMPTY or not path.is_dir():
                 found.append(str(path))
