@@ -67,7 +67,7 @@ class Tools(harness.Case):
         self.assertIn("no work to do", build(self.a))
         changed = self.a / "tree/src/base/check.cc"
         changed.write_text(changed.read_text() + "// changed\n")
-        self.assertIn("check.cc.o", build(self.b))
+        self.assertIn("Building CXX object src/base/CMakeFiles/base.dir/", build(self.b))
 
         shutil.rmtree(self.b / "tree/build")
         shutil.copytree(self.b / "tree", self.b / "copy", symlinks=True)
