@@ -64,6 +64,8 @@ void SimNetwork::establish(SimTransport& client, net::PeerId peer, SimTransport&
   at_server.node = &server.node_;
   at_server.life = server.life_;
   at_server.peer = net::PeerId{++server.last_peer_};
+  sides_of_[client.node_.index()].emplace_back(number, End::client);
+  sides_of_[server.node_.index()].emplace_back(number, End::server);
   client.peers_.at(peer).connection = number;  // No second attempt meanwhile.
   client.peers_.at(peer).own_end = End::client;
   SimTransport::Peer& accepted = server.peers_[at_server.peer];
@@ -201,14 +203,12 @@ void SimNetwork::notice(std::uint64_t number, End end) {
 }
 
 void SimNetwork::node_gone(const Node& node, std::uint64_t life, Duration notice_max) {
-  std::vector<std::pair<std::uint64_t, End>> ended;
-  for (auto& [number, connection] : connections_) {
-    for (const End end : {End::client, End::server}) {
-      const Side& side = connection.at(end);
-      if (side.node == &node && side.life == life && side.up) ended.emplace_back(number, end);
-    }
+  for (const auto& [number, end] : std::exchange(sides_of_[node.index()], {})) {
+    const auto found = connections_.find(number);
+    if (found == connections_.end()) continue;
+    const Side& side = found->second.at(end);
+    if (side.life == life && side.up) side_gone(number, end, notice_max);
   }
-  for (const auto& [number, end] : ended) side_gone(number, end, notice_max);
 }
 
 void SimNetwork::cut(const std::string& from, const std::string& to) {
@@ -269,9 +269,7 @@ void SimNetwork::break_connections(const std::string& a, const std::string& b) {
 SimTransport::SimTransport(SimNetwork& network, Node& node)
     : network_(network), node_(node), life_(node.life()) {
   network_.transports_[node.name()] = this;
-  auto& known = network_.known_nodes_;
-  if (std::find(known.begin(), known.end(), &node) != known.end()) return;
-  known.push_back(&node);
+  if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
     const bool silently = network.random_.chance(1, 4);
     network.node_gone(node, node.life(),

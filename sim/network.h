@@ -115,7 +115,8 @@ class SimNetwork {
   std::map<std::pair<std::string, std::string>, std::uint64_t> cuts_;  // with the number of the cut
   std::uint64_t last_cut_ = 0;
   std::map<std::uint64_t, Connection> connections_;
-  std::vector<const Node*> known_nodes_;
+  // By the index of each node that has had a transport: its connections since the last one went.
+  std::map<std::uint64_t, std::vector<std::pair<std::uint64_t, End>>> sides_of_;
   std::uint64_t last_connection_ = 0;
   NetworkCount count_;
 };
