@@ -52,6 +52,22 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
 }
 
+TEST(ReuseTest, AfterAnHourAMountKeepsOnlyTheLocksOfWhatItsKernelKnows) {
+  Cluster cluster({.mounts = 1, .lease = 60s});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "", 100)));
+  const auto held = [&cluster] { return cluster.server().locks().status().locks; };
+  const std::uint64_t at_first = held();  // with those of free inodes
+  cluster.simulation().run_for(29min);
+  EXPECT_EQ(held(), at_first);
+  cluster.simulation().run_for(33min);
+  EXPECT_GT(at_first, 150u);
+  EXPECT_THAT(held(), testing::AllOf(testing::Gt(100u), testing::Lt(110u)));
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "later", 100)));
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_THAT(cluster.check(), IsEmpty());
+}
+
 TEST(ReuseTest, NoPieceIsPassedOverForThoseWhoWantItAtOnce) {
   constexpr std::uint64_t makers = 4;
   ClusterOptions options;

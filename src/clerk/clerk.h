@@ -35,6 +35,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <source_location>
@@ -113,9 +114,11 @@ struct ClerkOptions {
   bool has_log = true;           // a mount; else a program, which takes only locks of programs
   Duration linger_idle = 200us;  // see docs/protocol.md, "Linger"
   Duration linger_max = 25ms;
-  std::uint64_t locks_max = 1'000'000;    // beyond it unused locks are given back, oldest first
-  Duration unused_max = Duration::max();  // longer unused ones are given back
-  LockObserver* observer = nullptr;       // outlives the clerk
+  std::uint64_t locks_max = 1'000'000;  // beyond it unused locks are given back, oldest first
+  Duration unused_max = 1h;             // longer unused ones are given back
+  // Whether a lock is needed although nobody pins it; its age does not count then. Empty: none is.
+  std::function<bool(LockName)> is_needed;
+  LockObserver* observer = nullptr;  // outlives the clerk
 };
 
 // What joining tells.

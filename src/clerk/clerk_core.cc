@@ -13,7 +13,8 @@ namespace {
 
 // How many entries an eviction looks at before it gives up for this time.
 constexpr int evict_looks = 16;
-constexpr int unused_looks = 1000;  // a tick
+constexpr int unused_looks = 1000;       // a tick
+constexpr Duration unused_pause = 20ms;  // between two such ticks for those that sleep
 constexpr int linger_per_give_up = 8;
 constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
 
@@ -86,17 +87,16 @@ ClerkCore::Entry* ClerkCore::wake(LockName name) {
   const Asleep lock = *at;
   asleep_.erase(at);
   let_sleep();
-  Entry& entry = make(TimePoint{}, name);
+  Entry& entry = make(TimePoint{lock.last_used}, name);
+  entry.last_used = entry.listed_at;
   entry.held = lock.held;
   entry.sequence = lock.sequence;
   entry.written_since_grant = lock.written_since_grant;
   return &entry;
 }
 
-// Those of programs stay awake, because their fence numbers are asked for; and so does everything
-// where locks are given back after a time.
+// Those of programs stay awake, because their fence numbers are asked for.
 void ClerkCore::let_sleep() {
-  if (options_.unused_max != Duration::max()) return;
   for (int looks = 0; looks < evict_looks && entries_.size() > options_.awake_max; ++looks) {
     Entry& entry = *oldest_;
     unlink(entry);
@@ -104,8 +104,10 @@ void ClerkCore::let_sleep() {
       append(entry.listed_at, entry);
       continue;
     }
-    asleep_.insert({entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
-                    entry.written_since_grant});
+    asleep_.insert(
+        {entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
+         entry.written_since_grant,
+         std::chrono::floor<decltype(Asleep::last_used)>(entry.last_used - TimePoint{})});
     entries_.erase(entry.name);
   }
 }
@@ -699,10 +701,11 @@ void ClerkCore::tick(TimePoint now, Effects& out) {
     out.push_back(effect);
   }
   give_back_unused(now, out);
+  give_back_long_asleep(now, out);
 }
 
 TimePoint ClerkCore::next_tick() const {
-  TimePoint next = next_look_for_unused();
+  TimePoint next = std::min(next_look_for_unused(), next_look_at_sleepers());
   if (!linger_timers_.empty()) next = std::min(next, linger_timers_.begin()->first);
   if (!request_timers_.empty()) next = std::min(next, request_timers_.begin()->first);
   return next;
@@ -752,7 +755,33 @@ void ClerkCore::give_back_unused(TimePoint now, Effects& out) {
     append(now, entry);
     if (!entry.idle()) entry.last_used = now + Duration(1);  // until now, so after this look
     if (was_used || !entry.idle() || entry.held == Mode::none) continue;
-    if (entry.stage == Entry::Stage::none) begin_give_up(now, entry, Mode::none, out);
+    if (entry.stage != Entry::Stage::none || is_needed(entry.name)) continue;
+    begin_give_up(now, entry, Mode::none, out);
+  }
+}
+
+TimePoint ClerkCore::next_look_at_sleepers() const {
+  if (options_.unused_max == Duration::max() || asleep_.empty()) return TimePoint::max();
+  return next_look_asleep_;
+}
+
+// The same for those that sleep, in the order of their names, and with pauses: they may be a
+// million.
+void ClerkCore::give_back_long_asleep(TimePoint now, Effects& out) {
+  if (next_look_at_sleepers() > now) return;
+  next_look_asleep_ = now + unused_pause;
+  for (int looks = 0; looks < unused_looks; ++looks) {
+    const auto next = asleep_.upper_bound(last_looked_at_);
+    if (next == asleep_.end()) {
+      last_looked_at_ = {};
+      next_look_asleep_ = now + options_.unused_max / 2;
+      return;
+    }
+    last_looked_at_ = next->name();
+    const bool is_old = now - TimePoint{next->last_used} >= options_.unused_max / 2;
+    if (is_old && !is_needed(last_looked_at_)) {
+      begin_give_up(now, *wake(last_looked_at_), Mode::none, out);
+    }
   }
 }
 

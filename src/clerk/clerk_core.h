@@ -13,6 +13,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <vector>
@@ -64,7 +65,9 @@ struct ClerkCoreOptions {
   std::uint64_t locks_max = 1'000'000;
   std::size_t awake_max = 20'000;         // beyond it those not used of late are kept in short
   Duration unused_max = Duration::max();  // then a lock is given back, half of it before at most
-  Duration request_again = 250ms;         // then 500 ms, …
+  // Whether a lock is needed although nobody pins it; such a one stays. Empty: none is.
+  std::function<bool(LockName)> is_needed;
+  Duration request_again = 250ms;  // then 500 ms, …
   Duration request_again_most = 2s;
 };
 
@@ -189,6 +192,7 @@ class ClerkCore {
     lock::LockClass lock_class = lock::LockClass::none;
     Mode held = Mode::none;
     bool written_since_grant = false;
+    std::chrono::duration<std::uint32_t> last_used{};  // since the clock's zero
 
     LockName name() const { return {lock_class, number}; }
   };
@@ -232,8 +236,11 @@ class ClerkCore {
   void count_prefetched(PrefetchId id, bool granted, Effects& out);
   void evict(TimePoint now, Effects& out);
   void give_back_unused(TimePoint now, Effects& out);
+  void give_back_long_asleep(TimePoint now, Effects& out);
+  bool is_needed(LockName name) const { return options_.is_needed && options_.is_needed(name); }
   static bool found_unused(Entry& entry);
   TimePoint next_look_for_unused() const;
+  TimePoint next_look_at_sleepers() const;
 
   ClerkCoreOptions options_;
   bool usable_ = false, lost_ = false;
@@ -242,8 +249,10 @@ class ClerkCore {
   // the same in every run.
   Entry* oldest_ = nullptr;
   Entry* newest_ = nullptr;
-  absl::btree_set<Asleep, ByName> asleep_;                          // none of them is in entries_
-  LockName last_evicted_;                                           // of these
+  absl::btree_set<Asleep, ByName> asleep_;  // none of them is in entries_
+  LockName last_evicted_;                   // of these
+  LockName last_looked_at_;  // of these, in the look for unused ones that is under way
+  TimePoint next_look_asleep_{};
   absl::btree_set<LockName> outstanding_;                           // with a request outstanding
   absl::btree_set<std::pair<TimePoint, LockName>> request_timers_;  // of these
   absl::btree_set<std::pair<TimePoint, LockName>> linger_timers_;

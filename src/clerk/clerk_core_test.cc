@@ -484,6 +484,40 @@ TEST_F(ForgetfulClerkCoreTest, WhatIsNotUsedForAnHourIsGivenBack) {
   EXPECT_EQ(core_.held(pinned), Mode::exclusive);
 }
 
+class ForgetfulSleepyClerkCoreTest : public ClerkCoreTest {
+ protected:
+  static bool is_odd(LockName which) { return which.number % 2 == 1; }
+  ForgetfulSleepyClerkCoreTest()
+      : ClerkCoreTest({.awake_max = 10, .unused_max = 1h, .is_needed = is_odd}) {}
+
+  void pass(Duration time) {
+    for (const TimePoint end = now_ + time; now_ < end;) {
+      now_ = std::clamp(core_.next_tick(), now_, end);
+      core_.tick(now_, out_);
+      for (const Effect& effect : std::exchange(out_, {})) {
+        if (effect.kind == Effect::Kind::give_up) core_.given_up(now_, effect.name, out_);
+      }
+    }
+  }
+};
+
+TEST_F(ForgetfulSleepyClerkCoreTest, LocksThatSleepGoWithinAnHourUnlessTheyAreNeeded) {
+  now_ += 24h;
+  for (std::uint64_t i = 0; i < 5000; ++i) hold({lock::LockClass::inode, i}, Mode::shared);
+  pass(29min);
+  EXPECT_EQ(core_.held_shared(), 5000u);
+  const LockName used{lock::LockClass::inode, 2};
+  ASSERT_TRUE(core_.try_pin(now_, used, Mode::shared));
+  core_.unpin(now_, used, Mode::shared, out_);
+  pass(29min);
+  EXPECT_EQ(core_.held(used), Mode::shared);
+  pass(2min);
+  EXPECT_LE(core_.held_shared(), 2501u);
+  pass(2h);
+  EXPECT_EQ(core_.held_shared(), 2500u);
+  EXPECT_EQ(core_.held({lock::LockClass::inode, 1}), Mode::shared);
+}
+
 class SleepyClerkCoreTest : public ClerkCoreTest {
  protected:
   SleepyClerkCoreTest() : ClerkCoreTest({.locks_max = 10, .awake_max = 2}) {}

@@ -18,7 +18,6 @@ using os::Monitor;
 
 namespace {
 
-constexpr Duration unused_max = 1h;
 constexpr Duration try_patience = 10s;  // for any answer at all
 constexpr Duration leave_patience = 2s;
 constexpr Duration reconnect_pause_max = 400ms;
@@ -27,7 +26,6 @@ clerk::ClerkOptions clerk_options(const std::string& label) {
   clerk::ClerkOptions options;
   options.label = label;
   options.has_log = false;
-  options.unused_max = unused_max;
   // A program that is asked for its lock is told at once.
   options.linger_idle = options.linger_max = Duration::zero();
   return options;

@@ -88,6 +88,7 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> until_no_snapshot_calls();
 
   bool knows_file_system() const { return session != nullptr && session->file_system != nullptr; }
+  bool is_needed(LockName name) const;
   What what_to_drop(fs::InodeNumber inode, Mode keep) const;
 
   void revoke_begins(LockName name, Mode keep) override;
@@ -114,6 +115,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   clerk::ClerkOptions clerk_options;
   clerk_options.label = options.label;
   clerk_options.observer = options.lock_observer;
+  clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
@@ -140,6 +142,14 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   fresh->file_system = std::make_unique<fs::FileSystem>(world, disk, *fresh->log, *fresh->cache,
                                                         *fresh->clerk, superblock, fs_options);
   co_return fresh;
+}
+
+// What the kernel knows it uses without a word to us; the others would be asked for again at once.
+bool Mount::State::is_needed(LockName name) const {
+  if (name.lock_class == LockClass::snapshot) return true;
+  if (name.lock_class != LockClass::inode) return false;
+  const fs::InodeNumber inode{name.number};
+  return inode == fs::all_owners || inode == fs::root_inode || kernel.generation_told(inode) != 0;
 }
 
 What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {
