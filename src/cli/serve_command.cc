@@ -53,7 +53,7 @@ struct Service {
 
   // Connections must not take the descriptors that the store's files need.
   static std::size_t connections_max() {
-    return std::min<std::size_t>(4096, os::open_files_max() / 2);
+    return std::min(os::AsioTransport::Options().connections_max, os::open_files_max() / 2);
   }
   static serve::ServerOptions options(const OpenStore& store, const ServeArguments& arguments) {
     serve::ServerOptions options;

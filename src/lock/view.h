@@ -31,6 +31,7 @@ const char* state_name(LeaseState state);
 
 constexpr std::uint32_t no_slot = ~0u;      // of a lease without a log (a lock server)
 constexpr std::size_t label_size_max = 64;  // bytes; longer ones are cut
+constexpr std::size_t leases_max = 10'500;  // So many fit into a register, with the longest labels.
 
 struct LeaseRecord {
   LeaseNumber lease{};

@@ -103,6 +103,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join) {
 // Recorded live, then admitted at the disk, then minded. Repeating it does no harm.
 Task<Status> Leases::record_and_admit(lock::Join join) {
   Term::Change record_live = [join, in_process = options_.in_process](View& next) {
+    if (next.leases.size() >= lock::leases_max) return;
     if (next.find_instance(join.instance) != nullptr) return;
     LeaseRecord record;
     record.in_process = in_process;
@@ -114,9 +115,14 @@ Task<Status> Leases::record_and_admit(lock::Join join) {
   Task<Status> recording = term_.change(std::move(record_live));
   Status recorded = co_await recording;
   if (!recorded) co_return recorded;
-  const LeaseNumber lease = term_.view().find_instance(join.instance)->lease;
+  const LeaseRecord* record = term_.view().find_instance(join.instance);
+  if (record == nullptr && term_.view().leases.size() >= lock::leases_max) {
+    co_return fail(Errc::no_space, absl::StrCat("the store has ", lock::leases_max,
+                                                " leases already; end some mounts or programs"));
+  }
+  const LeaseNumber lease = record == nullptr ? LeaseNumber::none : record->lease;
   if (table_.renew(world_.clock.now(), lease)) co_return Status{};
-  if (term_.view().find(lease)->state != LeaseState::live || table_.known(lease)) {
+  if (record == nullptr || record->state != LeaseState::live || table_.known(lease)) {
     co_return fail(Errc::lost, "join again: the lease of this instance is over");
   }
   Task<Status> admitting = disk_.admit(lease);

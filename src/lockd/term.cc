@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "base/number.h"
+#include "base/rare.h"
 
 namespace plumeria::lockd {
 
@@ -117,12 +118,25 @@ std::string Term::describe(LeaseNumber lease) const {
 }
 
 Task<Status> Term::change(Change apply) {
+  if (waiting_ == nullptr) waiting_ = std::make_shared<Batch>();
+  const std::shared_ptr<Batch> batch = waiting_;
+  batch->changes.push_back(std::move(apply));
   Task<Mutex::Guard> locking = changing_.lock();
   Mutex::Guard guard = co_await locking;
+  if (batch == waiting_) {
+    waiting_ = nullptr;
+    if (batch->changes.size() > 1) rarely<"lock server: changes of the view go together">();
+    Task<Status> writing = write(*batch);
+    batch->result = co_await writing;
+  }
+  co_return batch->result.value();
+}
+
+Task<Status> Term::write(Batch& batch) {
   for (;;) {
     if (deposed_) co_return fail(Errc::lost, "lock server: another one has taken over");
     View next = view_;
-    apply(next);
+    for (Change& apply : batch.changes) apply(next);
     if (next == view_) co_return Status{};
     Bytes bytes = lock::encode_view(next);
     if (bytes.size() > disk::register_size_max) {

@@ -14,8 +14,10 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/async.h"
 #include "base/result.h"
@@ -50,7 +52,8 @@ class Term {
   // "lease 5 (label)", for messages. Requires: it is in the view.
   std::string describe(LeaseNumber lease) const;
 
-  // Changes the newest view, durably. `apply` may be called more than once.
+  // Changes the newest view, durably. `apply` may be called more than once. All that are asked for
+  // while one is written are written together, in the order of the calls, and fail together.
   Task<Status> change(Change apply);
   // Somebody named a higher epoch: finds out whether our term is over. Only the register is
   // believed.
@@ -62,7 +65,13 @@ class Term {
   Task<void> pause(Duration duration);
 
  private:
+  struct Batch {
+    std::vector<Change> changes;
+    std::optional<Status> result;
+  };
+
   Task<Result<lock::View>> read();
+  Task<Status> write(Batch& batch);
   Task<Status> claim(Duration lease_duration, bool all_are_gone, bool& claimed);
   Task<Status> fence_the_dead();
   Task<void> compare();
@@ -74,8 +83,9 @@ class Term {
   disk::VirtualDisk& disk_;
   Callback on_end_;
   lock::View view_;
-  std::uint64_t version_ = 0;  // of the register
-  Mutex changing_;             // one change at a time
+  std::uint64_t version_ = 0;       // of the register
+  Mutex changing_;                  // one batch at a time
+  std::shared_ptr<Batch> waiting_;  // not begun yet
   LeaseNumber own_{};
   bool deposed_ = false, stopped_ = false;
   Event wake_;  // pauses end

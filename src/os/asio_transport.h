@@ -36,7 +36,7 @@ class AsioTransport final : public net::Transport {
     // server of something else is waited out like one that is away.
     std::uint64_t identity = 0;
     std::uint32_t protocol_version = net::protocol_version;  // another one only in tests
-    std::size_t connections_max = 4096;                      // accepted ones; more are refused
+    std::size_t connections_max = 16'384;                    // accepted ones; more are refused
     Duration handshake_timeout = 5s;
     // Of those who connected to us: who says nothing after the handshake, or stops in the middle of
     // a message, or takes too long for one, is disconnected.

@@ -13,7 +13,8 @@ using net::PeerId;
 
 namespace {
 
-constexpr std::size_t buffer_size_min = 64u << 10;
+// A peer that has never filled the first size may be one of thousands that say little.
+constexpr std::size_t buffer_size_first = 4u << 10, buffer_size_min = 64u << 10;
 constexpr std::size_t buffers_per_write = 48;
 // So much is written before others get their turn.
 constexpr std::size_t bytes_per_turn = 4u << 20;
@@ -58,10 +59,10 @@ Connection::Connection(RealExecutor& executor, ConnectionOwner& owner, PeerId pe
       socket_(std::move(socket)),
       greeting_(greeting),
       is_client_(!server.empty()),
-      buffer_(buffer_size_min) {
+      buffer_(buffer_size_first) {
   if (identity == nullptr || is_unix(socket_)) return;
   tls_ = std::make_unique<TlsSession>(*identity, server);
-  encrypted_.resize(buffer_size_min);
+  encrypted_.resize(buffer_size_first);
 }
 
 void Connection::start(Duration handshake_timeout) {
@@ -160,6 +161,7 @@ void Connection::came_encrypted(std::size_t count) {
                      "or leave out --tls and PLUMERIA_TLS"});
   }
   const Status taken = tls_->receive(come);
+  if (count == encrypted_.size()) encrypted_.resize(buffer_size_min);
   if (is_clear) tell_that_tls_is_wanted();
   write_now();  // our part of the negotiation, or why we end it
   if (owner_ == nullptr) return;
@@ -251,7 +253,8 @@ void Connection::make_room(std::size_t wanted) {
   const std::size_t come = end_ - begin_;
   const bool shrink = buffer_.size() > buffer_size_min && come <= buffer_size_min &&
                       wanted <= buffer_size_min && small_messages_ > small_messages_to_shrink;
-  if (wanted > buffer_.size() || shrink) {
+  const bool first_is_full = end_ == buffer_.size() && end_ < buffer_size_min;
+  if (wanted > buffer_.size() || shrink || first_is_full) {
     Bytes other(std::max(wanted, buffer_size_min));
     std::copy_n(buffer_.begin() + static_cast<std::ptrdiff_t>(begin_), come, other.begin());
     buffer_ = std::move(other);

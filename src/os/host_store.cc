@@ -628,34 +628,43 @@ Task<Result<std::uint64_t>> HostStore::update_register(std::string name, std::ui
   co_return std::uint64_t{1};
 }
 
-Task<Status> HostStore::State::persist_leases() {
+Task<Status> HostStore::State::persist_fences() {
+  const std::uint64_t wanted = ++fences_begun;
+  const Mutex::Guard guard = co_await leases_mutex.lock();
+  if (fences_durable >= wanted) co_return Status();
+  const std::uint64_t covered = fences_begun;
   const auto encoded = std::make_shared<const Bytes>(directory.admission.encode());
   Task<Status> writing =
       pool.run([file = &directory.leases(), encoded] { return file->write(*encoded); });
-  co_return co_await writing;
+  CO_TRY_STATUS(co_await writing);
+  fences_durable = covered;
+  co_return Status();
 }
 
 Task<Status> HostStore::admit(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
+  disk::Admission& admission = state.directory.admission;
+  if (!admission.is_admitted(lease)) state.to_admit.push_back(lease);
   const Mutex::Guard guard = co_await state.leases_mutex.lock();
-  disk::Admission next = state.directory.admission;
+  if (admission.is_admitted(lease)) co_return Status();
+  disk::Admission next = admission;
+  const std::vector<LeaseNumber> others = std::exchange(state.to_admit, {});
   CO_TRY_STATUS(next.admit(lease));
+  for (const LeaseNumber other : others) (void)next.admit(other);  // Its own call is told why not.
   const auto encoded = std::make_shared<const Bytes>(next.encode());
   Task<Status> writing =
       state.pool.run([file = &state.directory.leases(), encoded] { return file->write(*encoded); });
   CO_TRY_STATUS(co_await writing);
-  co_return state.directory.admission.admit(lease);  // It may have been fenced meanwhile.
+  for (const LeaseNumber other : others) (void)admission.admit(other);
+  co_return admission.admit(lease);  // It may have been fenced meanwhile.
 }
 
 Task<Status> HostStore::fence(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
   (void)state.directory.admission.fence(lease);  // From now on nothing is admitted …
-  {
-    const Mutex::Guard guard = co_await state.leases_mutex.lock();
-    CO_TRY_STATUS(co_await state.persist_leases());
-  }
+  CO_TRY_STATUS(co_await state.persist_fences());
   while (state.under_way.contains(lease)) co_await state.change_ended.next();  // … nor on its way.
   co_return Status();
 }

@@ -111,7 +111,7 @@ struct HostStore::State {
   Task<Status> sync_segments(std::vector<Segment> segments);
   Task<Status> sync_file(Segment segment);
   Task<Status> sync_folder(int folder);
-  Task<Status> persist_leases();
+  Task<Status> persist_fences();
 
   // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
   // a new snapshot may need it, so he asks again.
@@ -174,7 +174,10 @@ struct HostStore::State {
 
   std::map<LeaseNumber, std::size_t> under_way;
   Event change_ended{executor};
+  // Who writes the list of leases does so for all that wait behind him, too.
   Mutex leases_mutex{executor};
+  std::vector<LeaseNumber> to_admit;
+  std::uint64_t fences_begun = 0, fences_durable = 0;
   Mutex registers_mutex{executor};
 
   Mutex snapshots_mutex{executor};  // one is made or deleted at a time

@@ -129,6 +129,27 @@ TEST_F(HostStoreTest, EverythingSurvivesClosingAndOpening) {
   EXPECT_EQ(wait(store->admit(LeaseNumber{2})).error().code, Errc::fenced);
 }
 
+TEST_F(HostStoreTest, AdmissionsAndFencesThatComeAtOnceAreAllDurable) {
+  auto store = create_with_me();
+  const auto is_fenced = [](std::uint64_t lease) { return lease % 3 == 0; };
+  std::vector<Task<Status>> calls;
+  for (std::uint64_t lease = 2; lease < 300; ++lease) {
+    calls.push_back(store->admit(LeaseNumber{lease}));
+    if (is_fenced(lease)) calls.push_back(store->fence(LeaseNumber{lease}));
+  }
+  for (const Status& status : wait(gather(executor, std::move(calls)))) {
+    EXPECT_TRUE(status || status.error().code == Errc::fenced);
+  }
+  store.reset();
+
+  store = *open();
+  for (std::uint64_t lease = 2; lease < 300; ++lease) {
+    const LeaseNumber number{lease};
+    EXPECT_NE(write(*store, {Segment{2}, 0}, Bytes(1), number).has_value(), is_fenced(lease));
+    EXPECT_NE(wait(store->admit(number)).has_value(), is_fenced(lease));
+  }
+}
+
 // So that the next syncs find their blocks written before.
 TEST_F(HostStoreTest, ARegionThatIsSyncedOftenIsFilledAheadWithZeros) {
   const Segment log{1ull << 32};

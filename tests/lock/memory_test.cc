@@ -184,6 +184,49 @@ TEST_F(ScaleTest, LocksOfMountsDoNotKeepDeadNamesAlive) {
   EXPECT_EQ(groups_.called(lock::lock_of({"t", "0"})).name, "");
 }
 
+// Whole clerks and a whole server, with its view on the disk, over the simulated network.
+class CrowdTest : public ServiceTest {
+ protected:
+  ServiceWorld& make_crowd(std::uint64_t size) {
+    world_ = std::make_unique<ServiceWorld>(ServiceOptions{
+        .clients = static_cast<int>(size), .workers = 0, .lease = 10s, .programs = true});
+    world_->start_server();
+    for (int i = 0; i < world_->clients(); ++i) world_->start_client(i);
+    world_->simulation().run_for(2s);
+    return *world_;
+  }
+};
+
+TEST_F(CrowdTest, ThousandsJoinAtOnceHoldAMillionLocksAndOutliveTheirServer) {
+  ServiceWorld& world = make_crowd(clerks);
+  ASSERT_TRUE(all_joined());
+  EXPECT_LT(world.disk().peek_register(lock::view_register)->version, 30u) << "writes of the view";
+  for (int i = 0; i < world.clients(); ++i) {
+    std::vector<LockName> names;
+    for (std::uint64_t number = 0; number < holds_each; ++number) {
+      names.push_back({lock::LockClass::program, static_cast<std::uint64_t>(i) << 32 | number});
+    }
+    Machine& client = world.client(i);
+    world.simulation().run(client.node(), client.clerk().prefetch(names, Mode::exclusive, false));
+  }
+  EXPECT_EQ(world.server().status().locks, clerks * holds_each);
+  world.crash_server();
+  world.start_server();
+  world.simulation().run_for(15s);
+  const lockd::LockServerStatus status = world.server().status();
+  EXPECT_FALSE(status.rebuilding);
+  EXPECT_EQ(status.locks, clerks * holds_each);
+  EXPECT_EQ(status.leases.size(), clerks);
+  EXPECT_EQ(status.expired, 0u);
+  EXPECT_TRUE(acquire(1, {lock::LockClass::program, 0}, Mode::exclusive));
+}
+
+TEST(ViewSizeTest, TheMostLeasesWithTheLongestLabelsFitIntoARegister) {
+  lock::View view;
+  while (view.leases.size() < lock::leases_max + 100) view.add({.label = std::string(99, 'l')});
+  EXPECT_LE(lock::encode_view(view).size(), disk::register_size_max);
+}
+
 class ReportSizeTest : public MemoryTest {
  protected:
   // What a clerk sends before it waits for an answer, if its locks have names of 4,000 bytes.
