@@ -232,15 +232,17 @@ Task<bool> DataRequests::make_sure_of_size(fs::InodeNumber inode, fs::Access acc
 // A page that came back without the bytes of a WRITE, and was stored into, would undo that WRITE.
 SharedBytes DataRequests::with_settling_write(fs::InodeNumber inode, std::uint64_t offset,
                                               SharedBytes bytes) {
-  const auto found = settling_writes_.find(inode);
-  if (found == settling_writes_.end()) return bytes;
-  const auto& [at, written] = found->second;
-  const Range both{std::max(at, offset), std::min(at + written.size(), offset + bytes.size())};
-  if (both.empty()) return bytes;
-  Bytes merged = to_bytes(bytes.view());
-  std::memcpy(&merged[both.begin - offset], &written.view()[both.begin - at],
-              both.end - both.begin);
-  return SharedBytes(std::move(merged));
+  for (auto found = settling_writes_.lower_bound({inode, 0});
+       found != settling_writes_.end() && found->first.first == inode; ++found) {
+    const auto& [at, written] = found->second;
+    const Range both{std::max(at, offset), std::min(at + written.size(), offset + bytes.size())};
+    if (both.empty()) continue;
+    Bytes merged = to_bytes(bytes.view());
+    std::memcpy(&merged[both.begin - offset], &written.view()[both.begin - at],
+                both.end - both.begin);
+    bytes = SharedBytes(std::move(merged));
+  }
+  return bytes;
 }
 
 Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_write_in in,
@@ -290,6 +292,7 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
   // A direct WRITE holds no page, so that nothing waits for it while it waits for the size. Once is
   // enough: it may have to try again because the size was asked for under a shared lock.
   bool flush_first = appends(in) && data.kind == DataKind::direct_write;
+  const std::pair key(request.inode, request.unique);
   for (;;) {
     const fs::Access access = co_await admitted(request.inode, data);
     if (std::exchange(flush_first, false) && cache_.may_have_dirty_pages(request.inode)) {
@@ -297,9 +300,13 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       co_await flush_before_append(request.inode, in.offset, bytes.size(), access);
       cache_.executing(request.inode, access);
     }
+    if (data.kind == DataKind::direct_write && !appends(in)) {
+      settling_writes_.emplace(key, std::pair(in.offset, bytes));
+    }
     auto written = co_await write_once(request, in, bytes, access);
     cache_.executed(request.inode, access);
     if (!written) {
+      settling_writes_.erase(key);
       const bool repeat =
           co_await to_be_repeated(request.inode, data, access, written.error().code);
       if (repeat) continue;
@@ -310,10 +317,10 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
     if (written && !of_mapping) {
       const Range where = range_of(written->offset, written->written);
       if (cache_.must_invalidate(request.inode, data, where)) {
-        settling_writes_.insert_or_assign(request.inode, std::pair(where.begin, bytes));
+        settling_writes_.insert_or_assign(key, std::pair(where.begin, bytes));
         co_await cache_.invalidate_own(request.inode, data, where);
-        settling_writes_.erase(request.inode);
       }
+      settling_writes_.erase(key);
       // The last lock may have gone without waiting for the barrier, or with a lease.
       if (cache_.writers().are_let_in(request.inode)) co_await catch_up(request.inode);
     }

@@ -118,8 +118,10 @@ class DataRequests {
   bool direct_may_map_ = false, kernel_keeps_locks_ = false;
   fs::Attributes root_;                     // as the kernel was told last
   std::set<std::uint64_t> direct_handles_;  // opened past the kernel's cache
-  // The WRITE whose pages are being invalidated: where it went, and its bytes.
-  std::map<fs::InodeNumber, std::pair<std::uint64_t, SharedBytes>> settling_writes_;
+  // WRITEs that are done, or being done, and whose bytes the kernel's pages may lack: by inode and
+  // request, where they go and their bytes.
+  std::map<std::pair<fs::InodeNumber, std::uint64_t>, std::pair<std::uint64_t, SharedBytes>>
+      settling_writes_;
 };
 
 }  // namespace plumeria::fuse

@@ -106,12 +106,11 @@ bool KernelCache::executing_any(fs::InodeNumber inode) const {
 // A new file has no handle now, so nobody who waits for us has one of its pages locked.
 void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
   writers_.closed(inode, flags);
-  const std::optional<NewFiles::Tail> tail = new_files_.closed(inode);
-  if (!tail || stopped_) return;
-  const std::uint64_t end = tail->offset + tail->bytes.size();
-  if (!sizes_.is_sure_of_size(inode, end) || !gates_[inode].quiet()) return;
-  gates_[inode].stored({tail->offset, end});
-  device_.notify(store_pages(raw(inode), tail->offset, tail->bytes));
+  const Bytes bytes = new_files_.closed(inode);
+  if (bytes.empty() || stopped_) return;
+  if (!sizes_.is_sure_of_size(inode, bytes.size()) || !gates_[inode].quiet()) return;
+  gates_[inode].stored({0, bytes.size()});
+  device_.notify(store_pages(raw(inode), 0, bytes));
 }
 
 void KernelCache::let_writers_in(fs::InodeNumber inode) {
@@ -127,7 +126,7 @@ void KernelCache::barrier_passed(fs::InodeNumber inode) {
 
 PageGate::Verdict KernelCache::arrives(fs::InodeNumber inode, const DataRequest& request) {
   if (stopped_) return PageGate::Verdict::run;
-  if (request.kind != DataKind::write && request.kind != DataKind::attributes) {
+  if (request.kind != DataKind::direct_write && request.kind != DataKind::attributes) {
     new_files_.forget(inode);
   }
   const PageGate::Verdict verdict = gates_[inode].arrives(request);

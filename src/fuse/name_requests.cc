@@ -220,14 +220,16 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
       !must_open && covers(made->entry.pins, inode) && cache_.may_cache_creation(request.thread);
   out.entry = encode_entry(made->entry.value, validity);
   out.open.fh = raw(made->handle);
-  out.open.open_flags = data_.open_flags_for(in.flags);
+  // Past the kernel's cache it takes fewer requests: docs/kernel.md, "New files".
+  const bool only_fills = !must_open && is_new && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
+  out.open.open_flags = data_.open_flags_for(in.flags) | (only_fills ? FOPEN_DIRECT_IO : 0);
   cache_.sizes().inode_told(inode, made->entry.value.size, is_new);
   cache_.writers().opened(inode, in.flags);
   cache_.new_files().forget(inode);
   if (validity.attributes) cache_.attributes_told(inode);
   if (replies_.with(request, out) == 0) {
     if (validity.attributes) cache_.creation_sent(inode, request.thread);
-    if (!must_open && is_new && (in.flags & O_ACCMODE) == O_WRONLY) cache_.new_files().made(inode);
+    if (only_fills) cache_.new_files().made(inode);
     data_.note_if_direct(out.open);
     co_return;
   }

@@ -2,38 +2,29 @@
 
 #include <algorithm>
 
-#include "fuse/page_gate.h"
-
 namespace plumeria::fuse {
 
 void NewFiles::made(fs::InodeNumber inode) {
   forget(inode);
-  if (tails_.size() == files_max) tails_.erase(tails_.begin());
-  tails_.push_back({inode, 0, {}});
+  if (files_.size() == files_max) files_.erase(files_.begin());
+  files_.push_back({inode, {}});
 }
 
 void NewFiles::written(fs::InodeNumber inode, std::uint64_t offset, ByteView bytes) {
-  const auto tail = std::ranges::find(tails_, inode, &Tail::inode);
-  if (tail == tails_.end()) return;
-  if (offset != tail->offset + tail->bytes.size()) return forget(inode);
-  if (tail->bytes.empty()) {
-    const std::size_t whole = bytes.size() / page_size * page_size;
-    tail->offset += whole;
-    bytes = bytes.subspan(whole);
-  }
-  if (tail->bytes.size() + bytes.size() > bytes_max) return forget(inode);
-  tail->bytes.insert(tail->bytes.end(), bytes.begin(), bytes.end());
+  const auto file = std::ranges::find(files_, inode, &File::inode);
+  if (file == files_.end()) return;
+  if (offset != file->bytes.size() || offset + bytes.size() > bytes_max) return forget(inode);
+  file->bytes.insert(file->bytes.end(), bytes.begin(), bytes.end());
 }
 
 void NewFiles::forget(fs::InodeNumber inode) { closed(inode); }
 
-std::optional<NewFiles::Tail> NewFiles::closed(fs::InodeNumber inode) {
-  const auto found = std::ranges::find(tails_, inode, &Tail::inode);
-  if (found == tails_.end()) return {};
-  Tail tail = std::move(*found);
-  tails_.erase(found);
-  if (tail.bytes.empty()) return {};
-  return tail;
+Bytes NewFiles::closed(fs::InodeNumber inode) {
+  const auto file = std::ranges::find(files_, inode, &File::inode);
+  if (file == files_.end()) return {};
+  Bytes bytes = std::move(file->bytes);
+  files_.erase(file);
+  return bytes;
 }
 
 }  // namespace plumeria::fuse

@@ -22,8 +22,9 @@ UFFDIO_API, UFFDIO_REGISTER, UFFD_API, MODE_MISSING = 0xC018AA3F, 0xC020AA00, 0x
 
 
 @contextlib.contextmanager
-def write_held_up(fd, first_page):
-    """A write(2) has copied its first page into the kernel's cache, and waits for the second."""
+def write_held_up(fd, first_page, meanwhile=lambda: None):
+    """A write(2) has taken its first page, and waits for the second. `meanwhile` is called when it
+    goes on."""
     faults = ctypes.CDLL(None).syscall(SYS_USERFAULTFD, os.O_CLOEXEC | os.O_NONBLOCK)
     fcntl.ioctl(faults, UFFDIO_API, struct.pack("3Q", UFFD_API, 0, 0))
     missing = mmap.mmap(-1, PAGE, flags=mmap.MAP_PRIVATE)
@@ -36,6 +37,7 @@ def write_held_up(fd, first_page):
             yield
         finally:
             os.close(faults)
+        meanwhile()
         assert written.result() == 2 * PAGE
 
 
@@ -43,6 +45,17 @@ def store(fd, offset, data):
     """Leaves the page dirty: to unmap it would write it."""
     store.mapping = mmap.mmap(fd, PAGE)
     store.mapping[offset:offset + len(data)] = data
+
+
+def begin_write_back(fd):
+    """Unlike msync(2) it does not wait for who is writing."""
+    everything, write = ctypes.c_long(0), 2  # SYNC_FILE_RANGE_WRITE
+    assert ctypes.CDLL(None).sync_file_range(fd, everything, everything, write) == 0
+
+
+def own_request_waits():
+    stacks = pathlib.Path("/proc/self/task").glob("*/stack")
+    return any("request_wait_answer" in stack.read_text(encoding="ascii") for stack in stacks)
 
 
 def waits_in_file_system(hands):
@@ -116,6 +129,24 @@ class Sizes(harness.SharedCase):
         with write_held_up(here, b"y" * PAGE):
             os.pwrite(there, b"z", PAGE)
             hands.do(store, here, 0, b"s")
+        self.assert_first_page(b"y" * PAGE)
+
+    def test_nor_one_past_the_cache_that_waits_for_the_disk(self):
+        made = self.open(self.a / "f", os.O_WRONLY | os.O_CREAT | os.O_DSYNC)
+        os.pwrite(made, b"x" * 2 * PAGE, 0)
+        mapped = self.open(self.a / "f")
+        hands = self.hands()
+        self.addCleanup(self.server.signal, signal.SIGCONT)
+
+        def write_page_back():
+            harness.wait_until(own_request_waits, 3, "the write is sent")
+            begin_write_back(mapped)
+            self.assertFalse((self.a / "asked for after the page was sent").exists())
+            self.server.signal(signal.SIGCONT)
+
+        with write_held_up(made, b"y" * PAGE, write_page_back):
+            hands.do(store, mapped, 0, b"s")
+            self.server.signal(signal.SIGSTOP)
         self.assert_first_page(b"y" * PAGE)
 
     def test_new_mode_that_comes_with_a_new_size_counts_at_once(self):

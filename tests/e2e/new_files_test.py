@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
-"""The kernel is given the end of a new file when that is closed (docs/kernel.md, "New files"), and
-never one that is out of date."""
+"""A new file is written past the kernel's cache, which is given it when it is closed
+(docs/kernel.md, "New files"). Nobody sees bytes that are out of date."""
 import contextlib
+import mmap
 import os
+import random
 import signal
 
 import harness
@@ -54,6 +56,48 @@ class NewFiles(harness.SharedCase):
             os.truncate(self.a / "f", 9000)
             os.ftruncate(fd, len(CONTENT))
         self.both_show(CONTENT[:9000] + bytes(1000))
+
+    def test_others_follow_while_it_is_written(self):
+        chance = random.Random(1)
+        wanted = bytearray(CONTENT)
+        with self.being_made() as made:
+            others = [self.open(side / "f") for side in self.sides]
+            mapping = mmap.mmap(others[0], len(CONTENT))
+            for _ in range(300):
+                at = chance.randrange(len(wanted) + 3000)
+                data = chance.randbytes(chance.randrange(1, 6000))
+                if chance.random() < 0.2 and at + len(data) <= len(CONTENT):
+                    mapping[at:at + len(data)] = data
+                else:
+                    os.pwrite(chance.choice([made, made, made, others[1]]), data, at)
+                wanted.extend(bytes(max(0, at - len(wanted))))
+                wanted[at:at + len(data)] = data
+                self.assertEqual(mapping[:], wanted[:len(CONTENT)])
+                self.assertEqual(os.pread(chance.choice(others), 1 << 20, 0), wanted)
+            mapping.close()
+        self.both_show(wanted)
+
+    def test_what_was_read_ahead_through_its_handle_is_not_kept_past_a_write(self):
+        with self.being_made() as fd:
+            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_WILLNEED)
+            os.write(fd, b"more")
+        self.both_show(CONTENT + b"more")
+
+    def test_one_too_long_to_be_given_is_read_back(self):
+        content = CONTENT * 300
+        (self.a / "f").write_bytes(content)
+        self.both_show(content)
+
+    def test_a_write_by_its_maker_takes_the_set_user_id_bit(self):
+        os.chmod(self.a, 0o777)
+        folder = self.open(self.a, os.O_RDONLY)
+        with harness.nobody():
+            fd = os.open("f", os.O_WRONLY | os.O_CREAT, 0o4700, dir_fd=folder)
+            self.assertEqual(os.fstat(fd).st_mode & 0o7777, 0o4700)
+            os.write(fd, b"x")
+            os.close(fd)
+        for side in self.sides:
+            self.assertEqual(os.stat(side / "f").st_mode & 0o7777, 0o700)
 
     def test_it_is_appended_to_afterwards(self):
         with self.being_made():
