@@ -68,6 +68,15 @@ TEST(ReuseTest, AfterAnHourAMountKeepsOnlyTheLocksOfWhatItsKernelKnows) {
   EXPECT_THAT(cluster.check(), IsEmpty());
 }
 
+TEST(ReuseTest, AnIdleMountKeepsItsPieceForItself) {
+  Cluster cluster({.mounts = 2, .lease = 60s});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "a", 1)));
+  cluster.simulation().run_for(62min);
+  ASSERT_TRUE(cluster.run(1, make_files(&cluster.kernel(1), "b", 1)));
+  EXPECT_EQ(cluster.mount(0).may_use({lock::LockClass::piece, 0}), lock::Mode::exclusive);
+}
+
 TEST(ReuseTest, NoPieceIsPassedOverForThoseWhoWantItAtOnce) {
   constexpr std::uint64_t makers = 4;
   ClusterOptions options;

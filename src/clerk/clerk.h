@@ -1,6 +1,6 @@
 // The clerk: a mount's side of the lock service. It keeps granted locks until somebody else wants
-// them, hands them to the local operations that ask, and keeps the lease (docs/protocol.md, "The
-// lock service"; Calypso, Frangipani §6).
+// them or they have been unused for an hour, hands them to the local operations that ask, and keeps
+// the lease (docs/protocol.md, "The lock service"; Calypso, Frangipani §6).
 //
 // Two levels. Globally this client holds each lock in some Mode, granted by the lock server and
 // kept ("sticky"). Locally any number of operations hold Pins: many shared, or one exclusive, first

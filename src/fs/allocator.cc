@@ -355,10 +355,21 @@ std::uint64_t Allocator::take_segment(Transaction& transaction, const PinnedPiec
   return format::PieceEditor(edit(transaction, piece)).take_segment();
 }
 
+// Hundreds of files are written back side by side: none goes through what the others have chosen.
 std::vector<std::uint64_t> Allocator::reserve_small(const PinnedPiece& piece, std::size_t count) {
+  BusyBlocks& busy = busy_small_[piece.number];
+  std::vector<std::uint64_t> numbers;
+  if (!busy.reserved.empty()) numbers = find_small(piece, count, busy.after_reserved);
+  if (numbers.empty()) numbers = find_small(piece, count, 0);
+  busy.reserved.insert(numbers.begin(), numbers.end());
+  if (!numbers.empty()) busy.after_reserved = numbers.back() + 1;
+  return numbers;
+}
+
+std::vector<std::uint64_t> Allocator::find_small(const PinnedPiece& piece, std::size_t count,
+                                                 std::uint64_t from) {
   const format::PieceView view = piece.view();
   std::vector<std::uint64_t> numbers;
-  std::uint64_t from = 0;
   std::size_t held = 0;
   while (numbers.size() < count) {
     const auto number = view.find_free(Unit::small_block, from);
@@ -371,7 +382,6 @@ std::vector<std::uint64_t> Allocator::reserve_small(const PinnedPiece& piece, st
       return {};
     }
   }
-  busy_small_[piece.number].reserved.insert(numbers.begin(), numbers.end());
   return numbers;
 }
 

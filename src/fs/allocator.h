@@ -80,6 +80,7 @@ class Allocator {
   void unreserve_small(const std::vector<std::uint64_t>& numbers);
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
 
+  bool takes_from(std::uint64_t piece) const { return current_ == piece; }
   // The piece's lock is gone.
   void given_up(std::uint64_t piece);
 
@@ -92,6 +93,8 @@ class Allocator {
   bool has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const;  // for this alone
   std::uint64_t& search_from(Unit unit) { return search_from_[static_cast<std::size_t>(unit)]; }
   bool small_block_usable(std::uint64_t number);
+  std::vector<std::uint64_t> find_small(const PinnedPiece& piece, std::size_t count,
+                                        std::uint64_t from);
   std::size_t busy_small_blocks(std::uint64_t piece) const;
   MutableByteView edit(Transaction& transaction, const PinnedPiece& piece);
 
@@ -114,6 +117,7 @@ class Allocator {
   // record that may not be durable.
   struct BusyBlocks {
     absl::flat_hash_set<std::uint64_t> reserved;
+    std::uint64_t after_reserved = 0;  // behind the one that was chosen last
     absl::flat_hash_map<std::uint64_t, LogPosition> freed;
     std::size_t forget_above = 4096;  // freed ones: then it is worth a look at which are durable
   };

@@ -113,6 +113,7 @@ class FileSystem : public Operations {
   // A revoke has begun or ended.
   void locks_changed() { locks_changed_.notify_all(); }
   bool has_writer(InodeNumber inode) const;
+  bool allocates_from(std::uint64_t piece) const { return allocator_.takes_from(piece); }
   bool may_reclaim(
       InodeNumber inode);  // nobody has it open here; else the duty to reclaim it is taken
 

@@ -147,6 +147,10 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
 // What the kernel knows it uses without a word to us; the others would be asked for again at once.
 bool Mount::State::is_needed(LockName name) const {
   if (name.lock_class == LockClass::snapshot) return true;
+  // Another mount would begin to use the piece, too, and the two take it from each other.
+  if (name.lock_class == LockClass::piece) {
+    return knows_file_system() && session->file_system->allocates_from(name.number);
+  }
   if (name.lock_class != LockClass::inode) return false;
   const fs::InodeNumber inode{name.number};
   return inode == fs::all_owners || inode == fs::root_inode || kernel.generation_told(inode) != 0;

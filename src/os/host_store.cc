@@ -487,7 +487,7 @@ Task<Status> HostStore::State::sync_dirty() {
 // Without a look at what is dirty: another flush that is under way may have taken that over, and
 // has not made it durable yet.
 Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
-  CO_TRY_STATUS(directory.still_there());
+  if (segments.empty()) co_return directory.still_there();
   std::vector<Task<Status>> syncs;
   std::set<int> folders;
   for (const Segment segment : segments) {
@@ -501,7 +501,9 @@ Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
   co_return first_error(co_await gather(executor, std::move(syncs)));
 }
 
+// Once for all who wait for it.
 Task<Status> HostStore::State::sync_file(Segment segment) {
+  CO_TRY_STATUS(directory.still_there());
   CO_TRY(const SegmentFilePointer file, files.find(segment));
   if (!file) co_return Status();
   Task<Status> syncing = pool.run([file] { return sync_segment(*file, file->path); });
@@ -649,8 +651,8 @@ Task<Status> HostStore::admit(LeaseNumber lease) {
   const Mutex::Guard guard = co_await state.leases_mutex.lock();
   if (admission.is_admitted(lease)) co_return Status();
   disk::Admission next = admission;
-  const std::vector<LeaseNumber> others = std::exchange(state.to_admit, {});
   CO_TRY_STATUS(next.admit(lease));
+  const std::vector<LeaseNumber> others = std::exchange(state.to_admit, {});
   for (const LeaseNumber other : others) (void)next.admit(other);  // Its own call is told why not.
   const auto encoded = std::make_shared<const Bytes>(next.encode());
   Task<Status> writing =
