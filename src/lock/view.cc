@@ -89,11 +89,11 @@ void View::remove(LeaseNumber lease) {
 }
 
 std::uint32_t View::lowest_free_slot() const {
-  std::set<std::uint32_t> used;
-  for (const LeaseRecord& record : leases) used.insert(record.slot);
-  std::uint32_t slot = 0;
-  while (used.contains(slot)) ++slot;
-  return slot;
+  std::vector<bool> used(leases.size() + 1);
+  for (const LeaseRecord& record : leases) {
+    if (record.slot < used.size()) used[record.slot] = true;
+  }
+  return static_cast<std::uint32_t>(std::find(used.begin(), used.end(), false) - used.begin());
 }
 
 Bytes encode_view(const View& view) {
