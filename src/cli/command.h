@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/result.h"
 
@@ -51,7 +52,8 @@ void add_logdump(CLI::App& app, Exit& exit);
 void add_bench(CLI::App& app, Exit& exit);
 void add_snapshot(CLI::App& app, Exit& exit);
 void add_status(CLI::App& app, Exit& exit);
-void add_lock(CLI::App& app, Exit& exit);
+// `words`: what it is to run, which stands behind `--` and is kept from the parser.
+void add_lock(CLI::App& app, Exit& exit, std::vector<std::string> words);
 void add_locks(CLI::App& app, Exit& exit);
 void add_who(CLI::App& app, Exit& exit);
 void add_version(CLI::App& app, Exit& exit);

@@ -118,8 +118,8 @@ class Holder final : public clerk::RevokeHandler {
     }
     if (answer_ && *answer_) co_return std::move(*answer_);
     if (!answer_ && is_try()) co_return fail(Errc::unavailable, "lock service: it does not answer");
-    const char* const why =
-        is_try() ? " is held by somebody else" : " was not free before the time ran out";
+    const char* const why = is_try() ? " is held by somebody else, or waited for"
+                                     : " was not free before the time ran out";
     co_return fail(Errc::again, absl::StrCat(arguments_.table, "/", arguments_.name, why));
   }
 
@@ -255,8 +255,9 @@ void run_lock(const LockArguments& arguments, int& code) {
 
 }  // namespace
 
-void add_lock(CLI::App& app, Exit& exit) {
+void add_lock(CLI::App& app, Exit& exit, std::vector<std::string> words) {
   auto arguments = std::make_shared<LockArguments>();
+  arguments->command = std::move(words);
   CLI::App* command =
       app.add_subcommand("lock", "Run a command while it holds a lock that other machines see");
   command->footer(
@@ -280,15 +281,17 @@ void add_lock(CLI::App& app, Exit& exit) {
       ->required()
       ->check(not_empty())
       ->type_name("");
-  command->add_option("COMMAND", arguments->command, "the command and its arguments, after --")
-      ->required()
+  command->add_option("COMMAND", "the command and its arguments, after --")
+      ->check([](const std::string&) { return "it stands after --"; })
       ->type_name("");
   add_lock_options(*command, arguments->store, arguments->table);
   command
       ->add_option("--range", arguments->range,
                    "only these bytes of it; FIRST- is all from FIRST on")
       ->check([](const std::string& text) {
-        return lock::parse_range(text) ? "" : "a range is written like 0-4095, or 4096-";
+        return lock::parse_range(text)
+                   ? ""
+                   : "a range is written like 0-4095, or 4096-; the lower number first";
       })
       ->type_name("FIRST-LAST");
   auto* timeout = command
@@ -296,8 +299,9 @@ void add_lock(CLI::App& app, Exit& exit) {
                                    "how long to wait for the lock (default: for ever)")
                       ->check(seconds_between(0, 1e9))
                       ->type_name("SECONDS");
-  command->add_flag("--try", arguments->is_try, "do not wait")->excludes(timeout);
+  command->add_flag("--try", arguments->is_try, "do not wait for others")->excludes(timeout);
   command->callback([arguments, &exit] {
+    if (arguments->command.empty()) throw CLI::RequiredError("COMMAND, after --,");
     int code = 0;
     run_lock(*arguments, code);
     exit = static_cast<Exit>(code);

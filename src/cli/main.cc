@@ -1,6 +1,9 @@
 // plumeria: one program, one command for each thing to do.
+#include <algorithm>
 #include <exception>
 #include <string>
+#include <string_view>
+#include <vector>
 
 #include "cli/command.h"
 #include "cli/security.h"
@@ -21,6 +24,16 @@ Share it:
 
 )";
 
+// What `plumeria lock` is to run, taken off the end. The parser would read "[a,b]" as a list.
+std::vector<std::string> take_command_to_run(int& argc, char** argv) {
+  if (argc < 2 || std::string_view(argv[1]) != "lock") return {};
+  char** const end = argv + argc;
+  char** const dashes = std::find(argv, end, std::string_view("--"));
+  if (dashes == end) return {};
+  argc = static_cast<int>(dashes - argv);
+  return {dashes + 1, end};
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -37,7 +50,7 @@ int main(int argc, char** argv) {
   add_lockd(app, exit);
   add_snapshot(app, exit);
   add_status(app, exit);
-  add_lock(app, exit);
+  add_lock(app, exit, take_command_to_run(argc, argv));
   add_locks(app, exit);
   add_who(app, exit);
   add_fsck(app, exit);

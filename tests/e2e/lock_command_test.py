@@ -86,6 +86,13 @@ class Locks(harness.Case):
         self.assertEqual(numbers, sorted(set(numbers)))
         self.assertEqual(self.locks(), [])
 
+    def test_the_command_gets_its_arguments_as_they_are(self):
+        words = ["[abc]", "[]", "[1, 2]", "", "--", "++", "--try", "-h", "locks", "a=b"]
+        done = self.run_lock("shared", "[n]", "--", "printf", "<%s>", *words)
+        self.assertEqual(done.stdout, "".join(f"<{word}>" for word in words))
+        for wrong in (["--", "echo", "hi"], ["n", "true"], ["n", "--"], ["n", "echo", "--", "hi"]):
+            self.assertEqual(self.run_lock("shared", *wrong).returncode, 2, wrong)
+
     def test_readers_and_writers(self):
         """Reader, writer, reader on one name: each is asked, served in turn, and nobody is lost."""
         first = self.holder("shared", "n")
