@@ -72,7 +72,7 @@ const Json& list_of(const Json& of, const char* member) {
 
 std::string duration_text(const Json& of, const char* member) {
   auto at = of.find(member);
-  if (at == of.end() || !at->is_number()) return "for longer than this server runs";
+  if (at == of.end() || !at->is_number()) return "since before it came to this lock server";
   return absl::StrFormat("for %.1f s", at->get<double>() / 1000);
 }
 
@@ -169,7 +169,30 @@ Status gather_pages(const AskServer& ask, const std::string& address, const Lock
 // The lead knows the other lock servers, and the labels of all leases.
 Result<Json> status_of_lead(const AskServer& ask) {
   TRY(const Json status, ask("", Json{{"ask", "status"}}));
+  if (status.contains("member")) {
+    return fail(Errc::invalid, absl::StrCat("this is the ", visible(text_of(status, "what")),
+                                            "; ask the latter, which is `plumeria serve`"));
+  }
   return status.contains("server") ? status["server"] : Json();
+}
+
+bool rebuilds(const Json& server) { return text_of(server, "rebuilding") == "true"; }
+
+// Whether that server had all of them.
+Result<bool> gather_of_member(const AskServer& ask, const std::string& address,
+                              const LockChoice& choice, Gathered& all) {
+  const Result<Json> status = ask(address, Json{{"ask", "status"}});
+  if (!status) {
+    return fail(status.error().code, absl::StrCat("the lock server at ", visible(address)));
+  }
+  TRY_STATUS(gather_pages(ask, address, choice, all));
+  return !status->contains("member") || !rebuilds((*status)["member"]);
+}
+
+std::string note_if_incomplete(const Json& report) {
+  if (!report.contains("incomplete")) return "";
+  return "There may be more: a lock server has just taken over, and has not heard from "
+         "everybody.\n";
 }
 
 }  // namespace
@@ -200,10 +223,12 @@ Result<Json> gather_locks(const AskServer& ask, const LockChoice& choice) {
   Gathered all;
   TRY(const Json before, status_of_lead(ask));
   TRY_STATUS(gather_pages(ask, "", choice, all));
+  bool is_complete = !rebuilds(before);
   for (const Json& server : list_of(before, "lock_servers")) {
     const std::string address = text_of(server, "address");
     if (address.empty() || number_of(server, "groups") == 0u) continue;
-    TRY_STATUS(gather_pages(ask, address, choice, all));
+    TRY(const bool had_all, gather_of_member(ask, address, choice, all));
+    is_complete = is_complete && had_all;
   }
   TRY(const Json after, status_of_lead(ask));  // Leases have come and gone meanwhile.
   std::map<std::string, std::string> labels;
@@ -219,13 +244,17 @@ Result<Json> gather_locks(const AskServer& ask, const LockChoice& choice) {
     }
     locks.push_back(std::move(lock));
   }
-  return Json{{"locks", std::move(locks)}};
+  Json report = {{"locks", std::move(locks)}};
+  if (!is_complete || text_of(before, "epoch") != text_of(after, "epoch")) {
+    report["incomplete"] = true;
+  }
+  return report;
 }
 
 std::string locks_to_text(const Json& report) {
   std::string text;
   for (const Json& lock : list_of(report, "locks")) append_lock(text, lock, "");
-  return text;
+  return text + note_if_incomplete(report);
 }
 
 std::string chain_to_text(const Json& report, const std::string& table, const std::string& name) {
@@ -236,9 +265,11 @@ std::string chain_to_text(const Json& report, const std::string& table, const st
     append_chain(text, report, lock, "", seen);
   }
   if (text.empty()) {
-    text = absl::StrCat(table, "/", name, ": nobody holds it, nobody waits for it\n");
+    text = absl::StrCat(table, "/", name,
+                        report.contains("incomplete") ? ": nobody is known to hold it\n"
+                                                      : ": nobody holds it, nobody waits for it\n");
   }
-  return text;
+  return text + note_if_incomplete(report);
 }
 
 }  // namespace plumeria::cli

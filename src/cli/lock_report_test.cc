@@ -54,7 +54,7 @@ TEST(LockReportTest, TellsTheWholeChain) {
             "  waits exclusive for 1.5 s: host:3 (lease 3)\n"
             "  lease 2 waits itself for\n"
             "    t/b\n"
-            "      held exclusive for longer than this server runs: host:1 (lease 1)\n"
+            "      held exclusive since before it came to this lock server: host:1 (lease 1)\n"
             "      waits shared for 1.5 s: host:2 (lease 2)\n");
   EXPECT_EQ(chain_to_text(two_locks(), "u", "a"), "u/a: nobody holds it, nobody waits for it\n");
 }
@@ -88,6 +88,18 @@ TEST(LockReportTest, ALockOnTwoPagesIsOneWithItsRanges) {
             "t/a\n"
             "  held exclusive bytes 0-99 for 1.5 s: host:1 (lease 1, fence 8)\n"
             "  waits shared bytes 50- for 1.5 s: host:2 (lease 2)\n");
+}
+
+TEST(LockReportTest, NoLockIsCalledFreeWhileAServerHasNotHeardFromEverybody) {
+  for (const std::string rebuilding : {"", "other"}) {
+    const auto ask = [&](const std::string& address, const nlohmann::json&) {
+      const nlohmann::json status = {{"rebuilding", address == rebuilding},
+                                     {"lock_servers", {{{"address", "other"}, {"groups", 128}}}}};
+      return nlohmann::json{{address.empty() ? "server" : "member", status}};
+    };
+    const std::string text = chain_to_text(gather_locks(ask, {}).value(), "t", "n");
+    EXPECT_TRUE(text.starts_with("t/n: nobody is known to hold it\nThere may be more")) << text;
+  }
 }
 
 TEST(LockReportTest, PagesThatGoInACircleAreAnError) {

@@ -7,24 +7,35 @@
 #include <memory>
 #include <set>
 
+#include "base/async.h"
 #include "cli/admin.h"
 #include "cli/command.h"
 #include "cli/lock_report.h"
 #include "cli/lock_store.h"
+#include "os/this_process.h"
 
 namespace plumeria::cli {
 namespace {
 
 constexpr Duration list_patience = 5s;
+// For a change of the lock servers to be over: a dead one is found out within three seconds.
+constexpr Duration change_patience = 4s, change_look_again = 100ms;
 
 Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
   TRY(const std::string lead, lock_store(store));
-  std::map<std::string, AdminClient> servers;
-  const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
-    const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
-    return server->second.ask(question, list_patience);
-  };
-  return gather_locks(ask_server, choice);
+  os::RealExecutor executor;
+  for (const TimePoint last = executor.now() + change_patience;;) {
+    std::map<std::string, AdminClient> servers;
+    const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
+      const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
+      return server->second.ask(question, list_patience);
+    };
+    Result<nlohmann::json> report = gather_locks(ask_server, choice);
+    const bool lead_has_answered = servers.size() > 1;
+    const bool may_get_better = report ? report->contains("incomplete") : lead_has_answered;
+    if (!may_get_better || executor.now() >= last) return report;
+    executor.run_until_done(sleep_until(executor, executor.now() + change_look_again));
+  }
 }
 
 struct ListArguments {
@@ -35,7 +46,8 @@ struct ListArguments {
 Exit list(const ListArguments& arguments) {
   auto answer = ask_for_locks(arguments.store, {.table = arguments.table});
   if (!answer) return complain(answer.error());
-  const std::string text = arguments.json ? answer->dump(2) + "\n" : locks_to_text(*answer);
+  std::string text = arguments.json ? answer->dump(2) + "\n" : locks_to_text(*answer);
+  if (text.empty() && os::is_terminal(stdout)) text = "no lock is held or waited for\n";
   std::fputs(text.c_str(), stdout);
   return Exit::ok;
 }

@@ -65,6 +65,17 @@ class Lockd(harness.Case):
     def nobody_was_lost(self):
         self.assertEqual(self.server.status()["server"]["expired"], 0)
 
+    def test_locks_are_listed_by_the_store_s_server_also_just_after_another_has_died(self):
+        other = self.start("other")
+        self.has_share(other)
+        done = run(PLUMERIA, "locks", other.address, check=False)
+        self.assertEqual(done.returncode, 2)
+        self.assertIn(self.server.address, done.stderr)
+        other.signal(signal.SIGKILL)
+        other.wait()
+        self.assertIn("nobody holds it",
+                      run(PLUMERIA, "who", "n", "--store", self.server.address).stdout)
+
     def test_locks_are_shared_out_and_given_back(self):
         first, second = self.start("first"), self.start("second")
         self.has_share(first, second)
