@@ -93,7 +93,10 @@ class Client {
     if (!label.empty()) options.label = label.c_str();
     const int error =
         plumeria_lock_open(&client_, store.empty() ? nullptr : store.c_str(), &options);
-    if (error != 0) throw error_of(error, "lock service " + store);
+    if (error == 0) return;
+    const std::string where = store.empty() ? "of PLUMERIA_STORE" : store;
+    const char* const hint = error == EPROTO ? " (another version, or see PLUMERIA_TLS)" : "";
+    throw error_of(error, "lock service " + where + hint);
   }
   // Not in a callback.
   ~Client() { plumeria_lock_close(client_); }

@@ -71,7 +71,8 @@ void add_cert(CLI::App& app, Exit& exit) {
     const std::string machine = issue->names.empty() ? "client" : issue->names[0];
     exit = finish(
         os::issue_certificate(issue->authority, issue->folder, machine, issue->names, issue->days),
-        absl::StrCat("made ", issue->folder, " for ", machine));
+        absl::StrCat("made ", issue->folder, " for ",
+                     issue->names.empty() ? "a machine that only connects to others" : machine));
   });
 }
 

@@ -35,7 +35,8 @@ CLI::Validator seconds_between(double low, double high) {
   const auto check = [low, high](const std::string& text) {
     double seconds = 0;
     if (absl::SimpleAtod(text, &seconds) && seconds >= low && seconds <= high) return std::string();
-    return absl::StrCat("\"", text, "\" is not a number of seconds between ", low, " and ", high);
+    return absl::StrCat("\"", text, "\" is not a number of seconds between ", low, " and ",
+                        static_cast<std::uint64_t>(high));
   };
   return CLI::Validator(check, "");
 }

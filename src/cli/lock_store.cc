@@ -27,7 +27,8 @@ Result<std::string> lock_store(const std::string& named) {
   const char* variable = std::getenv("PLUMERIA_STORE");
   if (address.empty() && variable != nullptr) address = variable;
   if (address.empty()) {
-    return fail(Errc::invalid, "no store: give its HOST:PORT, or set PLUMERIA_STORE to it");
+    return fail(Errc::invalid,
+                "no store: give its HOST:PORT with --store, or set PLUMERIA_STORE to it");
   }
   TRY(const Target target, resolve(address));
   if (target.is_address) return target.text;

@@ -59,6 +59,7 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArgu
     co_return fail(Errc::invalid, absl::StrCat("mounts cannot find this server at ", address,
                                                ": say with --address where they can"));
   }
+  CO_TRY_STATUS(check_may_serve(address, /*is_reached_there=*/true));
   const net::PeerId lead = transport.connect(arguments.store);
   lockd::Member member(runtime.world(), transport, lead, {.address = address});
   AdminServer admin(
@@ -124,8 +125,7 @@ void add_lockd(CLI::App& app, Exit& exit) {
       exit_codes());
   command
       ->add_option("--store", arguments->store,
-                   "its folder, or HOST:PORT where plumeria serve shares it")
-      ->required()
+                   "its folder, or HOST:PORT where plumeria serve shares it (or PLUMERIA_STORE)")
       ->check(not_empty())
       ->type_name("STORE|HOST:PORT");
   command

@@ -72,6 +72,10 @@ void mount_text(std::string& text, const json& mount) {
                     " leases lost"));
 }
 
+std::string locks_text(const json& of) {
+  return absl::StrCat(number(of["locks"]), of["locks"] == 1 ? " lock" : " locks");
+}
+
 void server_text(std::string& text, const json& server) {
   line(text, "locks",
        absl::StrCat(number(server["locks"]), " held, ", number(server["waiting"]), " waiting; ",
@@ -91,7 +95,7 @@ void server_text(std::string& text, const json& server) {
     const std::string address = one["address"];
     line(text, address.empty() ? "lead" : "lock server",
          absl::StrCat(address.empty() ? "this server" : address, ": ", number(one["groups"]),
-                      " of ", lock::group_count, " groups, ", number(one["locks"]), " locks"));
+                      " of ", lock::group_count, " groups, ", locks_text(one)));
   }
   for (const json& lease : server["leases"]) {
     const bool has_slot = lease.contains("slot");
@@ -99,7 +103,7 @@ void server_text(std::string& text, const json& server) {
          absl::StrCat(lease["label"].get<std::string>(), ": lease ", number(lease["lease"]), " ",
                       lease["state"].get<std::string>(),
                       has_slot ? absl::StrCat(", slot ", number(lease["slot"])) : "", ", ",
-                      number(lease["locks"]), " locks, ", seconds(lease["left_ms"]), " left"));
+                      locks_text(lease), ", ", seconds(lease["left_ms"]), " left"));
   }
 }
 

@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <memory>
 
+#include "os/address.h"
 #include "os/host_path.h"
 #include "os/this_process.h"
 
@@ -51,6 +52,14 @@ void add_tls_options(CLI::App& app, const std::vector<std::string>& commands) {
 os::AsioTransport::Options secured(os::AsioTransport::Options options) {
   options.tls = identity();
   return options;
+}
+
+Status check_may_serve(const std::string& address, bool is_reached_there) {
+  TRY(const os::Place place, os::parse_address(address));
+  if (identity() == nullptr || !place.unix_path.empty()) return {};
+  if (identity()->may_serve(is_reached_there ? place.host : "")) return {};
+  return fail(Errc::invalid, "the certificate is not one of a server at " + address +
+                                 "; make one with `plumeria cert issue AUTHORITY FOLDER HOST`");
 }
 
 }  // namespace plumeria::cli

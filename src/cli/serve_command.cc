@@ -96,7 +96,9 @@ Task<Status> stop_cleanly(Service& service) {
 // will be at the next start.
 Task<Status> serve_until_asked(Service& service, Launch& launch, std::string listen) {
   CO_TRY_STATUS(co_await service.server.start());
-  auto address = service.transport.listen(listen);
+  const Status may_serve = check_may_serve(listen, /*is_reached_there=*/false);
+  Result<std::string> address =
+      may_serve ? service.transport.listen(listen) : fail(may_serve.error());
   if (!address) {
     CO_TRY_STATUS(co_await stop_cleanly(service));
     Error error = std::move(address).error();

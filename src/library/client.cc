@@ -84,8 +84,9 @@ Client::Term::Term(Client& client, std::uint64_t term)
       transport(client.loop_, client.random_,
                 {.retry_max = reconnect_pause_max, .tls = client.options_.tls}),
       guarded(client.monitor_, transport),
-      clerk(World{client.loop_, client.random_, client.monitor_}, guarded,
-            transport.connect(client.address_), clerk_options(client.options_.label)) {
+      lead(transport.connect(client.address_)),
+      clerk(World{client.loop_, client.random_, client.monitor_}, guarded, lead,
+            clerk_options(client.options_.label)) {
   clerk.set_handler(&client);
 }
 
@@ -107,7 +108,9 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
   term_ = std::move(term);
   if (!joined) {
     log_warning(joined.error().message());
-    *error = ETIMEDOUT;
+    const bool is_foreign =
+        term_->transport.contact(term_->lead) == os::AsioTransport::Contact::foreign;
+    *error = is_foreign ? EPROTO : ETIMEDOUT;
   }
   changed_.notify_all();
   done();

@@ -100,6 +100,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     const std::uint64_t number;
     os::AsioTransport transport;
     os::GuardedTransport guarded;
+    const net::PeerId lead;
     clerk::Clerk clerk;
     int users = 0;  // coroutines that wait in it
   };

@@ -5,8 +5,11 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <cstring>
 
 #include "base/check.h"
 
@@ -45,7 +48,9 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
   const std::string ca = folder + "/ca.crt", certificate = folder + "/node.crt",
                     key = folder + "/node.key";
   const auto wrong = [](const std::string& file) {
-    return fail(Errc::invalid, absl::StrCat("TLS: ", file, ": ", ssl_error()));
+    std::string why = ssl_error();
+    if (::access(file.c_str(), R_OK) != 0) why = std::strerror(errno);
+    return fail(Errc::invalid, absl::StrCat("TLS: ", file, ": ", why));
   };
   if (::SSL_CTX_load_verify_locations(context, ca.c_str(), nullptr) != 1) return wrong(ca);
   if (::SSL_CTX_use_certificate_chain_file(context, certificate.c_str()) != 1) {
@@ -56,6 +61,13 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
   ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
   ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
+}
+
+bool TlsIdentity::may_serve(const std::string& host) const {
+  X509* const certificate = ::SSL_CTX_get0_certificate(state_->context.get());
+  if (::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1) return false;
+  return host.empty() || ::X509_check_ip_asc(certificate, host.c_str(), 0) == 1 ||
+         ::X509_check_host(certificate, host.data(), host.size(), 0, nullptr) == 1;
 }
 
 struct TlsSession::State {
@@ -102,7 +114,10 @@ Status TlsSession::proceed() {
   const std::string why =
       verified != X509_V_OK ? ::X509_verify_cert_error_string(verified) : ssl_error();
   ::ERR_clear_error();
-  return fail(Errc::access, "TLS: " + why);
+  const bool is_foreign = verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+                          verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
+  return fail(Errc::access,
+              "TLS: " + why + (is_foreign ? "; the two sides have different authorities" : ""));
 }
 
 Status TlsSession::receive(ByteView encrypted) {

@@ -25,6 +25,9 @@ class TlsIdentity {
   TlsIdentity(const TlsIdentity&) = delete;
   TlsIdentity& operator=(const TlsIdentity&) = delete;
 
+  // Whether it is a server's, and for this name or address unless that is empty.
+  bool may_serve(const std::string& host) const;
+
  private:
   friend class TlsSession;
   struct State;

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
 """Certificates between real processes: who may connect, and what the others are told."""
+import errno
 import os
+import pathlib
 import socket
 import ssl
 import subprocess
+import sys
 
 import harness
 import lockd_test
@@ -86,6 +89,15 @@ class Security(harness.Case):
                 for word in (server.address, *words):
                     self.assertIn(word, done.stderr, command)
 
+    def test_the_library_tells_a_missing_certificate_from_a_missing_server(self):
+        server = self.serve()
+        library = pathlib.Path(PLUMERIA).parent / "libplumeria-lock.so"
+        program = ("import ctypes, sys; client = ctypes.byref(ctypes.c_void_p()); "
+                   "library = ctypes.CDLL(sys.argv[1]); "
+                   "sys.exit(library.plumeria_lock_open(client, sys.argv[2].encode(), None))")
+        done = run(sys.executable, "-c", program, library, server.address, env={}, check=False)
+        self.assertEqual(done.returncode, errno.EPROTO, done.stderr)
+
     def test_a_file_system(self):
         server = self.serve()
         os.environ["PLUMERIA_TLS"] = str(self.folder("client"))
@@ -105,6 +117,17 @@ class Security(harness.Case):
             (one.path / f"f{i}").write_text("one")
             self.assertEqual((another.path / f"f{i}").read_text(), "one")
         self.assertGreater(self.world.status(other.address)["member"]["grants"], 0)
+
+    def test_no_server_begins_with_a_certificate_that_nobody_would_believe(self):
+        server = self.serve()
+        self.issue("ca", "elsewhere", "192.0.2.9")
+        lockd = ["lockd", "--store", server.address]
+        for command, identity in ((lockd, "client"), (lockd, "elsewhere"),
+                                  (["serve", self.world.mkfs("other")], "client")):
+            done = run(PLUMERIA, *command, "--listen", "127.0.0.1:0", "--foreground", "--tls",
+                       self.folder(identity), check=False, timeout=20)
+            self.assertEqual(done.returncode, 2, done.stderr)
+            self.assertIn("cert issue", done.stderr)
 
     def test_nothing_listens_in_the_clear_by_mistake(self):
         store = self.world.mkfs()
