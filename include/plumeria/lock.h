@@ -24,14 +24,16 @@
  *            EINVAL        a name, table, mode, range, address or TLS folder that cannot be
  *            EBUSY         a try: somebody uses the lock
  *            ETIMEDOUT     the lock was not free in time, or nobody answered
- *            EPROTO        the server is of another version, or one side lacks the right
- * certificate EINTR         a signal handler has run while this thread waited ECANCELED
- * plumeria_lock_stop_now(), or the client is being closed ESTALE        the lease was lost, or the
- * lock released before EAGAIN        only of plumeria_lock_check(): the lease could not be renewed
- * in time EPERM         the client belongs to a process that has forked this one EDEADLK
- * plumeria_lock_close() in a callback After any of them nothing is held and nothing waits. Outages
- * of the server are waited out by the library, and after a lost lease it gets itself a new one:
- * what waits goes on waiting, only what was held is lost.
+ *            EPROTO        the server is of another version, or a certificate is wrong or missing
+ *            EINTR         a signal handler has run while this thread waited
+ *            ECANCELED     plumeria_lock_stop_now(), or the client is being closed
+ *            ESTALE        the lease was lost, or the lock released before
+ *            EAGAIN        only of plumeria_lock_check(): the lease could not be renewed in time
+ *            EPERM         the client belongs to a process that has forked this one
+ *            EDEADLK       plumeria_lock_close() in a callback
+ *          After any of them nothing is held and nothing waits. Outages of the server are waited
+ *          out by the library, and after a lost lease it gets itself a new one: what waits goes on
+ *          waiting, only what was held is lost.
  *
  * Threads  All functions may be called by any thread, and in callbacks. Within one client, too,
  *          locks exclude each other: who waits for what he holds himself waits for ever.
