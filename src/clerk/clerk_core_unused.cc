@@ -1,0 +1,123 @@
+// What ClerkCore does with locks that nobody uses: it keeps them in short, and gives them back when
+// they are too many or too old.
+#include <chrono>
+#include <utility>
+
+#include "clerk/clerk_core.h"
+
+namespace plumeria::clerk {
+namespace {
+
+// How many entries an eviction looks at before it gives up for this time.
+constexpr int evict_looks = 16;
+constexpr int unused_looks = 1000;       // a tick
+constexpr Duration unused_pause = 20ms;  // between two such ticks for those that sleep
+
+}  // namespace
+
+ClerkCore::Entry* ClerkCore::wake(LockName name) {
+  const auto at = asleep_.find(name);
+  if (at == asleep_.end()) return nullptr;
+  const Asleep lock = *at;
+  asleep_.erase(at);
+  let_sleep();
+  Entry& entry = make(TimePoint{lock.last_used}, name);
+  entry.last_used = entry.listed_at;
+  entry.held = lock.held;
+  entry.sequence = lock.sequence;
+  entry.written_since_grant = lock.written_since_grant;
+  return &entry;
+}
+
+// Those of programs stay awake, because their fence numbers are asked for.
+void ClerkCore::let_sleep() {
+  for (int looks = 0; looks < evict_looks && entries_.size() > options_.awake_max; ++looks) {
+    Entry& entry = *oldest_;
+    unlink(entry);
+    if (!found_unused(entry) || entry.name.lock_class == lock::LockClass::program) {
+      append(entry.listed_at, entry);
+      continue;
+    }
+    asleep_.insert(
+        {entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
+         entry.written_since_grant,
+         std::chrono::floor<decltype(Asleep::last_used)>(entry.last_used - TimePoint{})});
+    entries_.erase(entry.name);
+  }
+}
+
+// Second chance: whether it was not pinned since the last look, and is held for nobody.
+bool ClerkCore::found_unused(Entry& entry) {
+  return !std::exchange(entry.touched, false) && entry.idle() && entry.held != Mode::none &&
+         entry.stage == Entry::Stage::none;
+}
+
+// First those that sleep, one after the other; then what was pinned since the last look goes to the
+// back, and the first that was not is given back. At most two a grant, so that a lowered limit is
+// reached in time.
+void ClerkCore::evict(TimePoint now, Effects& out) {
+  int given = 0;
+  for (int looks = 0; looks < evict_looks && given < 2; ++looks) {
+    if (held_shared_ + held_exclusive_ <= options_.locks_max) return;
+    if (!asleep_.empty()) {
+      auto next = asleep_.upper_bound(last_evicted_);
+      if (next == asleep_.end()) next = asleep_.begin();
+      last_evicted_ = next->name();
+      begin_give_up(now, *wake(last_evicted_), Mode::none, out);
+      ++given;
+      continue;
+    }
+    Entry& entry = *oldest_;
+    unlink(entry);
+    append(now, entry);
+    if (!found_unused(entry)) continue;
+    ++given;
+    begin_give_up(now, entry, Mode::none, out);
+  }
+}
+
+TimePoint ClerkCore::next_look_for_unused() const {
+  if (options_.unused_max == Duration::max() || oldest_ == nullptr) return TimePoint::max();
+  return oldest_->listed_at + options_.unused_max / 2;
+}
+
+// Each lock is looked at once in half the time, and goes if it was not used since the last look.
+void ClerkCore::give_back_unused(TimePoint now, Effects& out) {
+  for (int looks = 0; looks < unused_looks && next_look_for_unused() <= now; ++looks) {
+    Entry& entry = *oldest_;
+    const bool was_used = entry.last_used > entry.listed_at;
+    unlink(entry);
+    append(now, entry);
+    if (!entry.idle()) entry.last_used = now + Duration(1);  // until now, so after this look
+    if (was_used || !entry.idle() || entry.held == Mode::none) continue;
+    if (entry.stage != Entry::Stage::none || is_needed(entry.name)) continue;
+    begin_give_up(now, entry, Mode::none, out);
+  }
+}
+
+TimePoint ClerkCore::next_look_at_sleepers() const {
+  if (options_.unused_max == Duration::max() || asleep_.empty()) return TimePoint::max();
+  return next_look_asleep_;
+}
+
+// The same for those that sleep, in the order of their names, and with pauses: they may be a
+// million.
+void ClerkCore::give_back_long_asleep(TimePoint now, Effects& out) {
+  if (next_look_at_sleepers() > now) return;
+  next_look_asleep_ = now + unused_pause;
+  for (int looks = 0; looks < unused_looks; ++looks) {
+    const auto next = asleep_.upper_bound(last_looked_at_);
+    if (next == asleep_.end()) {
+      last_looked_at_ = {};
+      next_look_asleep_ = now + options_.unused_max / 2;
+      return;
+    }
+    last_looked_at_ = next->name();
+    const bool is_old = now - TimePoint{next->last_used} >= options_.unused_max / 2;
+    if (is_old && !is_needed(last_looked_at_)) {
+      begin_give_up(now, *wake(last_looked_at_), Mode::none, out);
+    }
+  }
+}
+
+}  // namespace plumeria::clerk
