@@ -54,6 +54,10 @@ std::string admin_address_of_mount(const std::string& path) {
   return admin_address(absl::StrCat(path, " ", mount ? mount->device : ""));
 }
 
+bool is_answered(const std::string& address) {
+  return os::probe_socket(address.substr(unix_prefix.size())).has_value();
+}
+
 AdminServer::AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,
                          absl::AnyInvocable<nlohmann::json(const nlohmann::json&)> locks)
     : transport_(transport), status_(std::move(status)), locks_(std::move(locks)) {

@@ -37,6 +37,8 @@ namespace plumeria::cli {
 std::string admin_address(std::string_view path);
 // Of what is mounted there now: one that was detached, and whose daemon lives on, has another.
 std::string admin_address_of_mount(const std::string& path);
+// Whether a process listens at such an address.
+bool is_answered(const std::string& address);
 
 class AdminServer {
  public:

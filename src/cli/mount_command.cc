@@ -37,6 +37,7 @@ namespace {
 // A signal to end while files are open detaches the mount; this long they can still be used.
 constexpr Duration grace_for_open_files = 5s;
 constexpr Duration patience_for_status = 2s;
+constexpr Duration patience_for_predecessor = 10s;
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
@@ -149,7 +150,13 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
     mounted.changed.notify_all();
   });
   const std::string& directory = mounted.point.directory;
-  AdminServer::listen_for(mounted.transport, directory, admin_address_of_mount(directory));
+  const std::string address = admin_address_of_mount(directory);
+  // After umount(8) the daemon of a mount before this one may still be writing back.
+  const TimePoint end = mounted.runtime.executor.now() + patience_for_predecessor;
+  while (is_answered(address) && mounted.runtime.executor.now() < end) {
+    co_await sleep_for(mounted.runtime.world(), 10ms);
+  }
+  AdminServer::listen_for(mounted.transport, directory, address);
   if (mounted.target.is_address || !mounted.snapshot.empty()) co_return Status{};
   // Whoever holds the store makes its snapshots, and shows them.
   mount::Mount* const mount = mounted.mount.get();

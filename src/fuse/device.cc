@@ -15,6 +15,7 @@
 #include <array>
 
 #include "base/check.h"
+#include "fuse/mount_table.h"
 #include "fuse/wire.h"
 
 namespace plumeria::fuse {
@@ -119,9 +120,10 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
       new Device(fd, parent, resolved, connection_of(escaped(resolved))));
 }
 
-// Others may have unmounted it, and mounted something else there.
+// Others may have unmounted it, and mounted something else there, which may have got our number.
 Device::~Device() {
-  if (mounted_ && connection_of(escaped(directory_)) == connection_) {
+  if (mounted_ && connection_of(escaped(directory_)) == connection_ &&
+      (!has_ended_ || is_dead_mount(directory_))) {
     ::umount2(directory_.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   }
   ::close(fd_);
@@ -141,6 +143,7 @@ Result<std::size_t> Device::read(MutableByteView buffer) {
         continue;  // ENOENT: the request was interrupted before we saw it.
       case ENODEV:
       case ECONNABORTED:
+        has_ended_ = true;
         return fail(Errc::shut_down, directory_);
       default:
         return fail(system_error(absl::StrCat("reading requests of ", directory_), errno));
@@ -223,6 +226,17 @@ std::optional<std::uint64_t> Device::look_up(std::uint64_t directory, std::uint6
   if (parent >= 0) ::close(parent);
   if (!done) return {};
   return status.stx_ino;
+}
+
+// Documentation/ABI/testing/sysfs-class-bdi of Linux.
+Status Device::set_read_ahead(std::uint32_t kibibytes) const {
+  const std::string path = absl::StrCat("/sys/class/bdi/", connection_ >> 20, ":",
+                                        connection_ & 0xfffff, "/read_ahead_kb");
+  const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
+  const int error = fd < 0 || ::dprintf(fd, "%u", kibibytes) < 0 ? errno : 0;
+  if (fd >= 0) ::close(fd);
+  if (error != 0) return fail(system_error(absl::StrCat("cannot write ", path), error));
+  return {};
 }
 
 Status Device::abort() {

@@ -59,6 +59,10 @@ class Device {
   std::optional<std::uint64_t> look_up(std::uint64_t directory, std::uint64_t generation,
                                        const std::string& name, int& error) const;
 
+  // How far the kernel reads ahead of who reads a file from front to back. INIT can only lower its
+  // 128 KiB, so this is for afterwards. Needs a /sys that can be written.
+  Status set_read_ahead(std::uint32_t kibibytes) const;
+
   // The name of the connection in /sys/fs/fuse/connections.
   std::uint32_t connection() const { return connection_; }
   // Ends the connection at once. Needs fusectl; it is mounted if it is not.
@@ -75,7 +79,7 @@ class Device {
   int parent_;  // the directory that the mount point is in
   std::string directory_;
   std::uint32_t connection_;
-  bool mounted_ = true;
+  bool mounted_ = true, has_ended_ = false;
 };
 
 // The handle of a connection in /sys/fs/fuse/connections. It stays that of this connection, also

@@ -22,6 +22,7 @@ namespace {
 
 constexpr std::size_t buffer_size = fs::io_size_max + 4096;
 constexpr std::size_t spare_buffers_max = 2;
+constexpr std::uint32_t read_ahead_kibibytes = 1024;
 constexpr int drains_max = 8;                  // within each other
 constexpr std::size_t requests_per_wake = 64;  // before others of the executor get their turn
 
@@ -430,6 +431,8 @@ void Session::initialize(Request request, Arguments& arguments) {
   out.max_pages = fs::io_size_max / page_size;
   out.time_gran = 1;
   replies_.with(request, out);
+  const Status ahead = device_->set_read_ahead(read_ahead_kibibytes);
+  if (!ahead) log_info(absl::StrCat("large files are read more slowly: ", ahead.error().message()));
 }
 
 }  // namespace plumeria::fuse

@@ -135,8 +135,9 @@ void AsioTransport::State::shut_down() {
   peers.clear();
   asio::error_code ignored;
   for (const auto& listener : listeners) {
-    listener->acceptor.close(ignored);
+    // First, because afterwards the name may be somebody else's.
     if (!listener->unix_path.empty()) ::unlink(listener->unix_path.c_str());
+    listener->acceptor.close(ignored);
   }
   listeners.clear();
   executor.cancel(patience_timer);

@@ -6,7 +6,9 @@ import mmap
 import os
 import pathlib
 import re
+import signal
 import stat
+import threading
 import unittest
 
 import harness
@@ -251,6 +253,32 @@ class Embedded(harness.Case):
         look(2)
         self.assertLess(look(1000), 200)
         os.close(fd)
+
+    def test_a_large_file_is_read_in_large_requests(self):
+        size = 64  # MiB
+        server, a, b = self.world.served_pair()
+        (a / "file").write_bytes(bytes(size << 20))
+        with open(b / "file", "rb", buffering=0) as file:
+            before = server.status()["server"]["disk"]["requests"]
+            while file.read(65536):
+                pass
+        self.assertLess(server.status()["server"]["disk"]["requests"] - before, 2 * size)
+
+    def test_a_mount_follows_one_that_is_still_ending(self):
+        server = self.world.serve(self.world.mkfs())
+        second = self.world.mount(server, "m")
+        for is_aborted in (False, True):
+            first = second
+            first.signal(signal.SIGSTOP)
+            if is_aborted:
+                first.abort()
+            harness.run("umount", "--lazy", "--internal-only", "--no-canonicalize", first.path)
+            threading.Timer(0.5, first.signal, [signal.SIGCONT]).start()
+            second = self.world.mount(server, "m")
+            first.wait()
+            self.assertIn(str(second.path), harness.mount_table())
+            self.eventually(lambda: harness.run(harness.PLUMERIA, "status", second.path,
+                                                check=False).returncode == 0, 5, "it answers")
 
     @staticmethod
     def reads_of(process):
