@@ -43,6 +43,106 @@ TEST(WriteBackTest, ManySmallFilesAreDurableSoonWithoutAnFsync) {
   EXPECT_EQ(cluster.run(0, count_whole_files(&cluster.kernel(0))), files);
 }
 
+// Files in small blocks, which the background writer finds due all at once.
+class ManyFilesTest : public testing::Test {
+ protected:
+  static constexpr std::uint64_t count = 200, size = 10'000;
+  static Bytes content(std::uint64_t i) { return Bytes(size, static_cast<std::byte>(i + 1)); }
+
+  ManyFilesTest() {
+    cluster_.start();
+    for (std::uint64_t i = 0; i < count; ++i) {
+      CHECK(cluster_.run(0, write_file(&cluster_.kernel(0), absl::StrCat("f", i), content(i))));
+    }
+  }
+  // Of file data, until all is written back.
+  std::uint64_t count_writes() {
+    std::uint64_t writes = 0;
+    cluster_.disk().on_change([&writes](Place place) { writes += place == Place::file_data; });
+    cluster_.simulation().run_for(3s);
+    cluster_.disk().on_change({});
+    return writes;
+  }
+  void expect_all_after_a_power_cut() {
+    cluster_.power_cut();
+    cluster_.wait_until_all_up(100s);
+    Kernel& kernel = cluster_.kernel(0);
+    for (std::uint64_t i = 0; i < count; ++i) {
+      const auto file = cluster_.run(0, kernel.open(absl::StrCat("f", i), OpenFlags{}, 0));
+      ASSERT_TRUE(file) << i;
+      ASSERT_TRUE(*cluster_.run(0, kernel.pread(*file, 0, 2 * size)) == content(i)) << i;
+    }
+  }
+  Cluster cluster_{{.mounts = 1, .embedded = true, .log_size = 64u << 20}};
+};
+
+TEST_F(ManyFilesTest, ShareTheirWrites) {
+  const std::uint64_t writes = count_writes();
+  EXPECT_GT(writes, 0u);
+  EXPECT_LT(writes, count / 10);
+  expect_all_after_a_power_cut();
+}
+
+TEST_F(ManyFilesTest, AreNotLostWithAWriteThatTheyShared) {
+  // Once the log has come to rest, the next write is theirs.
+  Kernel& kernel = cluster_.kernel(0);
+  const Descriptor first = *cluster_.run(0, kernel.open("f0", OpenFlags{}, 0));
+  ASSERT_TRUE(cluster_.run(0, kernel.fsync(first)));
+  cluster_.simulation().run_for(50ms);
+  cluster_.disk().fail_next(DiskOperation::write, Errc::no_space);
+  EXPECT_GT(count_writes(), count / 10) << "each of them once more, alone";
+  expect_all_after_a_power_cut();
+}
+
+TEST(WriteBackTest, AWriterOfALargeFileHearsOfADiskThatRefusesAndLosesNothing) {
+  constexpr std::uint64_t step = 1u << 20;
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  OpenFlags flags;
+  flags.writable = flags.create = true;
+  const Descriptor file = *cluster.run(0, kernel.open("file", flags, 0644));
+  const auto write = [&](std::uint64_t i) {
+    return cluster.run(0, kernel.pwrite(file, i * step, Bytes(step, static_cast<std::byte>(i))));
+  };
+  ASSERT_TRUE(write(0));
+  ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
+  cluster.simulation().run_for(50ms);
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 6);  // 1 + 2 + 3 steps
+  ASSERT_TRUE(write(1));
+  ASSERT_TRUE(write(2));
+  const auto refused = write(3);
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code, Errc::no_space);
+  ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
+  cluster.power_cut();
+  cluster.wait_until_all_up(100s);
+  const Descriptor again = *cluster.run(0, cluster.kernel(0).open("file", OpenFlags{}, 0));
+  for (const std::uint64_t i : {1, 2}) {
+    const auto found = cluster.run(0, cluster.kernel(0).pread(again, i * step, step));
+    EXPECT_TRUE(*found == Bytes(step, static_cast<std::byte>(i))) << i;
+  }
+}
+
+TEST(WriteBackTest, WhatIsWrittenWithoutAPauseIsDurableSoon) {
+  constexpr std::uint64_t step = 1u << 20;
+  ClusterOptions options{.mounts = 1, .embedded = true, .lease = 30s};
+  options.disk.write_time_max = 400ms;
+  Cluster cluster(options);
+  cluster.start();
+  const auto write = [](Kernel* kernel) -> Task<void> {
+    OpenFlags flags;
+    flags.writable = flags.create = true;
+    const auto file = co_await kernel->open("file", flags, 0644);
+    for (std::uint64_t at = 0;; at += step) (void)co_await kernel->pwrite(*file, at, Bytes(step));
+  };
+  cluster.spawn(0, write(&cluster.kernel(0)));
+  cluster.simulation().run_for(6s);
+  cluster.power_cut();
+  cluster.wait_until_all_up(100s);
+  EXPECT_GE(cluster.run(0, cluster.kernel(0).stat("file"))->size, 3 * step);
+}
+
 TEST(WriteBackTest, ATruncationIsDurableSoonWithoutAnFsync) {
   for (const std::uint64_t size : {500u, 2000u, 50'000u}) {
     Cluster cluster({.mounts = 1, .embedded = true});

@@ -95,6 +95,29 @@ DirtyData DirtyData::overlapping(std::uint64_t from, std::uint64_t to) const {
   return found;
 }
 
+std::vector<std::pair<std::uint64_t, SharedBytes>> DirtyData::joined(std::uint64_t size_max) const {
+  std::vector<std::pair<std::uint64_t, SharedBytes>> all;
+  for (auto run = runs_.begin(); run != runs_.end();) {
+    const std::uint64_t start = run->first;
+    auto end = std::next(run);
+    std::uint64_t size = run->second.size();
+    while (end != runs_.end() && end->first == start + size &&
+           size + end->second.size() <= size_max) {
+      size += end->second.size();
+      ++end;
+    }
+    if (std::next(run) == end) {
+      all.emplace_back(start, run->second);
+    } else {
+      Bytes bytes(size);
+      overlay(start, bytes);
+      all.emplace_back(start, SharedBytes(std::move(bytes)));
+    }
+    run = end;
+  }
+  return all;
+}
+
 bool DirtyData::covers(std::uint64_t from, std::uint64_t to) const {
   std::uint64_t at = from;
   while (at < to) {

@@ -4,6 +4,8 @@
 
 #include <cstdint>
 #include <map>
+#include <utility>
+#include <vector>
 
 #include "base/bytes.h"
 
@@ -27,6 +29,9 @@ class DirtyData {
   void overlay(std::uint64_t offset, MutableByteView to) const;
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
+  // All runs by offset, adjacent ones joined up to `size_max` bytes, so that what came in little
+  // pieces costs few writes.
+  std::vector<std::pair<std::uint64_t, SharedBytes>> joined(std::uint64_t size_max) const;
   // Whether all of [from, to) is here.
   bool covers(std::uint64_t from, std::uint64_t to) const;
 

@@ -57,6 +57,21 @@ TEST(DirtyData, FindsTheRunsThatOverlapARange) {
   EXPECT_TRUE(DirtyData().overlapping(0, 100).empty());
 }
 
+TEST(DirtyData, AdjacentRunsAreJoinedUpToASize) {
+  DirtyData data;
+  for (const std::uint64_t page : {0, 1, 2, 4}) {
+    data.insert(page * 4096, text(std::string(4096, static_cast<char>('a' + page))));
+  }
+  std::vector<std::pair<std::uint64_t, std::string>> found;
+  for (const auto& [offset, bytes] : data.joined(8192)) {
+    found.emplace_back(offset, as_text(bytes.view()));
+  }
+  const decltype(found) expected{{0, std::string(4096, 'a') + std::string(4096, 'b')},
+                                 {8192, std::string(4096, 'c')},
+                                 {16384, std::string(4096, 'e')}};
+  EXPECT_EQ(found, expected);
+}
+
 TEST(DirtyData, BehavesLikeAnArray) {
   std::mt19937_64 random(3);
   DirtyData data;

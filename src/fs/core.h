@@ -68,10 +68,12 @@ struct FileState {
   bool left_inline = false;   // the inline data are in `dirty` or in the segment now
   bool cut_tail = false;  // it became shorter: the next commit gives back what is behind the end
   bool space_changed = false;          // holes were made, or room
+  bool has_holes = false;              // perhaps, although the inode does not show it
   std::optional<std::uint64_t> space;  // bytes that its segment takes since then, if asked
   bool data_written = false;           // data went to the segment ahead of the record
   std::uint64_t early_bytes = 0;       // how many
   TimePoint dirty_since{};
+  bool is_overdue = false;  // the background writer found its lock in use
 
   std::uint64_t generation =
       0;  // of the inode that was opened; another one means that it was reclaimed
@@ -82,12 +84,23 @@ struct FileState {
   bool lost = false;           // dirty data were lost: Errc::io until the last handle is closed
   LogPosition last{};          // newest record of this inode
 
+  // They are logged, or lost. Core::account() has to follow.
+  void forget_changes() {
+    dirty.clear();
+    size.reset();
+    mtime.reset();
+    ctime.reset();
+    space.reset();
+    left_inline = cut_tail = space_changed = has_holes = data_written = is_overdue = false;
+    early_bytes = 0;
+  }
   bool is_dirty() const { return !dirty.empty() || size || mtime || ctime || data_written; }
   bool is_idle() const { return !is_dirty() && handles == 0 && !reclaim_on_close && !lost; }
 };
 
 class Allocator;
 class LoggedData;
+class NewBlocks;
 class Orphans;
 
 struct Core {
@@ -103,6 +116,7 @@ struct Core {
   Allocator* allocator = nullptr;
   Orphans* orphans = nullptr;
   LoggedData* logged_data = nullptr;
+  NewBlocks* new_blocks = nullptr;
 
   std::map<InodeNumber, std::unique_ptr<FileState>> files;
   // Inodes made here whose lock was never given up since: nobody else can have them open.

@@ -7,11 +7,12 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/rare.h"
-#include "disk/write_and_flush.h"
 #include "fs/allocator.h"
 #include "fs/data_steps.h"
 #include "fs/logged_data.h"
+#include "fs/new_blocks.h"
 #include "fs/orphans.h"
+#include "fs/space.h"
 
 namespace plumeria::fs {
 namespace {
@@ -24,21 +25,12 @@ using format::small_limit;
 
 // Dirty bytes from which on a large file's data go to the disk ahead of their record.
 constexpr std::uint64_t early_write_bytes = 1u << 20;
-constexpr std::uint64_t write_size_max = 1u << 20;
 
 struct ReadPart {
   std::uint64_t at = 0;  // in the result
   disk::Address from;
   std::uint64_t length = 0;
 };
-
-Task<Status> run_all(Core& core, std::vector<Task<Status>> tasks) {
-  auto results = co_await gather(core.world.executor, std::move(tasks));
-  for (Status& result : results) {
-    if (!result) co_return fail(std::move(result).error());
-  }
-  co_return Status();
-}
 
 // Writes [offset, offset + data) as it is mapped, none of it in a hole.
 void write_mapped(Core& core, const Map& map, std::uint64_t offset, const SharedBytes& data,
@@ -52,36 +44,6 @@ void write_mapped(Core& core, const Map& map, std::uint64_t offset, const Shared
         core.disk.write(to, data.slice(at, length), core.lease, disk::Durability::retain));
     at += length;
   }
-}
-
-// The runs of `dirty`, adjacent small ones joined, so that a file written in little pieces costs
-// few writes.
-std::vector<std::pair<std::uint64_t, SharedBytes>> joined_runs(const cache::DirtyData& dirty) {
-  std::vector<std::pair<std::uint64_t, SharedBytes>> runs;
-  for (auto run = dirty.runs().begin(); run != dirty.runs().end();) {
-    const std::uint64_t start = run->first;
-    auto end = std::next(run);
-    std::uint64_t size = run->second.size();
-    while (end != dirty.runs().end() && end->first == start + size &&
-           size + end->second.size() <= write_size_max) {
-      size += end->second.size();
-      ++end;
-    }
-    if (std::next(run) == end) {
-      runs.emplace_back(start, run->second);
-    } else {
-      Bytes joined(size);
-      dirty.overlay(start, joined);
-      runs.emplace_back(start, SharedBytes(std::move(joined)));
-    }
-    run = end;
-  }
-  return runs;
-}
-
-bool fits_inline(const InodeView& view, const FileState& file) {
-  return (file.size ? *file.size : view.size()) <= view.inline_room() && !view.has_small_blocks() &&
-         view.data_segment() == 0 && file.segment == 0 && !file.left_inline;
 }
 
 // Pages of the first small_count that hold dirty bytes.
@@ -112,17 +74,9 @@ void edit_times(InodeEditor& editor, const InodeView& view, const FileState& fil
 }
 
 void become_clean(Core& core, FileState& file, LogPosition position) {
-  file.dirty.clear();
+  file.forget_changes();
   core.account(file);
-  file.size.reset();
-  file.mtime.reset();
-  file.ctime.reset();
   file.segment = 0;
-  file.left_inline = false;
-  file.data_written = false;
-  file.space_changed = false;
-  file.space.reset();
-  file.early_bytes = 0;
   file.last = position;
 }
 
@@ -151,9 +105,7 @@ struct SmallPlan {
   std::vector<std::size_t> pages;
   std::vector<std::uint64_t> numbers;
   std::vector<SharedBytes> bytes;  // a whole block each
-  disk::Address place(std::size_t i) const {
-    return {disk::Segment{format::small_segment}, numbers[i] * block_size};
-  }
+  cache::DirtyData blocks;         // the same by their places
 };
 
 Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
@@ -170,16 +122,10 @@ Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
   for (const std::size_t page : plan.pages) {
     Bytes bytes(block_size);
     file.dirty.overlay(page * block_size, bytes);
-    plan.bytes.emplace_back(std::move(bytes));
+    const std::uint64_t place = plan.numbers[plan.bytes.size()] * block_size;
+    plan.blocks.insert(place, plan.bytes.emplace_back(std::move(bytes)));
   }
   co_return Status();
-}
-
-void write_new_small(Core& core, const SmallPlan& plan, disk::Durability durability,
-                     std::vector<Task<Status>>& writes) {
-  for (std::size_t i = 0; i < plan.pages.size(); ++i) {
-    writes.push_back(core.disk.write(plan.place(i), plan.bytes[i], core.lease, durability));
-  }
 }
 
 // Everything dirty that has a place outside of new small blocks.
@@ -188,7 +134,7 @@ void write_placed(Core& core, const Map& map, const FileState& file, const Small
   const auto is_planned = [&plan](std::uint64_t page) {
     return std::find(plan.pages.begin(), plan.pages.end(), page) != plan.pages.end();
   };
-  for (const auto& [start, data] : joined_runs(file.dirty)) {
+  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
     std::uint64_t at = 0;
     while (at < data.size()) {
       const std::uint64_t offset = start + at;
@@ -289,16 +235,17 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   Status planned_small = co_await plan_small(core, file, plan);
   if (!planned_small) co_return fail(std::move(planned_small).error());
   std::vector<Task<Status>> writes;
-  write_new_small(core, plan, in_log ? disk::Durability::in_log : disk::Durability::retain, writes);
   write_placed(core, map, file, plan, writes);
   // A record that shows bytes for the first time must not be durable before they are, or has them.
   const bool exposes = !plan.pages.empty() || file.segment != 0 || file.left_inline ||
                        (file.size && *file.size > view.size());
   const bool flushes = exposes && !in_log && !planted(Fault::release_before_flush);
   Status written;
-  if (flushes && writes.size() == 1 && plan.pages.size() == 1) {
-    written = co_await disk::write_and_flush(core.disk, plan.place(0), plan.bytes[0], core.lease);
+  if (flushes && writes.empty() && !plan.pages.empty()) {
+    written = co_await core.new_blocks->write_and_flush(plan.blocks);
   } else {
+    const auto durability = in_log ? disk::Durability::in_log : disk::Durability::retain;
+    core.new_blocks->write(plan.blocks, durability, writes);
     written = co_await run_all(core, std::move(writes));
     if (written && flushes) written = co_await core.disk.flush_retained();
   }
@@ -324,31 +271,13 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
 Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
   const Map map(block.bytes(), &file);
   std::vector<Task<Status>> writes;
-  for (const auto& [start, data] : joined_runs(file.dirty)) {
+  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
     write_mapped(core, map, start, data, writes);
   }
   CO_TRY_STATUS(co_await run_all(core, std::move(writes)));
+  file.early_bytes += file.dirty.bytes();
   file.dirty.clear();
   core.account(file);
-  co_return Status();
-}
-
-// Data of a large file that lie beyond the small blocks go out now, so that memory stays bounded.
-// They show only with the next commit.
-Task<Status> write_early(Core& core, FileState& file, BlockRef block) {
-  if (file.dirty.bytes() < early_write_bytes || size_of(block.bytes(), &file) <= small_limit) {
-    co_return Status();
-  }
-  leave_inline(core, file, block.bytes());
-  if (InodeView(block.bytes()).data_segment() == 0) {
-    CO_TRY_STATUS(co_await take_segment(core, file, false));
-  }
-  CO_TRY_STATUS(co_await settle_any_of(core, block));
-  rarely<"fs: data go out ahead of their record">();
-  file.data_written = true;
-  const std::uint64_t bytes = file.dirty.bytes();
-  CO_TRY_STATUS(co_await write_all(core, file, block));
-  file.early_bytes += bytes;
   co_return Status();
 }
 
@@ -386,6 +315,7 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
   if (!pieces) co_return fail(std::move(pieces).error());
   CO_TRY_STATUS(co_await core.orphans->make_room(2));
   const std::uint64_t segments[] = {InodeView(block.bytes()).data_segment(), file.segment};
+  file.has_holes |= is_sparse(InodeView(block.bytes()));
   auto position = log_shrink(core, file, block, freed, *pieces, size, *reservation);
   if (!position) co_return fail(std::move(position).error());
   core.allocator->small_blocks_freed(freed.numbers, *position);
@@ -416,74 +346,6 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
 std::uint64_t size_of(ByteView inode_block, const FileState* file) {
   if (file != nullptr && file->size) return *file->size;
   return InodeView(inode_block).size();
-}
-
-namespace {
-
-std::uint64_t whole_blocks(std::uint64_t bytes) {
-  return bytes / block_size * block_size + (bytes % block_size != 0 ? block_size : 0);
-}
-
-// Pages from `page` on with dirty bytes that the inode has no place for. Whether its segment has,
-// only the disk knows.
-std::uint64_t new_pages(const InodeView& view, const cache::DirtyData& dirty, std::uint64_t page) {
-  std::uint64_t count = 0;
-  for (auto run = dirty.runs().begin(); run != dirty.runs().end();) {
-    const std::uint64_t end = whole_blocks(run->first + run->second.size());
-    for (page = std::max(page, run->first / block_size); page < end / block_size; ++page) {
-      if (page >= small_count || view.small(page) == 0) ++count;
-    }
-    // Of the runs that begin in the same page only the last one can reach further.
-    const auto last = std::prev(dirty.runs().lower_bound(end));
-    run = last == run ? std::next(run) : last;
-  }
-  return count;
-}
-
-// Bytes of whole blocks that hold the file's data, or are going to: what is dirty gets new ones as
-// far as the size lets it.
-std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64_t size) {
-  if (view.is_directory()) return view.stored_size() + view.segment_bytes();
-  if (!view.is_regular()) return 0;
-  const bool has_inline = view.inline_length() > 0 && (file == nullptr || !file->left_inline);
-  if (file != nullptr && fits_inline(view, *file)) return size > 0 ? view.stored_size() : 0;
-  std::uint64_t space = !has_inline ? 0 : file == nullptr ? view.stored_size() : block_size;
-  for (std::size_t page = 0; page < small_count; ++page) {
-    if (view.small(page) != 0) space += block_size;
-  }
-  std::uint64_t of_segment = view.data_segment() != 0 ? view.segment_bytes() : 0;
-  if (file != nullptr && file->space) of_segment = *file->space;
-  // What is behind the end is given back by the next commit.
-  if (file != nullptr && file->cut_tail) of_segment = std::min(of_segment, whole_blocks(size));
-  space += of_segment;
-  if (file == nullptr || space >= whole_blocks(size)) return space;
-  const std::uint64_t more = new_pages(view, file->dirty, has_inline ? 1 : 0) * block_size +
-                             whole_blocks(file->early_bytes);
-  return std::min(space + more, whole_blocks(size));
-}
-
-}  // namespace
-
-Attributes attributes_of(ByteView inode_block, const FileState* file) {
-  const InodeView view(inode_block);
-  Attributes attributes;
-  attributes.inode = InodeNumber{view.number()};
-  attributes.generation = view.generation();
-  attributes.mode = view.mode();
-  attributes.links = view.links();
-  attributes.uid = view.uid();
-  attributes.gid = view.gid();
-  attributes.rdev = view.rdev();
-  attributes.size = view.is_directory() ? std::max<std::uint64_t>(view.size(), block_size)
-                                        : size_of(inode_block, file);
-  attributes.blocks = space_of(view, file, attributes.size) / 512;
-  if (view.xattr_block() != 0) attributes.blocks += block_size / 512;
-  attributes.atime = WallTime{view.atime()};
-  attributes.mtime = WallTime{file != nullptr && file->mtime ? *file->mtime : view.mtime()};
-  attributes.ctime = WallTime{file != nullptr && file->ctime ? std::max(*file->ctime, view.ctime())
-                                                             : view.ctime()};
-  attributes.btime = WallTime{view.btime()};
-  return attributes;
 }
 
 Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offset,
@@ -545,12 +407,30 @@ Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, Sha
   const std::uint64_t end = offset + data.size();
   if (end > size_of(block.bytes(), &file)) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
+    file.has_holes |= page_down(offset) > page_up(size_of(block.bytes(), &file));
   }
   touch(core, file, InodeView(block.bytes()).mtime_floor());
   file.dirty.insert(offset, std::move(data));
   if (end > size_of(block.bytes(), &file)) file.size = end;
   core.account(file);
-  co_return co_await write_early(core, file, block);
+  co_return Status();
+}
+
+bool wants_early_write(ByteView inode_block, const FileState& file) {
+  return file.dirty.bytes() >= early_write_bytes && size_of(inode_block, &file) > small_limit;
+}
+
+Task<Status> write_early(Core& core, InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await core.load_inode(inode));
+  FileState& file = core.file(inode);
+  leave_inline(core, file, block.bytes());
+  if (InodeView(block.bytes()).data_segment() == 0) {
+    CO_TRY_STATUS(co_await take_segment(core, file, false));
+  }
+  CO_TRY_STATUS(co_await settle_any_of(core, block));
+  rarely<"fs: data go out ahead of their record">();
+  file.data_written = true;
+  co_return co_await write_all(core, file, block);
 }
 
 Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bool for_revoke) {
@@ -566,8 +446,9 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bo
   } else if (size > old) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
     file.size = size;
+    file.has_holes = true;
   } else if (Map(block.bytes(), &file).segment() != 0 &&
-             space_of(InodeView(block.bytes()), &file, size) > whole_blocks(size)) {
+             space_of(InodeView(block.bytes()), &file, size) > page_up(size)) {
     // What was reserved behind the end goes, as on Linux's own file systems.
     core.clean_tails.erase(inode);
     file.space_changed = true;
@@ -593,10 +474,7 @@ Task<Status> commit_data(Core& core, InodeNumber inode, bool for_revoke, SmallDa
   auto loaded = co_await core.load_inode(inode);
   if (!loaded) co_return fail(std::move(loaded).error());
   const BlockRef block = std::move(*loaded);
-  if (std::exchange(file->cut_tail, false) && Map(block.bytes(), file).segment() != 0) {
-    CO_TRY_STATUS(co_await clear_tail(core, *file, block));
-    file->space_changed = true;
-  }
+  if (file->cut_tail) CO_TRY_STATUS(co_await give_back_tail(core, *file, block));
   Result<LogPosition> position = LogPosition::none;
   if (fits_inline(InodeView(block.bytes()), *file)) {
     auto reservation = co_await core.log.reserve(operation_log_bytes, for_revoke);

@@ -21,6 +21,12 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
 // Takes the bytes into memory; the caller has made sure that they will find room.
 Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, SharedBytes data);
 
+// Dirty data of a large file go to the disk before their record, so that memory stays bounded. They
+// show only with the next commit; after an error they are still dirty. Requires: the file is dirty,
+// and has a segment or wants_early_write().
+bool wants_early_write(ByteView inode_block, const FileState& file);
+Task<Status> write_early(Core& core, InodeNumber inode);
+
 // Sets the size. What is cut off never shows again.
 Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bool for_revoke);
 

@@ -9,6 +9,19 @@ namespace plumeria::fs {
 using format::block_size;
 using format::InodeView;
 
+Task<Status> run_all(Core& core, std::vector<Task<Status>> tasks) {
+  auto results = co_await gather(core.world.executor, std::move(tasks));
+  for (Status& result : results) {
+    if (!result) co_return fail(std::move(result).error());
+  }
+  co_return Status();
+}
+
+bool fits_inline(const InodeView& view, const FileState& file) {
+  return (file.size ? *file.size : view.size()) <= view.inline_room() && !view.has_small_blocks() &&
+         view.data_segment() == 0 && file.segment == 0 && !file.left_inline;
+}
+
 void will_be_dirty(Core& core, FileState& file) {
   if (!file.is_dirty()) core.becomes_dirty(file);
 }
@@ -78,6 +91,14 @@ Task<Status> clear_tail(Core& core, FileState& file, BlockRef block) {
     core.account(file);
   }
   core.clean_tails.insert(file.inode);
+  co_return Status();
+}
+
+Task<Status> give_back_tail(Core& core, FileState& file, BlockRef block) {
+  if (std::exchange(file.cut_tail, false) && Map(block.bytes(), &file).segment() != 0) {
+    CO_TRY_STATUS(co_await clear_tail(core, file, block));
+    file.space_changed = true;
+  }
   co_return Status();
 }
 

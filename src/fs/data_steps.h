@@ -13,6 +13,15 @@
 
 namespace plumeria::fs {
 
+constexpr std::uint64_t write_size_max = 1u << 20;  // of one write of data to the disk
+
+inline std::uint64_t page_down(std::uint64_t offset) {
+  return offset / format::block_size * format::block_size;
+}
+inline std::uint64_t page_up(std::uint64_t offset) {
+  return page_down(offset + format::block_size - 1);
+}
+
 // Where the bytes of a file are, as its block and its state on this mount say together.
 class Map {
  public:
@@ -33,7 +42,9 @@ class Map {
   disk::Address find(std::uint64_t offset, std::uint64_t& length) const {
     if (const std::uint64_t number = small(offset)) {
       const std::uint64_t within = offset % format::block_size;
-      length = std::min(length, format::block_size - within);
+      std::uint64_t blocks = 1;
+      while (small(offset + blocks * format::block_size) == number + blocks) ++blocks;
+      length = std::min(length, blocks * format::block_size - within);
       return {disk::Segment{format::small_segment}, number * format::block_size + within};
     }
     std::uint64_t end = offset + length;
@@ -50,6 +61,10 @@ class Map {
   const FileState* file_;
 };
 
+// Side by side; the first error.
+Task<Status> run_all(Core& core, std::vector<Task<Status>> tasks);
+// Whether the next commit keeps all of the file in its inode.
+bool fits_inline(const format::InodeView& view, const FileState& file);
 // Before each change of the state that makes it dirty.
 void will_be_dirty(Core& core, FileState& file);
 void touch(Core& core, FileState& file, std::int64_t mtime_at_least);
@@ -63,6 +78,8 @@ Task<Status> make_end_durable(Core& core, BlockRef block);
 // Before the file grows: what lies behind its end becomes zeros, durable before the record that
 // shows it (docs/format.md, "The tail").
 Task<Status> clear_tail(Core& core, FileState& file, BlockRef block);
+// The space of what a truncation has cut off its segment, if there was one.
+Task<Status> give_back_tail(Core& core, FileState& file, BlockRef block);
 // After holes were made in its segment, or room: for st_blocks, which is to tell it at once.
 Task<void> ask_for_space(Core& core, FileState& file, std::uint64_t segment);
 

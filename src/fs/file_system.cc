@@ -41,6 +41,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
                  }),
       orphans_(core_),
       logged_data_(core_),
+      new_blocks_(core_),
       look_ahead_(core_),
       clean_(world.executor),
       wake_(world.executor),
@@ -51,6 +52,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
   core_.allocator = &allocator_;
   core_.orphans = &orphans_;
   core_.logged_data = &logged_data_;
+  core_.new_blocks = &new_blocks_;
 }
 
 FileSystem::~FileSystem() = default;
@@ -170,7 +172,10 @@ Task<Status> FileSystem::commit_one(InodeNumber inode) {
     (void)co_await commit_or_lose(inode);
   }
   FileState* file = core_.find_file(inode);
-  if (file != nullptr && file->is_dirty() && !is_lost_) core_.becomes_dirty(*file);
+  if (file != nullptr && file->is_dirty() && !is_lost_) {
+    core_.becomes_dirty(*file);
+    file->is_overdue = true;
+  }
   core_.forget_if_idle(inode);
   co_return Status();
 }
@@ -187,18 +192,9 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
   log_error(absl::StrCat("data of inode ", raw(inode),
                          " could not be written and are lost: ", status.error().message()));
   if (FileState* file = core_.find_file(inode)) {
-    file->dirty.clear();
+    file->forget_changes();
     core_.account(*file);
     core_.clean_tails.erase(inode);  // Some may have been written.
-    file->size.reset();
-    file->mtime.reset();
-    file->ctime.reset();
-    file->left_inline = false;
-    file->data_written = false;
-    file->space_changed = false;
-    file->space.reset();
-    file->cut_tail = false;
-    file->early_bytes = 0;
     file->lost = file->handles > 0;
   }
   co_return Status();

@@ -19,6 +19,7 @@
 #include "fs/directory.h"
 #include "fs/logged_data.h"
 #include "fs/look_ahead.h"
+#include "fs/new_blocks.h"
 #include "fs/operations.h"
 #include "fs/orphans.h"
 #include "fs/xattr_block.h"
@@ -204,7 +205,11 @@ class FileSystem : public Operations {
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // with its lock held
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes, wal::Reservation& room);
   Task<Status> take_space(std::uint64_t bytes);
+  Task<Status> wait_for_space(std::uint64_t bytes);  // Requires: no lock is pinned.
+  Task<bool> has_snapshots();
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
+  Task<void> write_behind(InodeNumber inode, Pin exclusive);
+  Task<void> make_sure_of_space(InodeNumber inode);
   Task<Status> commit_everything();
   Task<Status> commit_or_lose(InodeNumber inode);
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
@@ -278,6 +283,7 @@ class FileSystem : public Operations {
   Allocator allocator_;
   Orphans orphans_;
   LoggedData logged_data_;
+  NewBlocks new_blocks_;
   LookAhead look_ahead_;
   std::map<HandleId, Handle> handles_;
   std::uint64_t next_handle_ = 1;

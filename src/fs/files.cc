@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/rare.h"
+#include "disk/lacking.h"
 #include "fs/data.h"
 #include "fs/file_system.h"
 #include "fs/space.h"
@@ -23,6 +24,12 @@ using format::InodeView;
 constexpr std::uint64_t space_reserve = 16u << 20;
 // Other mounts are told of the same free space: each uses one such part of it, then asks again.
 constexpr std::uint64_t space_shares = 16;
+
+// So long an operation that finds no space waits for files that are being freed.
+constexpr Duration reclaim_patience = 2s;
+// With more dirty bytes in one file the disk has refused some, and its writer waits for the next
+// try.
+constexpr std::uint64_t write_behind_max = 2 * io_size_max;
 
 // Whether a file of `size` has a place for all bytes from `begin` to `end` already, or was promised
 // one. Of a segment that is known only if it has no holes.
@@ -122,6 +129,7 @@ Task<Status> FileSystem::release(HandleId id) {
 // Also of a file that lost data: a size without them would make a read(2) end early, not fail.
 Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
   CO_TRY_STATUS(check_lost(inode));
+  co_await make_sure_of_space(inode);
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
   auto reply = co_await attributes(inode);
@@ -138,11 +146,25 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber i
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
   CO_TRY_STATUS(check_lost(inode));
+  co_await make_sure_of_space(inode);
   auto hold = co_await hold_data(inode, mode, Access::normal);
   if (!hold) co_return fail(std::move(hold).error());
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(hold->pin));
   co_return reply;
+}
+
+// For st_blocks, which the kernel keeps until the next change. After an error it is a guess.
+Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
+  const auto is_guessed = [this, inode] {
+    const FileState* file = core_.find_file(inode);
+    if (file == nullptr || !file->is_dirty()) return false;
+    const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
+    return block && is_space_guessed(InodeView(block.bytes()), *file);
+  };
+  if (!is_guessed()) co_return;
+  const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  if (pin && is_guessed()) co_await measure_space(core_, inode);
 }
 
 // Operations without a pin exclude each other as pins do, and the write-back, which clears what it
@@ -362,7 +384,8 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     space_ -= data.size();
   } else if (!under_revoke ||
              (kind != WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode)))) {
-    has_space = co_await take_space(data.size());
+    Task<Status> taking = under_revoke ? take_space(data.size()) : wait_for_space(data.size());
+    has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
   }
   if (access == Access::normal) {
@@ -391,9 +414,8 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   // What was reserved, or is written over, needs none, if no snapshot needs what is there.
   const std::uint64_t last = reply.offset + data.size();
   if (!has_space) {
-    const auto snapshots = co_await core_.disk.list_snapshots();
-    const bool has_place = has_places(view, core_.find_file(inode), end, reply.offset, last);
-    if (!has_place || (snapshots && !snapshots->empty())) {
+    const bool is_needed = co_await has_snapshots();
+    if (is_needed || !has_places(view, core_.find_file(inode), end, reply.offset, last)) {
       co_return fail(has_space.error());
     }
   }
@@ -408,8 +430,36 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const bool was_dirty = core_.find_file(inode) != nullptr && core_.find_file(inode)->is_dirty();
   CO_TRY_STATUS(co_await write_data(core_, inode, reply.offset, std::move(data)));
   if (!was_dirty) wake_.notify_all();
-  if (durable) CO_TRY_STATUS(co_await commit_written(inode));
+  if (durable) {
+    CO_TRY_STATUS(co_await commit_written(inode));
+  } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
+    if (under_revoke || stopping_ || file.dirty.bytes() > write_behind_max) {
+      CO_TRY_STATUS(co_await write_early(core_, inode));
+    } else {
+      tasks_.spawn(write_behind(inode, std::move(hold->pin)));
+    }
+  }
   co_return reply;
+}
+
+// The writer is answered first, and has his next bytes ready when these are on the disk. What
+// fails stays dirty, for a write or an fsync that tells of it.
+Task<void> FileSystem::write_behind(InodeNumber inode, Pin exclusive) {
+  co_await yield_to(core_.world.executor);
+  if (!is_lost_) (void)co_await write_early(core_, inode);
+  // The lock of a file that is written without a pause is never free for the background writer.
+  if (!is_lost_ && std::exchange(core_.file(inode).is_overdue, false)) {
+    (void)co_await commit_data(core_, inode, true, SmallData::flushed);
+    core_.forget_if_idle(inode);
+  }
+  exclusive.drop();
+  clean_.notify_all();
+}
+
+Task<bool> FileSystem::has_snapshots() {
+  const auto snapshots = co_await core_.disk.list_snapshots();
+  const bool has_any = snapshots && !snapshots->empty();
+  co_return has_any;
 }
 
 // Under the lock of the write: fsync() would ask for it again, and if somebody else wants it, it
@@ -434,7 +484,12 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   }
   if (length == 0) co_return fail(Errc::invalid);
   const bool reserves = (mode & punch) == 0;
-  if (reserves) CO_TRY_STATUS(co_await take_space(length));
+  Status has_space;
+  if (reserves) {
+    Task<Status> taking = access == Access::normal ? wait_for_space(length) : take_space(length);
+    has_space = co_await taking;
+    if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
+  }
   while (access == Access::normal && core_.dirty_bytes > dirty_data_max() && !is_lost_) {
     wake_.notify_all();
     co_await clean_.next();
@@ -446,6 +501,15 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   const std::uint64_t longest = reserves ? std::min(file_size_max, segment_max_) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
+  // What the file has there needs none, unless it is zeroed and a snapshot needs it.
+  if (!has_space) {
+    const bool is_needed = co_await has_snapshots();
+    if (is_needed && (mode & zero) != 0) co_return has_space;
+    const Attributes now = attributes_of(block.bytes(), core_.find_file(inode));
+    const std::uint64_t has = now.is_lasting ? std::min(now.blocks * 512, now.size) : 0;
+    const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
+    if (wanted > 0) CO_TRY_STATUS(co_await take_space(wanted));
+  }
   const std::uint64_t end = offset + length;
   CO_TRY_STATUS(co_await kill_privileges(inode, block, by));
   if ((mode & (punch | zero)) != 0) {
@@ -557,6 +621,19 @@ Task<Status> FileSystem::take_space(std::uint64_t bytes) {
   if (bytes > space_) co_return fail(Errc::no_space);
   space_ -= bytes;
   co_return Status();
+}
+
+// The space of a file that was just removed is given back in the background: it is waited for.
+Task<Status> FileSystem::wait_for_space(std::uint64_t bytes) {
+  const TimePoint end = core_.world.clock.now() + reclaim_patience;
+  for (;;) {
+    const bool more_may_come =
+        orphans_.is_busy(reclaim_patience) && core_.world.clock.now() < end && !stopping_;
+    const Status taken = co_await take_space(bytes);
+    if (taken || taken.error().code != Errc::no_space || !more_may_come) co_return taken;
+    rarely<"fs: space is waited for that an orphan has">();
+    co_await sleep_for(core_.world, 2ms);
+  }
 }
 
 Task<Result<FileSystemStatistics>> FileSystem::statfs() {

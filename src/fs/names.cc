@@ -232,7 +232,7 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
 Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::string name,
                                                    NewInode kind) {
   if (kind.has_name) CO_TRY_STATUS(check_name(name));
-  CO_TRY_STATUS(co_await take_space(2 * format::block_size));
+  CO_TRY_STATUS(co_await wait_for_space(2 * format::block_size));
   for (;;) {
     auto reservation = co_await begin_change();
     if (!reservation) co_return fail(std::move(reservation).error());

@@ -58,6 +58,7 @@ struct Attributes {
   std::uint64_t size = 0;    // bytes
   std::uint64_t blocks = 0;  // of 512 bytes
   WallTime atime{}, mtime{}, ctime{}, btime{};
+  bool is_lasting = true;  // else `blocks` is a guess, not to be cached: getattr() finds out
 };
 
 struct Caller {

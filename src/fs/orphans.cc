@@ -125,7 +125,9 @@ Task<void> Orphans::run() {
     while (!queue_.empty() && !stopping_) {
       const Orphan orphan = queue_.front();
       queue_.pop_front();
+      reclaiming_since_ = core_.world.clock.now();
       const Status status = co_await reclaim(orphan);
+      reclaiming_since_.reset();
       if (!status && status.error().code != Errc::again && status.error().code != Errc::lost &&
           status.error().code != Errc::shut_down) {
         log_warning(absl::StrCat("cannot reclaim ",

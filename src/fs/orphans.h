@@ -62,6 +62,12 @@ class Orphans {
   // Runs until stop().
   Task<void> run();
   void stop();
+  // Whether the background task has work that it has not tried yet, and has not been at one orphan
+  // for longer than `patience`.
+  bool is_busy(Duration patience) const {
+    if (!reclaiming_since_) return !queue_.empty();
+    return core_.world.clock.now() - *reclaiming_since_ < patience;
+  }
   std::size_t size() const { return places_.size(); }
 
  private:
@@ -94,6 +100,7 @@ class Orphans {
   std::deque<Orphan> queue_;
   std::vector<Orphan> inherited_;  // pending segments of a former owner of the slot
   Event wake_;
+  std::optional<TimePoint> reclaiming_since_;
   bool stopping_ = false;
 };
 

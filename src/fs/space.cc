@@ -15,9 +15,6 @@ using format::InodeView;
 using format::small_count;
 using format::small_limit;
 
-std::uint64_t page_down(std::uint64_t offset) { return offset / block_size * block_size; }
-std::uint64_t page_up(std::uint64_t offset) { return page_down(offset + block_size - 1); }
-
 SharedBytes zeros(std::uint64_t length) { return SharedBytes(Bytes(length)); }
 
 // Gives back the small blocks of the pages [first, last).
@@ -73,7 +70,85 @@ Task<Result<bool>> has_data(Core& core, BlockRef block, InodeNumber inode, std::
   co_return run.has_value() && run->offset < to;
 }
 
+// Pages from `page` on with dirty bytes that the inode has no place for. Whether its segment has,
+// only the disk knows.
+std::uint64_t new_pages(const InodeView& view, const cache::DirtyData& dirty, std::uint64_t page) {
+  std::uint64_t count = 0;
+  for (auto run = dirty.runs().begin(); run != dirty.runs().end();) {
+    const std::uint64_t end = page_up(run->first + run->second.size());
+    for (page = std::max(page, run->first / block_size); page < end / block_size; ++page) {
+      if (page >= small_count || view.small(page) == 0) ++count;
+    }
+    // Of the runs that begin in the same page only the last one can reach further.
+    const auto last = std::prev(dirty.runs().lower_bound(end));
+    run = last == run ? std::next(run) : last;
+  }
+  return count;
+}
+
 }  // namespace
+
+std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64_t size) {
+  if (view.is_directory()) return view.stored_size() + view.segment_bytes();
+  if (!view.is_regular()) return 0;
+  const bool has_inline = view.inline_length() > 0 && (file == nullptr || !file->left_inline);
+  if (file != nullptr && fits_inline(view, *file)) return size > 0 ? view.stored_size() : 0;
+  std::uint64_t space = !has_inline ? 0 : file == nullptr ? view.stored_size() : block_size;
+  for (std::size_t page = 0; page < small_count; ++page) {
+    if (view.small(page) != 0) space += block_size;
+  }
+  std::uint64_t of_segment = view.data_segment() != 0 ? view.segment_bytes() : 0;
+  if (file != nullptr && file->space) of_segment = *file->space;
+  // What is behind the end is given back by the next commit.
+  if (file != nullptr && file->cut_tail) {
+    of_segment = std::min(of_segment, page_up(size) - std::min(space, page_up(size)));
+  }
+  space += of_segment;
+  if (file == nullptr || space >= page_up(size)) return space;
+  const std::uint64_t more =
+      new_pages(view, file->dirty, has_inline ? 1 : 0) * block_size + page_up(file->early_bytes);
+  return std::min(space + more, page_up(size));
+}
+
+Attributes attributes_of(ByteView inode_block, const FileState* file) {
+  const InodeView view(inode_block);
+  Attributes attributes;
+  attributes.inode = InodeNumber{view.number()};
+  attributes.generation = view.generation();
+  attributes.mode = view.mode();
+  attributes.links = view.links();
+  attributes.uid = view.uid();
+  attributes.gid = view.gid();
+  attributes.rdev = view.rdev();
+  attributes.size = view.is_directory() ? std::max<std::uint64_t>(view.size(), block_size)
+                                        : size_of(inode_block, file);
+  attributes.blocks = space_of(view, file, attributes.size) / 512;
+  if (view.xattr_block() != 0) attributes.blocks += block_size / 512;
+  attributes.is_lasting = file == nullptr || !is_space_guessed(view, *file);
+  attributes.atime = WallTime{view.atime()};
+  attributes.mtime = WallTime{file != nullptr && file->mtime ? *file->mtime : view.mtime()};
+  attributes.ctime = WallTime{file != nullptr && file->ctime ? std::max(*file->ctime, view.ctime())
+                                                             : view.ctime()};
+  attributes.btime = WallTime{view.btime()};
+  return attributes;
+}
+
+bool is_sparse(const InodeView& view) { return space_of(view, nullptr, 0) < view.size(); }
+
+bool is_space_guessed(const InodeView& view, const FileState& file) {
+  if (view.data_segment() == 0 && file.segment == 0) return false;
+  if (file.dirty.empty() && file.early_bytes == 0 && !file.cut_tail) return false;
+  return file.has_holes || file.space_changed || is_sparse(view);
+}
+
+Task<void> measure_space(Core& core, InodeNumber inode) {
+  const auto block = co_await core.load_inode(inode);
+  if (!block) co_return;
+  FileState& file = core.file(inode);
+  Status done = co_await give_back_tail(core, file, *block);
+  if (done) done = co_await write_early(core, inode);
+  if (done) co_await ask_for_space(core, file, Map(block->bytes(), &file).segment());
+}
 
 Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
                         bool for_revoke) {
@@ -151,7 +226,10 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
       if (map.small(page) == 0) file.dirty.insert_below(from, zeros(to - from));
     }
   }
-  if (after > before) file.size = after;
+  if (after > before) {
+    file.size = after;
+    file.has_holes = true;
+  }
   core.account(file);
   co_return Status();
 }

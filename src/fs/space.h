@@ -26,4 +26,15 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
 Task<Result<std::uint64_t>> seek_data(Core& core, InodeNumber inode, std::uint64_t offset,
                                       bool hole);
 
+// Bytes of whole blocks that hold the data of a file of `size`, or are going to: what is dirty gets
+// new ones as far as the size lets it. Needs no lock.
+std::uint64_t space_of(const format::InodeView& view, const FileState* file, std::uint64_t size);
+// Whether the inode tells of less space than size.
+bool is_sparse(const format::InodeView& view);
+// Whether space_of() may be too much: in a segment with holes only the disk knows which bytes are
+// new.
+bool is_space_guessed(const format::InodeView& view, const FileState& file);
+// Ends that: writes what is dirty, and asks the disk. Requires: is_space_guessed().
+Task<void> measure_space(Core& core, InodeNumber inode);
+
 }  // namespace plumeria::fs

@@ -225,6 +225,11 @@ Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
     fs::Access access = fs::Access::normal;
     if (changes.size) access = co_await admitted(request.inode, data);
     if (!changes.size) cache_.writers().may_park(request.inode);
+    // What a mapping has stored is older than the time that is set, and would change it later.
+    if (changes.mtime && !changes.size && cache_.may_have_dirty_pages(request.inode)) {
+      const Range all{0, Range::no_end};
+      co_await cache_.flush_pages(request.inode, all);
+    }
     auto done = co_await operations_.setattr(request.inode, changes, request.caller, access);
     if (!changes.size) cache_.writers().unparked(request.inode);
     // The kernel clears what it has between the end that it knows and the one that it is told.

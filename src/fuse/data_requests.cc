@@ -15,6 +15,7 @@ namespace plumeria::fuse {
 
 namespace {
 
+constexpr std::uint64_t seek_step_max = 1u << 30;
 constexpr Duration repeat_interval = 50us;
 constexpr Duration read_patience = 500ms, held_up_patience = 20ms, writer_patience = 3ms;
 
@@ -279,7 +280,7 @@ Task<void> DataRequests::flush_before_append(fs::InodeNumber inode, std::uint64_
   auto now = co_await attributes(inode, access, lock::Mode::exclusive);
   if (!now || now->value.size == offset) co_return;
   now->pins.clear();
-  co_await cache_.invalidate_before_append(inode, range_of(now->value.size, length));
+  co_await cache_.flush_pages(inode, range_of(now->value.size, length));
 }
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
@@ -365,12 +366,25 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
 }
 
 // lseek(2) keeps those out who change the file.
+// A page that a mapping has changed is no hole, but the kernel does not write it first: what is
+// about to be called a hole is written, and looked at again.
 Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
-  DataRequest data = for_attributes(request);
-  auto call = [this, request, in](fs::Access access) {
-    return operations_.seek(request.inode, in.offset, in.whence == SEEK_HOLE, access);
+  const bool to_hole = in.whence == SEEK_HOLE;
+  const auto call = [this, request, in, to_hole](fs::Access access) {
+    return operations_.seek(request.inode, in.offset, to_hole, access);
   };
-  auto found = co_await in_turn<Result<std::uint64_t>>(request.inode, data, std::move(call));
+  Result<std::uint64_t> found;
+  Range flushed{0, 0};
+  for (std::uint64_t step = page_size;; step = std::min(2 * step, seek_step_max)) {
+    found = co_await in_turn<Result<std::uint64_t>>(request.inode, for_attributes(request), call);
+    if (!found && (to_hole || found.error().code != Errc::no_device)) break;
+    const Range hole =
+        to_hole ? range_of(*found, 1) : Range{in.offset, found.value_or(Range::no_end)};
+    const bool is_sure = hole.empty() || (flushed.begin <= hole.begin && hole.end <= flushed.end);
+    if (is_sure || !cache_.may_have_dirty_pages(request.inode)) break;
+    flushed = to_hole ? range_of(*found, step) : hole;
+    co_await cache_.flush_pages(request.inode, flushed);
+  }
   if (!found) {
     replies_.failed(request, found.error());
     co_return;

@@ -76,14 +76,14 @@ fuse_entry_out encode_entry(const fs::Attributes& attributes, Validity validity)
   // The kernel has made its root by itself, with generation 0.
   out.generation = attributes.inode == fs::root_inode ? 0 : attributes.generation;
   out.entry_valid = validity.name ? cache_for_ever : 0;
-  out.attr_valid = validity.attributes ? cache_for_ever : 0;
+  out.attr_valid = validity.attributes && attributes.is_lasting ? cache_for_ever : 0;
   out.attr = encode(attributes);
   return out;
 }
 
 fuse_attr_out encode_attributes(const fs::Attributes& attributes, bool valid) {
   fuse_attr_out out{};
-  out.attr_valid = valid ? cache_for_ever : 0;
+  out.attr_valid = valid && attributes.is_lasting ? cache_for_ever : 0;
   out.attr = encode(attributes);
   return out;
 }
@@ -97,7 +97,7 @@ StatxOut encode_statx(const fs::Attributes& attributes, bool valid) {
     return to;
   };
   StatxOut out{};
-  out.attr_valid = valid ? cache_for_ever : 0;
+  out.attr_valid = valid && attributes.is_lasting ? cache_for_ever : 0;
   out.mask = STATX_BASIC_STATS | STATX_BTIME;
   out.blksize = page_size;
   out.nlink = attributes.links;

@@ -236,7 +236,7 @@ bool KernelCache::may_have_dirty_pages(fs::InodeNumber inode) const {
   return pages != nullptr && pages->may_have_cached();
 }
 
-Task<void> KernelCache::invalidate_before_append(fs::InodeNumber inode, Range range) {
+Task<void> KernelCache::flush_pages(fs::InodeNumber inode, Range range) {
   const Range pages = pages_touched(range);
   if (stopped_ || !gates_[inode].may_have_cached(pages) ||
       planted(Fault::fuse_append_not_invalidated)) {

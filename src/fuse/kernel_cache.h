@@ -83,7 +83,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // A WRITE is done, with or without success; what reads its pages may go on.
   void written(fs::InodeNumber inode, const DataRequest& request);
   // What the kernel has of the range, if it may have any, is written and forgotten.
-  Task<void> invalidate_before_append(fs::InodeNumber inode, Range range);
+  Task<void> flush_pages(fs::InodeNumber inode, Range range);
   // Whether there may be pages that a mapping of this mount has made dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode) const;
   // Its reply goes out now.

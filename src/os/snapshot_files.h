@@ -19,8 +19,7 @@
 // Invariants  The oldest is no rest. While anything is under way that changes the present, what it
 //             changes is kept.
 // Threads     SnapshotFiles is the executor's; what is marked "blocks" may run in the pool, one at
-// a
-//             time for each snapshot.
+//             a time for each snapshot.
 #pragma once
 
 #include <absl/container/btree_map.h>

@@ -656,6 +656,20 @@ class Errors(harness.Case):
             os.unlink(mount / "again")
         mount.umount()
 
+    def test_space_that_a_file_has_or_had_is_not_needed_again(self):
+        disk, most = self.small_disk("ext4"), 35 << 20
+        run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")
+        mount = self.world.mount(disk / "store", "m")
+        for _ in range(5):
+            with open(mount / "f", "wb") as file:
+                for size in (most, most, most + (1 << 20)):
+                    os.posix_fallocate(file.fileno(), 0, size)
+                with self.assertRaisesRegex(OSError, "No space"):
+                    os.posix_fallocate(file.fileno(), most, most)
+                os.fsync(file.fileno())
+            os.unlink(mount / "f")
+        mount.umount()
+
     def test_a_host_disk_is_filled_by_two_that_take_a_file_from_each_other(self):
         store = self.small_disk("ext4") / "store"
         run(PLUMERIA, "mkfs", store, "--log-size", "4M")

@@ -145,6 +145,17 @@ class Space(harness.SharedCase):
                 (64, (write, 0, 3 * PAGE), (os.fsync,), (fallocate, KEEP, 0, 64 * PAGE)),
                 (64, (write, 0, 40 * PAGE), (os.fsync,), (os.ftruncate, 20 * PAGE),
                  (fallocate, KEEP, 0, 64 * PAGE)),
+                (2, (write, 40 * PAGE, PAGE), (os.fsync,), (write, 40 * PAGE, 2 * PAGE)),
+                (256, (write, 4 * MIB, MIB), (write, 4 * MIB, MIB), (write, 4 * MIB, 1)),
+                (41, (write, 0, 40 * PAGE), (os.fsync,), (write, 0, 30 * PAGE), (write, MIB, 1)),
+                (20, (os.ftruncate, MIB), (fallocate, 0, 30 * PAGE, 20 * PAGE),
+                 (write, 32 * PAGE, 5 * PAGE)),
+                (1024, (write, 0, 8 * MIB), (os.fsync,), (os.ftruncate, 4 * MIB),
+                 (os.ftruncate, 8 * MIB)),
+                (4, (write, 0, 8 * PAGE), (os.fsync,), (write, 32 * PAGE, 8 * PAGE), (os.fsync,),
+                 (os.ftruncate, 4 * PAGE)),
+                (0, (write, MIB, MIB), (os.fsync,), (os.ftruncate, MIB)),
+                (2, (write, MIB, PAGE), (os.fsync,), (write, MIB // 2, PAGE), (os.fdatasync,)),
                 (0, (os.ftruncate, 100 * PAGE), (fallocate, PUNCH | KEEP, 100, 5 * PAGE)))):
             fd = self.open(self.a / str(number), os.O_CREAT | os.O_RDWR)
             for call, *arguments in steps:
@@ -170,6 +181,38 @@ class Space(harness.SharedCase):
             fallocate(self.open(self.b / "f"), ZERO, 0, PAGE)
             self.assertEqual(mapping[:PAGE], bytes(PAGE))
             self.assertEqual(mapping[2 * PAGE], ord("x"))
+
+    def test_what_a_mapping_stored_in_a_hole_is_data(self):
+        fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR)
+        os.ftruncate(fd, MIB)
+        with mmap.mmap(fd, MIB) as mapping:
+            mapping[40 * PAGE] = 1
+            self.assertEqual(os.lseek(fd, 0, os.SEEK_DATA), 40 * PAGE)
+            mapping[41 * PAGE:50 * PAGE] = b"x" * 9 * PAGE
+            self.assertEqual(os.lseek(fd, 40 * PAGE, os.SEEK_HOLE), 50 * PAGE)
+
+    def test_what_a_mapping_stored_is_older_than_a_time_that_is_set(self):
+        (self.a / "f").write_bytes(bytes(PAGE))
+        with mmap.mmap(self.open(self.a / "f"), PAGE) as mapping:
+            mapping[0] = 1
+            os.utime(self.a / "f", (5, 5))
+        self.assertEqual(os.stat(self.b / "f").st_mtime, 5)
+
+    def test_two_mounts_store_seek_and_set_times_at_once(self):
+        pages = 300
+        os.ftruncate(self.open(self.a / "f", os.O_CREAT | os.O_RDWR), pages * PAGE)
+
+        def work(number):
+            fd = os.open(self.sides[number % 2] / "f", os.O_RDWR)
+            with mmap.mmap(fd, pages * PAGE) as mapping:
+                for page in range(number, pages, 4):
+                    mapping[page * PAGE] = 1
+                    assert os.lseek(fd, page * PAGE, os.SEEK_DATA) == page * PAGE
+                    mapping[page * PAGE + 1] = 2
+                    os.utime(fd, (5, 5))
+
+        harness.together(work, count=4)
+        self.assertEqual(content_of(self.b / "f"), (b"\1\2" + bytes(PAGE - 2)) * pages)
 
     def test_set_ids_go_when_somebody_without_rights_changes_the_space(self):
         for folder in (self.world.folder, self.world.folder.parent):
