@@ -20,11 +20,12 @@ function(add_layer name)
   endif()
 endfunction()
 
-# add_program_test(NAME name COMMAND … [VARIANTS variant…] [LABELS …] [TIMEOUT s] [SERIAL]
+# add_program_test(NAME name COMMAND … [VARIANTS variant…] [LABELS …] [TIMEOUT s] [SERIAL] [MOUNTS]
 #                  [COST n] [BUILDS target…]): a test that ctest runs in the variants named
-# (release: the product's own). SERIAL: nothing else runs beside it.
+# (release: the product's own). SERIAL: nothing else runs beside it. MOUNTS: no other such test.
 function(add_program_test)
-  cmake_parse_arguments(ARG "SERIAL" "NAME;TIMEOUT;COST" "COMMAND;VARIANTS;LABELS;BUILDS" ${ARGN})
+  cmake_parse_arguments(ARG "SERIAL;MOUNTS" "NAME;TIMEOUT;COST"
+    "COMMAND;VARIANTS;LABELS;BUILDS" ${ARGN})
   set(variant ${PLUMERIA_VARIANT})
   if(NOT variant)
     set(variant release)
@@ -46,6 +47,9 @@ function(add_program_test)
   set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_LABELS}")
   if(ARG_SERIAL)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+  endif()
+  if(ARG_MOUNTS)
+    set_tests_properties(${name} PROPERTIES RESOURCE_LOCK mounts)
   endif()
   # What takes longest begins first, so that no processor is idle at the end.
   if(ARG_COST)

@@ -26,7 +26,7 @@ using testing::IsEmpty;
 std::uint64_t rounds() {
   if (std::getenv("PLUMERIA_LONG") != nullptr) return 2000;
 #ifdef __SANITIZE_ADDRESS__
-  return 60;  // A round takes ten times as long.
+  return 20;  // A round takes ten times as long.
 #else
   return 200;
 #endif

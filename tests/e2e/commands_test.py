@@ -180,6 +180,24 @@ class Progress(harness.Case):
         self.assertRegex(self.shown_by("bench", self.world.folder, "--files", "40", "--size", "1M"),
                          r", \d+ %.*\r\033\[K$")
 
+    def test_a_check_can_be_stopped(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        for i in range(10_000):
+            os.mknod(mount / str(i))
+        mount.umount()
+        screen, terminal = os.openpty()
+        self.addCleanup(os.close, screen)
+        with subprocess.Popen([PLUMERIA, "fsck", store], stdout=subprocess.PIPE, text=True,
+                              stderr=terminal) as command:
+            os.close(terminal)
+            os.read(screen, 1)  # It has begun.
+            command.send_signal(signal.SIGINT)
+            self.assertNotIn("clean", command.communicate(timeout=30)[0])
+        self.assertEqual(command.returncode, 1)
+        self.assertIn(b"stopped", os.read(screen, 65536))
+        self.world.fsck(store)
+
 
 class Starting(harness.Case):
     def test_interrupted_it_does_not_go_on(self):

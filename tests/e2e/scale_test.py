@@ -18,9 +18,8 @@ ENTRIES = int(os.environ.get("PLUMERIA_ENTRIES", 10_000_000 if harness.LONG else
 FILES = int(os.environ.get("PLUMERIA_FILES", 1_000_000 if harness.LONG else 30_000))
 LOOKUPS = 5000
 CACHE = 256  # MiB, the default
-# MiB. Locks that are kept, and inodes that the kernel knows, take some 130 bytes a file in an
-# embedded mount, which has the lock server in it.
-MEMORY_MAX = CACHE + 50 + FILES * 200 // 1_000_000
+# MiB: 150 MB beside the cache at a million files, whose locks are kept and which the kernel knows.
+MEMORY_MAX = CACHE + 50 + FILES * 93 // 1_000_000
 # An operation in the large directory may cost so many times one in the small, which is in memory
 # after some hundred; a scan would cost a thousand times.
 WORSE_MAX = 50

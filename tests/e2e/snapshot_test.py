@@ -12,12 +12,14 @@ import time
 
 import harness
 from harness import PLUMERIA, run
+from host_disk import SHUTDOWN, WITHOUT_FLUSH, HostDisk
 
 KIB, MIB = 1 << 10, 1 << 20
 PAUSE_MAX = 200  # ms
 SYNCS_IN_PAUSE = 12  # in a row: data, log, the snapshot's own files and folders, the list
 fork = multiprocessing.get_context("fork")
-# Once the file $CRASH_AT is there the process dies at the change of a file that it tells.
+# Once the file $CRASH_AT is there the process dies at the change of a file that it tells; and the
+# HostDisk at $POWER_OF, if there is one, loses its power at that moment.
 CRASH_AT = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -26,6 +28,7 @@ CRASH_AT = r"""
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 #include <unistd.h>
@@ -38,7 +41,10 @@ static void change(void) {
   if (told == NULL) return;
   if (fscanf(told, "%d", &when) != 1) when = 0;
   fclose(told);
-  if (atomic_fetch_add(&changes, 1) + 1 == when) kill(getpid(), SIGKILL);
+  if (atomic_fetch_add(&changes, 1) + 1 != when) return;
+  const unsigned how = WITHOUT_FLUSH;
+  ioctl(open(getenv("POWER_OF"), O_RDONLY), SHUTDOWN, &how);
+  kill(getpid(), SIGKILL);
 }
 
 #define CHANGE(type, name, parameters, ...)                        \
@@ -140,6 +146,8 @@ def change_everything(folder, chance):
 
 
 class Snapshots(harness.Case):
+    disk = None  # whose power is cut with a crash
+
     def fails(self, code, text, *command):
         done = snapshot(*command, check=False)
         self.assertEqual(done.returncode, code, done.stderr)
@@ -502,13 +510,15 @@ class Snapshots(harness.Case):
         source, library = self.world.folder / "crash.c", self.world.folder / "crash.so"
         if not library.exists():
             source.write_text(CRASH_AT)
-            run("cc", "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl")
+            run("cc", "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl",
+                f"-DSHUTDOWN={SHUTDOWN}u", f"-DWITHOUT_FLUSH={WITHOUT_FLUSH}")
         os.environ["LD_PRELOAD"] = str(library)
         os.environ["CRASH_AT"] = str(self.world.folder / "crash_at")
+        os.environ["POWER_OF"] = str(self.disk.path) if self.disk else ""
         try:
             return self.world.mount(store, "m")
         finally:
-            del os.environ["LD_PRELOAD"], os.environ["CRASH_AT"]
+            del os.environ["LD_PRELOAD"], os.environ["CRASH_AT"], os.environ["POWER_OF"]
 
     def killed_at(self, when, mount, *command):
         """Runs a command during which the daemon dies at its change number `when` of a file.
@@ -521,6 +531,8 @@ class Snapshots(harness.Case):
             return False
         mount.wait()
         mount.detach()
+        if self.disk:
+            self.disk.power_on()
         return True
 
     def crash_everywhere(self, store, mount, command, prepare):
@@ -552,10 +564,16 @@ class Snapshots(harness.Case):
         return mount
 
     def test_a_crash_at_every_step(self):
+        self.crash_at_every_step(self.world.mkfs("store", "--log-size", "1M"))
+
+    def test_a_power_cut_at_every_step(self):
+        self.disk = HostDisk(self.world)
+        self.crash_at_every_step(self.world.mkfs("disk/store", "--log-size", "1M"))
+
+    def crash_at_every_step(self, store):
         """Of creation and of deletion: the snapshot is whole or not there, the store is sound."""
         self.world.watch(600)
         chance = random.Random(6)
-        store = self.world.mkfs("store", "--log-size", "1M")
         mount = self.mount_to_crash(store)
         make_tree(mount.path, chance)
 
