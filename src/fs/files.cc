@@ -20,13 +20,6 @@ namespace {
 using format::InodeEditor;
 using format::InodeView;
 
-// Not for files: for metadata in place, logs of new mounts, registers.
-constexpr std::uint64_t space_reserve = 16u << 20;
-// Other mounts are told of the same free space: each uses one such part of it, then asks again.
-constexpr std::uint64_t space_shares = 16;
-
-// So long an operation that finds no space waits for files that are being freed.
-constexpr Duration reclaim_patience = 2s;
 // With more dirty bytes in one file the disk has refused some, and its writer waits for the next
 // try.
 constexpr std::uint64_t write_behind_max = 2 * io_size_max;
@@ -456,12 +449,6 @@ Task<void> FileSystem::write_behind(InodeNumber inode, Pin exclusive) {
   clean_.notify_all();
 }
 
-Task<bool> FileSystem::has_snapshots() {
-  const auto snapshots = co_await core_.disk.list_snapshots();
-  const bool has_any = snapshots && !snapshots->empty();
-  co_return has_any;
-}
-
 // Under the lock of the write: fsync() would ask for it again, and if somebody else wants it, it
 // does not go before the write is answered. Requires: the inode is held exclusively.
 Task<Status> FileSystem::commit_written(InodeNumber inode) {
@@ -603,82 +590,6 @@ Task<Status> FileSystem::commit_everything() {
   }
   clean_.notify_all();
   co_return co_await core_.log.sync_all();
-}
-
-// Asks the disk for its free space once a second, and in between counts what is promised, so that a
-// write is refused before it is acknowledged rather than lost after.
-Task<Status> FileSystem::take_space(std::uint64_t bytes) {
-  const TimePoint now = core_.world.clock.now();
-  if (bytes > space_ || now - space_asked_ > 1s) {
-    space_asked_ = now;
-    auto usage = co_await core_.disk.usage();
-    if (!usage) co_return fail(std::move(usage).error());
-    const std::uint64_t promised = core_.dirty_bytes + space_reserve;
-    const std::uint64_t free = usage->available > promised ? usage->available - promised : 0;
-    space_ = bytes <= free ? std::max(bytes, free / space_shares) : free / space_shares;
-    segment_max_ = usage->segment_max;
-  }
-  if (bytes > space_) co_return fail(Errc::no_space);
-  space_ -= bytes;
-  co_return Status();
-}
-
-// The space of a file that was just removed is given back in the background: it is waited for.
-Task<Status> FileSystem::wait_for_space(std::uint64_t bytes) {
-  const TimePoint end = core_.world.clock.now() + reclaim_patience;
-  for (;;) {
-    const bool more_may_come =
-        orphans_.is_busy(reclaim_patience) && core_.world.clock.now() < end && !stopping_;
-    const Status taken = co_await take_space(bytes);
-    if (taken || taken.error().code != Errc::no_space || !more_may_come) co_return taken;
-    rarely<"fs: space is waited for that an orphan has">();
-    co_await sleep_for(core_.world, 2ms);
-  }
-}
-
-Task<Result<FileSystemStatistics>> FileSystem::statfs() {
-  auto usage = co_await core_.disk.usage();
-  if (!usage) co_return fail(std::move(usage).error());
-  FileSystemStatistics statistics;
-  statistics.block_size = format::block_size;
-  statistics.blocks_total = usage->total / format::block_size;
-  const std::uint64_t promised = core_.dirty_bytes + space_reserve;
-  const std::uint64_t available = usage->available > promised ? usage->available - promised : 0;
-  statistics.blocks_free = available / format::block_size;
-  // There is no limit to inodes but the space, so none are told, as by Btrfs.
-  co_return statistics;
-}
-
-Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
-  CO_TRY_STATUS(check_lost(InodeNumber{lock.inode}));
-  const Mode mode = lock.mode;
-  Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
-  if (status && mode != Mode::none) {
-    locked_files_.insert(InodeNumber{lock.inode});
-  } else {
-    file_locks_dropped(InodeNumber{lock.inode});  // A conversion that was refused drops, too.
-  }
-  co_return status;
-}
-
-// Else a lost lease would fail whoever has a file open that was locked long ago.
-void FileSystem::file_locks_dropped(InodeNumber inode) {
-  if (is_lost_) return;  // Then nobody has any, and it counts who had.
-  if (!core_.clerk.has_file_locks(raw(inode))) locked_files_.erase(inode);
-}
-
-void FileSystem::cancel_file_lock(std::uint64_t request) { core_.clerk.cancel_file_lock(request); }
-
-Task<Result<clerk::FileLock>> FileSystem::test_file_lock(clerk::FileLock lock) {
-  return core_.clerk.test_file_lock(lock);
-}
-
-Task<Status> FileSystem::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
-  // Most closes concern files that nobody ever locked.
-  if (!locked_files_.contains(inode)) co_return Status();
-  CO_TRY_STATUS(co_await core_.clerk.drop_file_locks(raw(inode), is_flock, owner));
-  file_locks_dropped(inode);
-  co_return Status();
 }
 
 }  // namespace plumeria::fs

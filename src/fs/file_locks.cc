@@ -1,0 +1,38 @@
+// flock(2) and fcntl(2) locks: the clerk has them, and here it is known which files have any.
+#include "fs/file_system.h"
+
+namespace plumeria::fs {
+
+Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
+  CO_TRY_STATUS(check_lost(InodeNumber{lock.inode}));
+  const Mode mode = lock.mode;
+  Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
+  if (status && mode != Mode::none) {
+    locked_files_.insert(InodeNumber{lock.inode});
+  } else {
+    file_locks_dropped(InodeNumber{lock.inode});  // A conversion that was refused drops, too.
+  }
+  co_return status;
+}
+
+// Else a lost lease would fail whoever has a file open that was locked long ago.
+void FileSystem::file_locks_dropped(InodeNumber inode) {
+  if (is_lost_) return;  // Then nobody has any, and it counts who had.
+  if (!core_.clerk.has_file_locks(raw(inode))) locked_files_.erase(inode);
+}
+
+void FileSystem::cancel_file_lock(std::uint64_t request) { core_.clerk.cancel_file_lock(request); }
+
+Task<Result<clerk::FileLock>> FileSystem::test_file_lock(clerk::FileLock lock) {
+  return core_.clerk.test_file_lock(lock);
+}
+
+Task<Status> FileSystem::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
+  // Most closes concern files that nobody ever locked.
+  if (!locked_files_.contains(inode)) co_return Status();
+  CO_TRY_STATUS(co_await core_.clerk.drop_file_locks(raw(inode), is_flock, owner));
+  file_locks_dropped(inode);
+  co_return Status();
+}
+
+}  // namespace plumeria::fs
