@@ -12,25 +12,28 @@ void Retained::acknowledged(std::uint64_t order, wire::Request request, SharedBy
                             std::uint64_t incarnation) {
   erase(order);
   bytes_ += cost(payload);
-  by_acknowledgement_.emplace(++last_acknowledgement_, order);
-  Change change{std::move(request), std::move(payload), incarnation, last_acknowledgement_};
+  Change change{std::move(request), std::move(payload), incarnation, ++last_acknowledgement_};
+  by_segment_.emplace(place_of(change), order);
   changes_.emplace(order, std::move(change));
 }
 
 void Retained::covered(std::uint64_t acknowledgement, std::uint64_t incarnation,
                        const std::vector<Segment>& segments) {
-  const auto is_covered = [&](const Change& change) {
-    const Segment segment = change.request.address.segment;
-    return change.incarnation == incarnation &&
-           (segments.empty() ||
-            std::find(segments.begin(), segments.end(), segment) != segments.end());
+  std::vector<std::uint64_t> orders;
+  const auto collect = [&](auto it, const auto end) {
+    for (; it != end; ++it) {
+      const Change& change = changes_.at(it->second);
+      if (change.incarnation == incarnation && change.acknowledgement <= acknowledgement) {
+        orders.push_back(it->second);
+      }
+    }
   };
-  auto it = by_acknowledgement_.begin();
-  while (it != by_acknowledgement_.end() && it->first <= acknowledgement) {
-    const std::uint64_t order = it->second;
-    ++it;
-    if (is_covered(changes_.at(order))) erase(order);
+  if (segments.empty()) collect(by_segment_.begin(), by_segment_.end());
+  for (const Segment segment : segments) {
+    collect(by_segment_.lower_bound({segment, 0}),
+            by_segment_.upper_bound({segment, acknowledgement}));
   }
+  for (const std::uint64_t order : orders) erase(order);
 }
 
 std::vector<std::uint64_t> Retained::unknown_to(std::uint64_t incarnation) const {
@@ -50,7 +53,7 @@ void Retained::erase(std::uint64_t order) {
   const auto found = changes_.find(order);
   if (found == changes_.end()) return;
   bytes_ -= cost(found->second.payload);
-  by_acknowledgement_.erase(found->second.acknowledgement);
+  by_segment_.erase(place_of(found->second));
   changes_.erase(found);
 }
 

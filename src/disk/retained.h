@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <map>
+#include <utility>
 #include <vector>
 
 #include "base/bytes.h"
@@ -43,8 +44,14 @@ class Retained {
  private:
   static std::size_t cost(const SharedBytes& payload) { return payload.size() + 256; }
 
-  std::map<std::uint64_t, Change> changes_;                    // by order
-  std::map<std::uint64_t, std::uint64_t> by_acknowledgement_;  // → order
+  using Place = std::pair<Segment, std::uint64_t>;  // and acknowledgement
+  static Place place_of(const Change& change) {
+    return {change.request.address.segment, change.acknowledgement};
+  }
+
+  std::map<std::uint64_t, Change> changes_;  // by order
+  // → order. A flush of the log does not look at the thousands that wait in other segments.
+  std::map<Place, std::uint64_t> by_segment_;
   std::uint64_t last_acknowledgement_ = 0;
   std::size_t bytes_ = 0;
 };
