@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/frame_pool.h"
 #include "base/world.h"
 
 namespace plumeria {
@@ -28,6 +29,9 @@ namespace task_detail {
 
 struct PromiseBase {
   std::coroutine_handle<> continuation;
+
+  static void* operator new(std::size_t size) { return allocate_frame(size); }
+  static void operator delete(void* frame, std::size_t size) { free_frame(frame, size); }
 
   struct FinalAwaiter {
     bool await_ready() noexcept { return false; }

@@ -433,6 +433,7 @@ Transaction::~Transaction() {
 
 Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
   std::vector<Block*> changed;
+  changed.reserve(edits_.size());
   for (Edit& edit : edits_) {
     Block* block = edit.block.block_;
     const std::uint64_t before = format::version_of(edit.before);

@@ -244,7 +244,7 @@ class BlockCache {
 // construction and commit.
 class Transaction {
  public:
-  explicit Transaction(BlockCache& cache) : cache_(cache) {}
+  explicit Transaction(BlockCache& cache) : cache_(cache) { edits_.reserve(usual_edits); }
   Transaction(const Transaction&) = delete;
   Transaction& operator=(const Transaction&) = delete;
   ~Transaction();
@@ -264,6 +264,7 @@ class Transaction {
     BlockRef block;
     BlockBytes before;
   };
+  static constexpr std::size_t usual_edits = 8;
   BlockCache& cache_;
   std::vector<Edit> edits_;
   format::RecordBuilder record_;

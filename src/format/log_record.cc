@@ -127,7 +127,9 @@ Status check_change(const Change& change) {
 }  // namespace
 
 std::size_t RecordBuilder::begin_change(BlockId id, std::uint64_t version, ChangeKind kind) {
+  constexpr std::size_t usual_size = 1000;  // It would grow eight times on the way there.
   const std::size_t at = bytes_.size();
+  bytes_.reserve(usual_size);
   bytes_.resize(at + change_header_size);
   std::byte* to = bytes_.data() + at;
   store(to, id.segment);

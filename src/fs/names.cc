@@ -54,6 +54,7 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std
     auto child = co_await pin_child(parent, name, Mode::shared);
     if (!child) co_return fail(std::move(child).error());
     LookupReply reply;
+    reply.pins.reserve(3);
     cover_owners(reply.pins);
     reply.pins.push_back(std::move(child->directory_pin));
     if (child->was_asked_for && look_ahead_.missed(parent)) {
@@ -292,6 +293,7 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     core_.sole.insert(fresh->number);
     core_.clean_tails.insert(fresh->number);
     lost_unsaid_.erase(fresh->number);
+    reply.pins.reserve(3);
     reply.pins.push_back(std::move(*directory_pin));
     reply.pins.push_back(std::move(fresh->pin));
     cover_owners(reply.pins);
