@@ -236,10 +236,10 @@ void Census::check_marks(Unit unit, const std::vector<Use>& uses) {
   for (const auto& [piece, block] : pieces_) {
     const format::PieceView view(block);
     auto use = std::lower_bound(uses.begin(), uses.end(), Use{piece * count, 0});
-    for (std::uint64_t number = piece * count; number < (piece + 1) * count; ++number) {
+    for (auto at = view.find_used(unit, 0); at; at = view.find_used(unit, *at + 1)) {
+      const std::uint64_t number = *at;
       while (use != uses.end() && use->first < number) ++use;
-      const bool used = use != uses.end() && use->first == number;
-      if (used || !view.is_used(unit, number)) continue;
+      if (use != uses.end() && use->first == number) continue;
       if (unit == Unit::inode && damaged_inodes_.contains(number)) continue;
       findings_.problem(absl::StrCat(name_of(unit, number), " is marked as used in piece ", piece,
                                      ", but nobody uses it"));

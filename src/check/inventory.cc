@@ -203,10 +203,9 @@ void Inventory::look_at_data(const InodeView& inode) {
 void Inventory::find_empty_inodes() {
   for (const auto& [piece, block] : pieces_) {
     const format::PieceView view(block);
-    const std::uint64_t count = format::units_per_piece(Unit::inode);
-    for (std::uint64_t number = piece * count; number < (piece + 1) * count; ++number) {
-      if (!view.is_used(Unit::inode, number) || lost_.contains(number) ||
-          free_inodes_.contains(number) || find(number) != nullptr) {
+    for (auto at = view.find_used(Unit::inode, 0); at; at = view.find_used(Unit::inode, *at + 1)) {
+      const std::uint64_t number = *at;
+      if (lost_.contains(number) || free_inodes_.contains(number) || find(number) != nullptr) {
         continue;
       }
       lost_.insert(number);

@@ -14,14 +14,21 @@ bool PieceView::is_used(Unit unit, std::uint64_t number_in_store) const {
 }
 
 std::optional<std::uint64_t> PieceView::find_free(Unit unit, std::uint64_t from) const {
+  return find(unit, std::max<std::uint64_t>(from, 1), false);
+}
+
+std::optional<std::uint64_t> PieceView::find_used(Unit unit, std::uint64_t from) const {
+  return find(unit, from, true);
+}
+
+std::optional<std::uint64_t> PieceView::find(Unit unit, std::uint64_t from, bool used) const {
   const std::uint64_t count = units_per_piece(unit);
   const std::uint64_t first = number() * count;
   std::uint64_t bit = from > first ? from - first : 0;
-  if (first == 0) bit = std::max<std::uint64_t>(bit, 1);
   while (bit < count) {
     const auto word = load<std::uint64_t>(block_.data() + bitmap_at(unit) + bit / 64 * 8);
-    const std::uint64_t free = ~word >> (bit % 64) << (bit % 64);
-    if (free != 0) return first + bit / 64 * 64 + std::countr_zero(free);
+    const std::uint64_t found = (used ? word : ~word) >> (bit % 64);
+    if (found != 0) return first + bit + std::countr_zero(found);
     bit = (bit / 64 + 1) * 64;
   }
   return std::nullopt;

@@ -81,8 +81,12 @@ class PieceView {
   bool is_used(Unit unit, std::uint64_t number_in_store) const;
   // The first free number of this piece at or after `from` (numbers of the store), never 0.
   std::optional<std::uint64_t> find_free(Unit unit, std::uint64_t from) const;
+  // The same of those that are used, 0 included.
+  std::optional<std::uint64_t> find_used(Unit unit, std::uint64_t from) const;
 
  private:
+  std::optional<std::uint64_t> find(Unit unit, std::uint64_t from, bool used) const;
+
   ByteView block_;
   std::uint64_t number_;
 };

@@ -35,6 +35,21 @@ TEST(Piece, HandsOutEveryNumberOnce) {
   EXPECT_EQ(PieceView(block).find_free(Unit::directory_block, 0), 2 * count + 77);
 }
 
+TEST(Piece, FindsEveryUsedNumberAndNoOther) {
+  Bytes block(block_size);
+  format_piece(block, 1, 1);
+  const std::uint64_t first = units_per_piece(Unit::inode);
+  const std::vector<std::uint64_t> used{first, first + 63, first + 64, first + 700, 2 * first - 1};
+  for (const std::uint64_t number : used) PieceEditor(block).set_used(Unit::inode, number, true);
+  PieceEditor(block).set_used(Unit::directory_block, units_per_piece(Unit::directory_block), true);
+  const PieceView view(block);
+  std::vector<std::uint64_t> found;
+  for (auto at = view.find_used(Unit::inode, 0); at; at = view.find_used(Unit::inode, *at + 1)) {
+    found.push_back(*at);
+  }
+  EXPECT_EQ(found, used);
+}
+
 TEST(Piece, SegmentNumbersNameTheirPieceAndNeverComeBack) {
   Bytes block(block_size);
   format_piece(block, 9, 1);
