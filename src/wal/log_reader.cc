@@ -34,13 +34,43 @@ class Window {
     const std::uint64_t from = position - position_;
     co_return bytes_.slice(from, bytes_.size() - from);
   }
+  // The first position from `position` on, and before `limit`, at which something begins like a
+  // chunk; else `limit` or one behind it. What the disk calls a hole is not read.
+  Task<Result<std::uint64_t>> find_claim(std::uint64_t position, std::uint64_t limit) {
+    while (position < limit) {
+      if (position < position_ || position >= position_ + bytes_.size()) {
+        CO_TRY(position, co_await skip_hole(position));
+        if (position >= limit) break;
+      }
+      CO_TRY(const SharedBytes bytes, co_await at(position, log_sector));
+      for (std::uint64_t from = 0; from < bytes.size(); from += log_sector) {
+        if (format::peek_chunk(bytes.view().subspan(from))) co_return position;
+        position += log_sector;
+      }
+    }
+    co_return position;
+  }
   std::uint64_t end() const { return end_; }
   std::uint64_t bytes_read() const { return bytes_read_; }
 
  private:
+  static constexpr std::uint64_t first_step = 64u << 10;
+
+  // To where data may be, but no further than the ring's end.
+  Task<Result<std::uint64_t>> skip_hole(std::uint64_t position) {
+    const disk::Address here = address(slot_, log_ring_start + position % ring_);
+    CO_TRY(const auto data, co_await disk_.next_extent(here.segment, here.offset));
+    std::uint64_t hole = ring_ - position % ring_;
+    if (data) hole = std::min(hole, std::max(data->offset, here.offset) - here.offset);
+    co_return position + hole / log_sector* log_sector;
+  }
+
+  // Most logs are short, so it begins with little.
   Task<Status> fill(std::uint64_t position, std::uint64_t needed) {
     const std::uint64_t place = position % ring_;
-    std::uint64_t length = std::min({disk::transfer_max, end_ - position, ring_ - place});
+    const std::uint64_t step =
+        std::min(std::max(first_step + bytes_read_, needed), disk::transfer_max);
+    const std::uint64_t length = std::min({step, end_ - position, ring_ - place});
     auto head = co_await disk_.read(address(slot_, log_ring_start + place), length);
     if (!head) co_return fail(std::move(head).error());
     bytes_read_ += length;
@@ -155,8 +185,10 @@ Task<Status> look_for_damage(Window& window, const LogContents& contents, std::u
                    absl::StrCat("log of slot ", slot, " (no valid chunk at position ", contents.end,
                                 ", but it was durable to ", log.durable, ")"));
   }
-  std::uint64_t at = contents.end;
-  while (at < contents.header.start + ring) {
+  const std::uint64_t limit = contents.header.start + ring;
+  for (std::uint64_t at = contents.end;;) {
+    CO_TRY(at, co_await window.find_claim(at, limit));
+    if (at >= limit) break;
     CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, at));
     if (!chunk || chunk->header.position % ring != at % ring) {
       at += log_sector;

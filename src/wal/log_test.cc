@@ -120,6 +120,29 @@ TEST_F(LogTest, DamageBelowWhatWasDurableIsReported) {
   EXPECT_THAT(recovered.error().what, HasSubstr("log of slot 3 (no valid chunk at position 0"));
 }
 
+TEST_F(LogTest, DamageIsReportedWhereverAHoleEnds) {
+  start_log();
+  for (const std::size_t length : {60'000, 4'000, 700, 60'000, 10'000}) {
+    append(std::string(length, 'x'));
+    sync();
+    const std::uint64_t end = read(disk.visible())->contents.end;
+    append("proof");
+    sync();
+    auto left = disk.visible();
+    TestDisk::put(left, {segment, format::log_ring_start}, Bytes(end));
+    const auto recovered = read(left);
+    ASSERT_FALSE(recovered) << end;
+    EXPECT_EQ(recovered.error().code, Errc::corrupt);
+  }
+}
+
+TEST_F(LogTest, WhatWasNeverWrittenOfItIsNotRead) {
+  start_log();
+  append("only");
+  sync();
+  EXPECT_LT(read(disk.visible())->contents.bytes_read, 100'000);
+}
+
 TEST_F(LogTest, ATornHeaderLeavesTheOtherOneUsable) {
   start_log();
   append("trimmed");
