@@ -48,6 +48,7 @@ int Replies::send(const Request& request, const void* body, std::size_t size) {
     parts[0] = {joined.data(), header.len};
   }
   const int error = device_.reply(std::span(parts).first(join ? 1 : 2));
+  executor_.expect_work();
   if (error != 0 && error != ENOENT && error != ENODEV && error != ECONNABORTED) {
     log_error(absl::StrCat("the kernel refuses our reply to request ", request.opcode, ": ",
                            strerror(error)));
@@ -65,6 +66,7 @@ void Replies::failed(const Request& request, int error) {
   header.error = -error;
   const iovec part{&header, sizeof header};
   device_.reply(std::span(&part, 1));
+  executor_.expect_work();
 }
 
 void Replies::failed(const Request& request, const Error& error) {

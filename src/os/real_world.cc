@@ -28,7 +28,9 @@ namespace {
 // their system call cheap beside the events, and keeps them from starving.
 constexpr std::size_t events_per_poll = 32;
 constexpr int descriptors_per_poll = 16;
-constexpr Duration spin_time = 30us;
+constexpr Duration spin_time = 50us;
+// Of so many looks for work one is at all file descriptors, which costs as much as the idle poll.
+constexpr int looks_per_poll = 4;
 
 timespec read_clock(clockid_t clock) {
   timespec time{};
@@ -207,17 +209,19 @@ void RealExecutor::poll_descriptors() {
 }
 
 bool RealExecutor::find_work() {
-  if (!idle_poll_) return false;
-  if (idle_poll_()) return true;
   const TimePoint start = now();
-  if (!spin_.wants(start)) return false;
-  TimePoint until = start + spin_time;
+  TimePoint until = expects_until_;
   if (!timers_.empty()) until = std::min(until, timers_.begin()->first.first);
+  if (!idle_poll_ || until <= start || !spin_.wants(start)) return false;
+  if (idle_poll_()) return true;  // That was no waiting, and says nothing of its use.
   bool found = false;
-  while (!found && ready_.empty() && !inbox_filled_ && !stopping_ && now() < until) {
-    found = (idle_poll_ && idle_poll_()) || reactor_->io.poll_one() > 0;
+  TimePoint last = start;
+  for (int look = 1; !found && last < until; ++look) {
+    if (!idle_poll_ || !ready_.empty() || inbox_filled_ || stopping_) return true;
+    last = now();  // Before what is found takes its time.
+    found = look % looks_per_poll == 0 ? reactor_->io.poll_one() > 0 : idle_poll_();
   }
-  spin_.spun(start, now(), found);
+  spin_.spun(start, last, found);
   return found;
 }
 
@@ -284,6 +288,8 @@ void RealExecutor::unwatch(int fd) {
 }
 
 void RealExecutor::set_idle_poll(absl::AnyInvocable<bool()> poll) { idle_poll_ = std::move(poll); }
+
+void RealExecutor::expect_work() { expects_until_ = now() + spin_time; }
 
 asio::io_context& RealExecutor::io_context() { return reactor_->io; }
 

@@ -71,11 +71,12 @@ class RealExecutor final : public Executor, public Clock {
   Status watch(int fd, std::uint32_t events, Callback ready);
   void unwatch(int fd);
 
-  // `poll` is asked each time before the loop would go to sleep: it does what it finds to do
-  // without waiting and tells whether it found something (the loop then goes round instead of
-  // sleeping). It spares a wake-up through the kernel to those whose own read is as cheap. One at a
-  // time; an empty one removes it.
+  // `poll` is asked instead of going to sleep while work is expected: it does what it finds to do
+  // without waiting and tells whether it found something. It spares a wake-up through the kernel,
+  // and is no substitute for a watch. One at a time; an empty one removes it.
   void set_idle_poll(absl::AnyInvocable<bool()> poll);
+  // Somebody was answered, and may be back within microseconds (spin_policy.h).
+  void expect_work();
 
   // For AsioTransport, whose sockets share this loop.
   asio::io_context& io_context();
@@ -108,6 +109,7 @@ class RealExecutor final : public Executor, public Clock {
   std::uint64_t last_timer_ = 0;
   absl::AnyInvocable<bool()> idle_poll_;
   SpinPolicy spin_;
+  TimePoint expects_until_{};
   absl::flat_hash_map<int, std::shared_ptr<Watch>> watches_;  // never iterated
 
   std::mutex inbox_mutex_;

@@ -42,19 +42,30 @@ TEST(RealExecutorTest, WorkThatNeverEndsKeepsNobodyWaiting) {
   RealExecutor executor;
   int pipe[2];
   ASSERT_EQ(::pipe(pipe), 0);
-  executor.set_idle_poll([] { return true; });
   int waited_for = 2;
   const auto one_less = [&] {
     if (--waited_for == 0) executor.stop();
   };
+  bool has_begun = false;
+  executor.set_idle_poll([&] {
+    if (!std::exchange(has_begun, true)) {
+      executor.at(executor.now() + 1ms, one_less);
+      EXPECT_EQ(::write(pipe[1], "x", 1), 1);
+    }
+    executor.expect_work();
+    return true;
+  });
+  std::function<void()> begin = [&] {  // Again, if the moment has passed unused.
+    if (has_begun) return;
+    executor.at(executor.now() + 10ms, begin);
+    executor.expect_work();
+  };
+  executor.post(begin);
   ASSERT_TRUE(executor.watch(pipe[0], EPOLLIN, [&] {
     executor.unwatch(pipe[0]);
     one_less();
   }));
-  executor.at(executor.now() + 1ms, one_less);
-  std::thread other([&] { ASSERT_EQ(::write(pipe[1], "x", 1), 1); });
   executor.run();
-  other.join();
   EXPECT_EQ(waited_for, 0);
   ::close(pipe[0]);
   ::close(pipe[1]);
@@ -184,15 +195,28 @@ TEST(RealExecutorTest, WatchingAFileThatCannotBeWatchedIsAnError) {
   EXPECT_FALSE(executor.watch(-1, EPOLLIN, [] {}));
 }
 
-TEST(RealExecutorTest, TheIdlePollIsAskedBeforeItSleeps) {
+TEST(RealExecutorTest, TheIdlePollIsAskedOnlyWhileWorkIsExpected) {
   RealExecutor executor;
   int polls = 0;
   executor.set_idle_poll([&] {
-    if (++polls == 3) executor.stop();
-    return true;
+    ++polls;
+    return false;
   });
-  executor.run();
-  EXPECT_EQ(polls, 3);
+  const auto run_for_a_while = [&] {
+    executor.at(executor.now() + 2ms, [&] { executor.stop(); });
+    executor.run();
+  };
+  run_for_a_while();
+  EXPECT_EQ(polls, 0);
+  for (int tries = 0; tries < 1000 && polls == 0; ++tries) {  // The moment may pass unused.
+    executor.post([&] { executor.expect_work(); });
+    run_for_a_while();
+  }
+  EXPECT_GT(polls, 0);
+  run_for_a_while();
+  polls = 0;
+  run_for_a_while();
+  EXPECT_EQ(polls, 0);
 }
 
 TEST(RealExecutorTest, WhatIsLeftIsDroppedAtTheEnd) {
