@@ -491,7 +491,25 @@ def has_failed(test):
     return any(one is test for one, _ in result.failures + result.errors)
 
 
-class SharedCase(unittest.TestCase):
+class AnyCase(unittest.TestCase):
+    def open(self, path, flags=os.O_RDWR, mode=0o644):
+        """A descriptor that is closed at the end of the test."""
+        fd = os.open(path, flags, mode)
+        self.addCleanup(os.close, fd)
+        return fd
+
+    def hands(self):
+        hands = Hands()
+        self.addCleanup(hands.kill)
+        return hands
+
+    def assertErrno(self, code, call, *arguments):
+        with self.assertRaises(OSError) as caught:
+            call(*arguments)
+        self.assertEqual(caught.exception.errno, code, f"{call.__name__}{arguments}")
+
+
+class SharedCase(AnyCase):
     """Tests that share a store, its server and its mounts, each in a folder of its own. `seconds`
     is the watchdog's, for one test. At the end all is unmounted, and the store is whole."""
     mount_count = 2
@@ -527,24 +545,8 @@ class SharedCase(unittest.TestCase):
         self.a, self.b = self.sides[:2]
         self.addCleanup(lambda: self.world.show_messages() if has_failed(self) else None)
 
-    def open(self, path, flags=os.O_RDWR, mode=0o644):
-        """A descriptor that is closed at the end of the test."""
-        fd = os.open(path, flags, mode)
-        self.addCleanup(os.close, fd)
-        return fd
 
-    def hands(self):
-        hands = Hands()
-        self.addCleanup(hands.kill)
-        return hands
-
-    def assertErrno(self, code, call, *arguments):
-        with self.assertRaises(OSError) as caught:
-            call(*arguments)
-        self.assertEqual(caught.exception.errno, code, f"{call.__name__}{arguments}")
-
-
-class Case(unittest.TestCase):
+class Case(AnyCase):
     """One world a test. `seconds` is the watchdog's."""
     seconds = 120
 

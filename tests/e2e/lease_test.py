@@ -168,11 +168,6 @@ class Lease(harness.Case):
     def pair(self):
         self.server, self.a, self.b = self.world.served_pair(lease=LEASE)
 
-    def hands(self):
-        hands = harness.Hands()
-        self.addCleanup(hands.kill)
-        return hands
-
     def finish(self, *mounts):
         for mount in mounts or (self.a, self.b):
             mount.umount()
