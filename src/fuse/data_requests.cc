@@ -376,12 +376,14 @@ Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
   Result<std::uint64_t> found;
   Range flushed{0, 0};
   for (std::uint64_t step = page_size;; step = std::min(2 * step, seek_step_max)) {
+    // Not asked afterwards: a lock that goes meanwhile has them written, too late for the answer.
+    const bool had_dirty_pages = cache_.may_have_dirty_pages(request.inode);
     found = co_await in_turn<Result<std::uint64_t>>(request.inode, for_attributes(request), call);
     if (!found && (to_hole || found.error().code != Errc::no_device)) break;
     const Range hole =
         to_hole ? range_of(*found, 1) : Range{in.offset, found.value_or(Range::no_end)};
     const bool is_sure = hole.empty() || (flushed.begin <= hole.begin && hole.end <= flushed.end);
-    if (is_sure || !cache_.may_have_dirty_pages(request.inode)) break;
+    if (is_sure || !had_dirty_pages) break;
     flushed = to_hole ? range_of(*found, step) : hole;
     co_await cache_.flush_pages(request.inode, flushed);
   }

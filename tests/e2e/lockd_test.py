@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """`plumeria lockd`: lock servers that come, go, stop and die while two mounts and programs work."""
+import mmap
 import os
 import signal
 import subprocess
+import time
 
 import harness
 from harness import PLUMERIA, run
@@ -64,6 +66,28 @@ class Lockd(harness.Case):
 
     def nobody_was_lost(self):
         self.assertEqual(self.server.status()["server"]["expired"], 0)
+
+    def test_a_page_that_goes_with_its_lock_while_lseek_asks_the_disk_is_no_hole(self):
+        """Only with another lock server can a lock go while the disk's server is stopped."""
+        self.has_share(self.start("other"))
+        stored, far = 1 << 20, 2 << 20
+        names = [f"f{i}" for i in range(6)]  # Some have their lock at either server.
+        here = [self.open(self.a / name) for name in names]
+        there = [self.open(self.b / name, os.O_RDONLY) for name in names]
+        seeker, onlooker = self.hands(), self.hands()
+        for fd, other in zip(here, there):
+            os.pwrite(fd, b"x", far)
+            os.fsync(fd)
+            with mmap.mmap(fd, far) as mapping:
+                mapping[stored] = 1
+                self.server.signal(signal.SIGSTOP)
+                seeker.begin(os.lseek, fd, stored, os.SEEK_DATA)
+                time.sleep(0.03)
+                onlooker.begin(os.fstat, other)
+                time.sleep(0.3)  # The lock waits 200 ms for writers, who stand behind lseek.
+                self.server.signal(signal.SIGCONT)
+                self.assertEqual(seeker.result(), stored)
+                onlooker.result()
 
     def test_locks_are_listed_by_the_store_s_server_also_just_after_another_has_died(self):
         other = self.start("other")
