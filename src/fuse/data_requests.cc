@@ -92,8 +92,8 @@ std::uint32_t DataRequests::open_flags_for(std::uint32_t flags) const {
   const bool appends = is_writable(flags) && (flags & O_APPEND) != 0;
   const bool may_map = (flags & O_ACCMODE) == O_RDWR;
   const bool direct = appends && (direct_may_map_ || !may_map);
-  // FLUSH drops file locks, and lets close(2) tell a writer that the daemon has died.
-  const bool flushes = is_writable(flags) || !kernel_keeps_locks_;
+  // FLUSH drops file locks, and lets close(2) tell that a mapping's pages could not be written.
+  const bool flushes = may_map || !kernel_keeps_locks_;
   return FOPEN_KEEP_CACHE | (direct ? FOPEN_DIRECT_IO : 0) | (flushes ? 0 : FOPEN_NOFLUSH);
 }
 

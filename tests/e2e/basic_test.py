@@ -227,6 +227,23 @@ class Embedded(harness.Case):
             listed = pathlib.Path("/proc/locks").read_text(encoding="utf-8")
             self.assertRegex(listed, rf"FLOCK +ADVISORY +WRITE {os.getpid()} \S+:{inode} ")
 
+    def test_a_writer_closes_and_drops_its_locks_without_the_daemon(self):
+        mount = self.world.mount(self.world.mkfs(), "m")
+        writer, other = self.hands(), self.hands()
+        fd = writer.do(os.open, mount / "file", os.O_CREAT | os.O_WRONLY)
+        writer.do(os.write, fd, b"written")
+        writer.do(fcntl.lockf, fd, fcntl.LOCK_EX)
+        wanted = other.do(os.open, mount / "file", os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB
+        self.assertErrno(errno.EAGAIN, other.do, fcntl.lockf, *wanted)
+        copy = writer.do(os.dup, fd)
+        mount.signal(signal.SIGSTOP)
+        try:
+            writer.do(os.close, copy)
+            other.do(fcntl.lockf, *wanted)
+        finally:
+            mount.signal(signal.SIGCONT)
+        self.assertEqual((mount / "file").read_bytes(), b"written")
+
     def test_a_pipe_without_a_name_goes_on(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         os.mkfifo(mount / "pipe")
