@@ -92,7 +92,8 @@ Result<LogPosition> log_inline(Core& core, FileState& file, const BlockRef& bloc
     const std::uint64_t old = std::min<std::uint64_t>(view.inline_length(), size);
     std::fill(area.begin() + old, area.end(), std::byte{0});
     file.dirty.overlay(0, area.first(size));
-    editor.inline_length(static_cast<std::uint32_t>(size));
+    const bool is_a_hole = old == 0 && file.dirty.empty();
+    editor.inline_length(is_a_hole ? 0 : static_cast<std::uint32_t>(size));
     editor.size(size);
   }
   edit_times(editor, view, file);

@@ -92,7 +92,9 @@ std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64
   if (view.is_directory()) return view.stored_size() + view.segment_bytes();
   if (!view.is_regular()) return 0;
   const bool has_inline = view.inline_length() > 0 && (file == nullptr || !file->left_inline);
-  if (file != nullptr && fits_inline(view, *file)) return size > 0 ? view.stored_size() : 0;
+  if (file != nullptr && fits_inline(view, *file)) {
+    return has_inline || !file->dirty.empty() ? view.stored_size() : 0;
+  }
   std::uint64_t space = !has_inline ? 0 : file == nullptr ? view.stored_size() : block_size;
   for (std::size_t page = 0; page < small_count; ++page) {
     if (view.small(page) != 0) space += block_size;
@@ -218,7 +220,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
     if (end > before) file.cut_tail = false;  // It has been cleared.
     if (length > 0) CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
     co_await ask_for_space(core, file, map.segment());
-  } else if (after > inline_room) {
+  } else if (after > inline_room || !map.is_inline()) {
     const std::uint64_t last = std::min(end, after);
     const std::uint64_t first = offset < last ? page_down(offset) : last;
     for (std::uint64_t page = first; page < last; page += block_size) {

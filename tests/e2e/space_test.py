@@ -156,6 +156,9 @@ class Space(harness.SharedCase):
                  (os.ftruncate, 4 * PAGE)),
                 (0, (write, MIB, MIB), (os.fsync,), (os.ftruncate, MIB)),
                 (2, (write, MIB, PAGE), (os.fsync,), (write, MIB // 2, PAGE), (os.fdatasync,)),
+                (0, (os.ftruncate, 100)),
+                (1, (os.ftruncate, 100), (os.fsync,), (write, 50, 1)),
+                (1, (fallocate, 0, 0, 100)),
                 (0, (os.ftruncate, 100 * PAGE), (fallocate, PUNCH | KEEP, 100, 5 * PAGE)))):
             fd = self.open(self.a / str(number), os.O_CREAT | os.O_RDWR)
             for call, *arguments in steps:
