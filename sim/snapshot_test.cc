@@ -251,6 +251,27 @@ TEST_P(SnapshotTest, StopsAllMountsForItsMoment) {
   }
 }
 
+// Else there would be more for each flush than for the one before, and most for that of the pause.
+TEST_P(SnapshotTest, AFastWriterGoesAtThePaceOfTheDiskUntilItIsMade) {
+  constexpr std::uint64_t step = 1u << 20;
+  ClusterOptions slow = options(1);
+  slow.disk.flush_time_min = slow.disk.flush_time_max = 20ms;
+  Cluster cluster(slow);
+  cluster.start();
+  const auto write = [](Kernel* kernel, std::uint64_t* steps) -> Task<void> {
+    OpenFlags flags;
+    flags.writable = flags.create = true;
+    const auto file = co_await kernel->open("file", flags, 0644);
+    for (;; ++*steps) (void)co_await kernel->pwrite(*file, *steps % 4 * step, Bytes(step));
+  };
+  std::uint64_t steps = 0;
+  cluster.spawn(0, write(&cluster.kernel(0), &steps));
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return steps > 5; }, limit));
+  const std::uint64_t before = steps, flushes = cluster.disk().flushes();
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("s")));
+  EXPECT_LE(steps - before, cluster.disk().flushes() - flushes + 4);
+}
+
 INSTANTIATE_TEST_SUITE_P(Stores, SnapshotTest, testing::Values(true, false),
                          [](const auto& param_info) {
                            return std::string(param_info.param ? "Embedded" : "Served");

@@ -249,8 +249,10 @@ Task<void> FileSystem::fetch(LockName name) {
   if (pin) locks_changed();  // Else the lease is lost, which is told to all.
 }
 
+bool FileSystem::awaits_snapshot() const { return core_.world.clock.now() < careful_until_; }
+
 std::uint64_t FileSystem::dirty_data_max() const {
-  if (core_.world.clock.now() >= careful_until_) return options_.dirty_data_max;
+  if (!awaits_snapshot()) return options_.dirty_data_max;
   return std::min(options_.dirty_data_max, dirty_data_careful);
 }
 

@@ -227,6 +227,7 @@ class FileSystem : public Operations {
   Task<Status> commit_dirty(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
   std::uint64_t dirty_data_max() const;
+  bool awaits_snapshot() const;  // It has been prepared for, and not been made yet.
   Task<void> background();
   Task<bool> commit_oldest(TimePoint begun);
   Task<void> trimmer();

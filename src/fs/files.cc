@@ -440,6 +440,8 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
 Task<void> FileSystem::write_behind(InodeNumber inode, Pin exclusive) {
   co_await yield_to(core_.world.executor);
   if (!is_lost_) (void)co_await write_early(core_, inode);
+  // Else a writer who is faster than the disk leaves more for each flush, and last for the pause.
+  if (!is_lost_ && awaits_snapshot()) (void)co_await core_.disk.flush_retained();
   // The lock of a file that is written without a pause is never free for the background writer.
   if (!is_lost_ && std::exchange(core_.file(inode).is_overdue, false)) {
     (void)co_await commit_data(core_, inode, true, SmallData::flushed);
