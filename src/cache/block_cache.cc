@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/rare.h"
+#include "base/run_all.h"
 #include "format/contents.h"
 
 namespace plumeria::cache {
@@ -358,11 +359,7 @@ Task<Status> BlockCache::write_copies(std::vector<std::pair<BlockId, Bytes>> cop
     SharedBytes stored(geometry_.pack(first.segment, std::move(run)));
     writes.push_back(disk_.write(to, std::move(stored), lease_, disk::Durability::logged));
   }
-  auto results = co_await gather(world_.executor, std::move(writes));
-  for (Status& result : results) {
-    if (!result) co_return fail(std::move(result).error());
-  }
-  co_return Status();
+  co_return co_await run_all(world_.executor, std::move(writes));
 }
 
 Task<void> BlockCache::settle(std::vector<BlockRef> blocks) {

@@ -7,6 +7,8 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/rare.h"
+#include "base/run_all.h"
+#include "disk/write_and_flush.h"
 #include "fs/allocator.h"
 #include "fs/data_steps.h"
 #include "fs/logged_data.h"
@@ -247,7 +249,7 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   } else {
     const auto durability = in_log ? disk::Durability::in_log : disk::Durability::retain;
     core.new_blocks->write(plan.blocks, durability, writes);
-    written = co_await run_all(core, std::move(writes));
+    written = co_await run_all(core.world.executor, std::move(writes));
     if (written && flushes) written = co_await core.disk.flush_retained();
   }
   // With no hole in it, the space cannot have grown.
@@ -275,7 +277,7 @@ Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
   for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
     write_mapped(core, map, start, data, writes);
   }
-  CO_TRY_STATUS(co_await run_all(core, std::move(writes)));
+  CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
   file.early_bytes += file.dirty.bytes();
   file.dirty.clear();
   core.account(file);

@@ -9,14 +9,6 @@ namespace plumeria::fs {
 using format::block_size;
 using format::InodeView;
 
-Task<Status> run_all(Core& core, std::vector<Task<Status>> tasks) {
-  auto results = co_await gather(core.world.executor, std::move(tasks));
-  for (Status& result : results) {
-    if (!result) co_return fail(std::move(result).error());
-  }
-  co_return Status();
-}
-
 bool fits_inline(const InodeView& view, const FileState& file) {
   return (file.size ? *file.size : view.size()) <= view.inline_room() && !view.has_small_blocks() &&
          view.data_segment() == 0 && file.segment == 0 && !file.left_inline;

@@ -61,8 +61,6 @@ class Map {
   const FileState* file_;
 };
 
-// Side by side; the first error.
-Task<Status> run_all(Core& core, std::vector<Task<Status>> tasks);
 // Whether the next commit keeps all of the file in its inode.
 bool fits_inline(const format::InodeView& view, const FileState& file);
 // Before each change of the state that makes it dirty.

@@ -6,6 +6,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/rare.h"
+#include "base/run_all.h"
 #include "fs/data.h"
 
 namespace plumeria::fs {
@@ -267,11 +268,9 @@ Task<Status> FileSystem::commit_all_dirty() {
     for (; next != dirty.end() && commits.size() < commits_before_barrier; ++next) {
       commits.push_back(commit_dirty(*next));
     }
-    const auto results = co_await gather(core_.world.executor, std::move(commits));
+    const Status committed = co_await run_all(core_.world.executor, std::move(commits));
     clean_.notify_all();
-    for (const Status& result : results) {
-      if (!result) co_return result;
-    }
+    if (!committed) co_return committed;
   }
   co_return co_await core_.log.sync_all();
 }

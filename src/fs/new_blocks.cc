@@ -1,6 +1,7 @@
 #include "fs/new_blocks.h"
 
 #include "base/rare.h"
+#include "base/run_all.h"
 #include "disk/write_and_flush.h"
 #include "fs/data_steps.h"
 
@@ -49,7 +50,7 @@ Task<Status> NewBlocks::write_and_flush_now(const cache::DirtyData& blocks) {
     writes.push_back(
         core_.disk.write(in_small_segment(offset), bytes, core_.lease, disk::Durability::retain));
   }
-  CO_TRY_STATUS(co_await run_all(core_, std::move(writes)));
+  CO_TRY_STATUS(co_await run_all(core_.world.executor, std::move(writes)));
   co_return co_await core_.disk.flush_retained();
 }
 

@@ -17,6 +17,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/run_all.h"
 #include "disk/lacking.h"
 #include "os/host_store_state.h"
 
@@ -146,13 +147,6 @@ Result<std::vector<Segment>> scan_segments(const std::string& store) {
     ::closedir(directory);
   }
   return segments;
-}
-
-Status first_error(const std::vector<Status>& results) {
-  for (const Status& result : results) {
-    if (!result) return result;
-  }
-  return {};
 }
 
 }  // namespace
@@ -488,7 +482,7 @@ Task<Status> HostStore::State::sync_dirty() {
   for (const auto& [folder, version] : synced_folders) {
     syncs.push_back(folder_syncs.sync(folder));
   }
-  co_return first_error(co_await gather(executor, std::move(syncs)));
+  co_return co_await run_all(executor, std::move(syncs));
 }
 
 // Without a look at what is dirty: another flush that is under way may have taken that over, and
@@ -505,7 +499,7 @@ Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
     if (dirty_folders.contains(folder)) syncs.push_back(folder_syncs.sync(folder));
   }
   if (syncs.size() == 1) co_return co_await std::move(syncs.front());
-  co_return first_error(co_await gather(executor, std::move(syncs)));
+  co_return co_await run_all(executor, std::move(syncs));
 }
 
 // Once for all who wait for it.

@@ -1,0 +1,22 @@
+// Tasks side by side that can only fail or succeed.
+#pragma once
+
+#include <utility>
+#include <vector>
+
+#include "base/async.h"
+#include "base/result.h"
+#include "base/task.h"
+
+namespace plumeria {
+
+// Returns when all have ended, with the error of the first in `tasks` that has one.
+inline Task<Status> run_all(Executor& executor, std::vector<Task<Status>> tasks) {
+  std::vector<Status> results = co_await gather(executor, std::move(tasks));
+  for (Status& result : results) {
+    if (!result) co_return std::move(result);
+  }
+  co_return Status();
+}
+
+}  // namespace plumeria
