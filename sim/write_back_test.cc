@@ -239,6 +239,28 @@ TEST(WriteBackTest, DataWrittenOverAreDurableWithoutARecord) {
   }
 }
 
+TEST(WriteBackTest, WhoReadsAFileDoesNotWaitForTheFlushOfItsFdatasync) {
+  ClusterOptions options{.mounts = 2};
+  options.disk.flush_time_min = options.disk.flush_time_max = 100ms;
+  Cluster cluster(options);
+  cluster.start();
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", Bytes(4u << 20))));
+  Kernel& kernel = cluster.kernel(0);
+  OpenFlags flags;
+  flags.writable = true;
+  const Descriptor file = *cluster.run(0, kernel.open("file", flags, 0));
+  ASSERT_TRUE(cluster.run(0, kernel.pread(file, 0, 100)));
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 1u << 20, Bytes(4096))));
+  const auto sync = [](Kernel* in, Descriptor of) -> Task<void> {
+    (void)co_await in->fsync(of, /*data_only=*/true);
+  };
+  cluster.spawn(0, sync(&kernel, file));
+  cluster.simulation().run_for(20ms);
+  const Duration begun = cluster.simulation().now();
+  ASSERT_TRUE(cluster.run(0, kernel.pread(file, 3u << 20, 100)));
+  EXPECT_LT(cluster.simulation().now() - begun, 40ms);
+}
+
 // Each dirties blocks of files that are in place, far more of them than fit into the cache.
 using Change = Task<Status> (*)(Kernel* kernel, std::string file);
 

@@ -74,6 +74,7 @@ struct FileState {
   std::uint64_t early_bytes = 0;       // how many
   TimePoint dirty_since{};
   bool is_overdue = false;  // the background writer found its lock in use
+  bool was_read = false;    // since the last fdatasync
 
   std::uint64_t generation =
       0;  // of the inode that was opened; another one means that it was reclaimed

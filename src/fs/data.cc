@@ -270,12 +270,28 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   co_return position;
 }
 
-// Requires: all that is dirty has a place.
-Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
+// Where all that is dirty goes, if one write does it.
+std::optional<disk::Address> single_place(const Map& map, const FileState& file) {
+  if (file.dirty.runs().size() != 1 || file.dirty.bytes() > write_size_max) return {};
+  std::uint64_t length = file.dirty.bytes();
+  const disk::Address to = map.find(file.dirty.runs().begin()->first, length);
+  CHECK(raw(to.segment) != 0);
+  if (length < file.dirty.bytes()) return {};
+  return to;
+}
+
+// `with_flush`: a single write takes the flush along, which spares a round trip. Requires: all
+// that is dirty has a place.
+Task<Status> write_all(Core& core, FileState& file, BlockRef block, bool with_flush) {
   const Map map(block.bytes(), &file);
   std::vector<Task<Status>> writes;
-  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
-    write_mapped(core, map, start, data, writes);
+  if (const auto to = single_place(map, file); to && with_flush) {
+    const SharedBytes& data = file.dirty.runs().begin()->second;
+    writes.push_back(disk::write_and_flush(core.disk, *to, data, core.lease));
+  } else {
+    for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
+      write_mapped(core, map, start, data, writes);
+    }
   }
   CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
   file.early_bytes += file.dirty.bytes();
@@ -356,7 +372,8 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
   auto loaded = co_await core.load_inode(inode);
   if (!loaded) co_return fail(std::move(loaded).error());
   const BlockRef block = std::move(*loaded);
-  const FileState* file = core.find_file(inode);
+  FileState* file = core.find_file(inode);
+  if (file != nullptr) file->was_read = true;
   const std::uint64_t size = size_of(block.bytes(), file);
   if (offset >= size) co_return Bytes();
   length = std::min(length, size - offset);
@@ -433,7 +450,7 @@ Task<Status> write_early(Core& core, InodeNumber inode) {
   CO_TRY_STATUS(co_await settle_any_of(core, block));
   rarely<"fs: data go out ahead of their record">();
   file.data_written = true;
-  co_return co_await write_all(core, file, block);
+  co_return co_await write_all(core, file, block, false);
 }
 
 Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bool for_revoke) {
@@ -467,7 +484,10 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode) {
   if (file == nullptr || !is_placed(InodeView(block.bytes()), *file)) co_return false;
   CO_TRY_STATUS(co_await settle_any_of(core, block));
   rarely<"fs: data are written over without a record">();
-  CO_TRY_STATUS(co_await write_all(core, *file, block));
+  // The lock is pinned for as long, so not where readers would wait, or a log sync flushes anyway.
+  const bool has_readers = std::exchange(file->was_read, false);
+  const bool with_flush = !has_readers && core.log.durable() == core.log.end();
+  CO_TRY_STATUS(co_await write_all(core, *file, block, with_flush));
   co_return true;
 }
 
