@@ -7,6 +7,7 @@ import os
 import random
 import threading
 import time
+from unittest import mock
 
 import harness
 from harness import PLUMERIA, run
@@ -141,6 +142,21 @@ class PowerCut(harness.Case):
 
     def test_of_an_embedded_mount(self):
         self.cut_again_and_again(lambda store: [self.world.mount(store, "m")])
+
+    def test_a_store_that_does_not_sync_would_be_found(self):
+        disk = HostDisk(self.world)
+        store = self.world.mkfs("disk/store")
+        promises = Promises(harness.seeded())
+        with mock.patch.dict(os.environ, LD_PRELOAD="libeatmydata.so"):
+            mount = self.world.mount(store, "m")
+        for name in "abc":
+            promises.replace(mount.path, name)
+        disk.cut_power()
+        mount.kill()
+        mount.detach()
+        disk.power_on()
+        with self.assertRaisesRegex(AssertionError, ": now"):
+            self.check(self.world.mount(store, "m"), promises)
 
     def test_of_a_server_and_its_mount(self):
         def start(store):
