@@ -97,7 +97,7 @@ class Damage(harness.Case):
         self.make_tree(mount)
         mount.umount()  # Everything is in place, and the next log is short.
         mount = self.world.mount(store, "m")
-        orphan = os.open(mount / "orphan", os.O_CREAT | os.O_WRONLY)
+        orphan = os.open(mount / "orphan", os.O_CREAT | os.O_RDWR)
         os.write(orphan, b"o" * 5000)
         os.unlink(mount / "orphan")
         (mount / "last").touch()
