@@ -15,6 +15,11 @@ namespace {
 
 constexpr std::int64_t nanoseconds = 1'000'000'000;
 
+// st_blksize. Libraries size their buffers by it, and each write(2) is a request that waits.
+std::uint32_t preferred_io_size(const fs::Attributes& attributes) {
+  return S_ISREG(attributes.mode) ? 64u << 10 : page_size;
+}
+
 void encode_time(WallTime time, std::uint64_t& seconds, std::uint32_t& rest) {
   std::int64_t whole = raw(time) / nanoseconds;
   std::int64_t part = raw(time) % nanoseconds;
@@ -66,7 +71,7 @@ fuse_attr encode(const fs::Attributes& attributes) {
   out.uid = attributes.uid;
   out.gid = attributes.gid;
   out.rdev = attributes.rdev;
-  out.blksize = page_size;
+  out.blksize = preferred_io_size(attributes);
   return out;
 }
 
@@ -99,7 +104,7 @@ StatxOut encode_statx(const fs::Attributes& attributes, bool valid) {
   StatxOut out{};
   out.attr_valid = valid && attributes.is_lasting ? cache_for_ever : 0;
   out.mask = STATX_BASIC_STATS | STATX_BTIME;
-  out.blksize = page_size;
+  out.blksize = preferred_io_size(attributes);
   out.nlink = attributes.links;
   out.uid = attributes.uid;
   out.gid = attributes.gid;

@@ -22,7 +22,8 @@ namespace {
 
 constexpr std::size_t buffer_size = fs::io_size_max + 4096;
 constexpr std::size_t spare_buffers_max = 2;
-constexpr std::uint32_t read_ahead_kibibytes = 1024;
+// Two READs, so that the disk works on one while the other is copied.
+constexpr std::uint32_t read_ahead_kibibytes = 2 * fs::io_size_max / 1024;
 constexpr int drains_max = 8;                  // within each other
 constexpr std::size_t requests_per_wake = 64;  // before others of the executor get their turn
 

@@ -36,6 +36,12 @@ class NewFiles(harness.SharedCase):
         finally:
             self.mounts[0].signal(signal.SIGCONT)
 
+    def test_libraries_are_told_to_write_much_at_once(self):
+        with self.being_made() as fd:
+            self.assertEqual(os.fstat(fd).st_blksize, 64 << 10)
+        self.assertEqual((self.b / "f").stat().st_blksize, 64 << 10)
+        self.assertEqual(os.statvfs(self.b).f_frsize, 4096)
+
     def test_another_mount_changes_it_afterwards(self):
         (self.a / "f").write_bytes(b"old")
         os.pwrite(self.open(self.b / "f"), b"new", 0)
