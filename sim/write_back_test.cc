@@ -239,26 +239,71 @@ TEST(WriteBackTest, DataWrittenOverAreDurableWithoutARecord) {
   }
 }
 
-TEST(WriteBackTest, WhoReadsAFileDoesNotWaitForTheFlushOfItsFdatasync) {
-  ClusterOptions options{.mounts = 2};
-  options.disk.flush_time_min = options.disk.flush_time_max = 100ms;
-  Cluster cluster(options);
-  cluster.start();
-  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", Bytes(4u << 20))));
-  Kernel& kernel = cluster.kernel(0);
-  OpenFlags flags;
-  flags.writable = true;
-  const Descriptor file = *cluster.run(0, kernel.open("file", flags, 0));
-  ASSERT_TRUE(cluster.run(0, kernel.pread(file, 0, 100)));
-  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 1u << 20, Bytes(4096))));
-  const auto sync = [](Kernel* in, Descriptor of) -> Task<void> {
-    (void)co_await in->fsync(of, /*data_only=*/true);
-  };
-  cluster.spawn(0, sync(&kernel, file));
-  cluster.simulation().run_for(20ms);
-  const Duration begun = cluster.simulation().now();
-  ASSERT_TRUE(cluster.run(0, kernel.pread(file, 3u << 20, 100)));
-  EXPECT_LT(cluster.simulation().now() - begun, 40ms);
+// One page of a large file that is in place is written over, on a disk that flushes slowly.
+class FdatasyncTest : public testing::Test {
+ protected:
+  static constexpr std::uint64_t place = 1u << 20;
+  static Bytes page() { return Bytes(4096, std::byte{1}); }
+
+  void write_over(bool embedded) {
+    ClusterOptions options{.mounts = 1, .embedded = embedded};
+    options.disk.flush_time_min = options.disk.flush_time_max = 100ms;
+    cluster_.emplace(options).start();
+    CHECK(cluster_->run(0, write_file(&kernel(), "file", Bytes(4u << 20))));
+    cluster_->simulation().run_for(5s);
+    cluster_->power_cut();  // so that the kernel has none of its pages
+    cluster_->wait_until_all_up(100s);
+    cluster_->simulation().run_for(5s);
+    OpenFlags flags;
+    flags.writable = true;
+    file_ = *cluster_->run(0, kernel().open("file", flags, 0));
+    CHECK(cluster_->run(0, kernel().pwrite(file_, place, page())));
+  }
+  Kernel& kernel() { return cluster_->kernel(0); }
+  Status fdatasync() { return cluster_->run(0, kernel().fsync(file_, /*data_only=*/true)); }
+  Duration time_to_read_during_fdatasync() {
+    const auto sync = [](Kernel* in, Descriptor of) -> Task<void> {
+      (void)co_await in->fsync(of, /*data_only=*/true);
+    };
+    cluster_->spawn(0, sync(&kernel(), file_));
+    cluster_->simulation().run_for(20ms);
+    const Duration begun = cluster_->simulation().now();
+    CHECK(cluster_->run(0, kernel().pread(file_, 3 * place, 100)));
+    return cluster_->simulation().now() - begun;
+  }
+
+  std::optional<Cluster> cluster_;
+  Descriptor file_{};
+};
+
+TEST_F(FdatasyncTest, WhoHasReadTheFileBeforeDoesNotWaitForTheFlush) {
+  write_over(/*embedded=*/false);
+  ASSERT_TRUE(cluster_->run(0, kernel().pread(file_, 0, 100)));
+  EXPECT_LT(time_to_read_during_fdatasync(), 40ms);
+}
+
+TEST_F(FdatasyncTest, NoReaderOfAnEmbeddedMountWaitsForTheFlush) {
+  write_over(/*embedded=*/true);
+  EXPECT_LT(time_to_read_during_fdatasync(), 40ms);
+}
+
+TEST_F(FdatasyncTest, AWriteThatFailsBesideItsFlushIsToldAndMadeAgain) {
+  write_over(/*embedded=*/false);
+  cluster_->disk().fail_next(DiskOperation::write, Errc::no_space);
+  const Status refused = fdatasync();
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code, Errc::no_space);
+  ASSERT_TRUE(fdatasync());
+  cluster_->power_cut();
+  cluster_->wait_until_all_up(100s);
+  const Descriptor again = *cluster_->run(0, kernel().open("file", OpenFlags{}, 0));
+  EXPECT_TRUE(*cluster_->run(0, kernel().pread(again, place, 4096)) == page());
+}
+
+TEST_F(FdatasyncTest, AFlushThatFailsBesideItsWriteIsTold) {
+  write_over(/*embedded=*/false);
+  cluster_->disk().fail_next(DiskOperation::flush, Errc::io);
+  EXPECT_FALSE(fdatasync());
 }
 
 // Each dirties blocks of files that are in place, far more of them than fit into the cache.

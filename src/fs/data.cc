@@ -280,23 +280,22 @@ std::optional<disk::Address> single_place(const Map& map, const FileState& file)
   return to;
 }
 
-// `with_flush`: a single write takes the flush along, which spares a round trip. Requires: all
-// that is dirty has a place.
-Task<Status> write_all(Core& core, FileState& file, BlockRef block, bool with_flush) {
-  const Map map(block.bytes(), &file);
-  std::vector<Task<Status>> writes;
-  if (const auto to = single_place(map, file); to && with_flush) {
-    const SharedBytes& data = file.dirty.runs().begin()->second;
-    writes.push_back(disk::write_and_flush(core.disk, *to, data, core.lease));
-  } else {
-    for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
-      write_mapped(core, map, start, data, writes);
-    }
-  }
-  CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
+// The disk has all that was dirty, ahead of the record.
+void went_out(Core& core, FileState& file) {
   file.early_bytes += file.dirty.bytes();
   file.dirty.clear();
   core.account(file);
+}
+
+// Requires: all that is dirty has a place.
+Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
+  const Map map(block.bytes(), &file);
+  std::vector<Task<Status>> writes;
+  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
+    write_mapped(core, map, start, data, writes);
+  }
+  CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
+  went_out(core, file);
   co_return Status();
 }
 
@@ -450,7 +449,7 @@ Task<Status> write_early(Core& core, InodeNumber inode) {
   CO_TRY_STATUS(co_await settle_any_of(core, block));
   rarely<"fs: data go out ahead of their record">();
   file.data_written = true;
-  co_return co_await write_all(core, file, block, false);
+  co_return co_await write_all(core, file, block);
 }
 
 Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bool for_revoke) {
@@ -478,7 +477,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size, bo
   co_return Status();
 }
 
-Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode) {
+Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flush) {
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState* file = core.find_file(inode);
   if (file == nullptr || !is_placed(InodeView(block.bytes()), *file)) co_return false;
@@ -486,8 +485,15 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode) {
   rarely<"fs: data are written over without a record">();
   // The lock is pinned for as long, so not where readers would wait, or a log sync flushes anyway.
   const bool has_readers = std::exchange(file->was_read, false);
-  const bool with_flush = !has_readers && core.log.durable() == core.log.end();
-  CO_TRY_STATUS(co_await write_all(core, *file, block, with_flush));
+  const bool flushes = may_flush && !has_readers && core.log.durable() == core.log.end();
+  const auto to = flushes ? single_place(Map(block.bytes(), file), *file) : std::nullopt;
+  if (to) {
+    const SharedBytes data = file->dirty.runs().begin()->second;
+    CO_TRY_STATUS(co_await disk::write_and_flush(core.disk, *to, data, core.lease));
+    went_out(core, *file);
+  } else {
+    CO_TRY_STATUS(co_await write_all(core, *file, block));
+  }
   co_return true;
 }
 

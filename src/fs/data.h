@@ -41,7 +41,8 @@ enum class SmallData : std::uint8_t {
 Task<Status> commit_data(Core& core, InodeNumber inode, bool for_revoke, SmallData small);
 
 // Writes out what is dirty if that needs no record, because it goes where the file has bytes
-// already; false: it was not, and commit_data() is needed. The times stay dirty.
-Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode);
+// already; false: it was not, and commit_data() is needed. The times stay dirty. `may_flush`: a
+// single write may take the flush along that the caller is going to ask for.
+Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flush);
 
 }  // namespace plumeria::fs

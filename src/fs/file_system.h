@@ -29,6 +29,7 @@ namespace plumeria::fs {
 struct FileSystemOptions {
   std::uint64_t dirty_data_max = 64ull << 20;  // bytes; writers wait beyond it
   Duration write_back_interval = 1s;
+  bool disk_is_remote = false;  // each call that is spared is a round trip
   // What a request means by this number: the number may have been given to another file since the
   // caller learned it. 0: whatever has it now.
   std::function<std::uint64_t(InodeNumber)> generation_told;

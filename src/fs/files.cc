@@ -553,7 +553,7 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
     if (!pin) co_return fail(std::move(pin).error());
     bool written = false;
     if (data_only) {
-      CO_TRY(written, co_await write_placed_data(core_, inode));
+      CO_TRY(written, co_await write_placed_data(core_, inode, options_.disk_is_remote));
     }
     if (!written) CO_TRY_STATUS(co_await commit_data(core_, inode, false, SmallData::logged));
     clean_.notify_all();

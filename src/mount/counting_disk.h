@@ -17,6 +17,7 @@ namespace plumeria::mount {
 class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
  public:
   explicit CountingDisk(disk::VirtualDisk& below) : below_(below) {}
+  bool is_remote() const { return dynamic_cast<const disk::FlushesWrites*>(&below_) != nullptr; }
   std::uint64_t fenced() const { return fenced_; }
   // Called at each refusal, within the call that is refused.
   void on_fenced(std::function<void(disk::LeaseNumber)> callback) {
