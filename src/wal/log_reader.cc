@@ -62,7 +62,7 @@ class Window {
     CO_TRY(const auto data, co_await disk_.next_extent(here.segment, here.offset));
     std::uint64_t hole = ring_ - position % ring_;
     if (data) hole = std::min(hole, std::max(data->offset, here.offset) - here.offset);
-    co_return position + hole / log_sector* log_sector;
+    co_return position + (hole - hole % log_sector);
   }
 
   // Most logs are short, so it begins with little.

@@ -136,6 +136,46 @@ TEST_F(LogTest, DamageIsReportedWhereverAHoleEnds) {
   }
 }
 
+TEST_F(LogTest, DamageIsReportedBehindAHoleThatGoesRoundTheRing) {
+  constexpr std::uint64_t ring = log_size_min - format::log_ring_start;
+  const auto grow_to = [this](std::uint64_t position) {
+    std::uint64_t end = 0;
+    do {
+      append(std::string(50'000, 'x'));
+      sync();
+      end = read(disk.visible())->contents.end;
+    } while (end < position);
+    return end;
+  };
+  start_log();
+  for (const std::uint64_t start : {ring / 2, ring * 3 / 4}) {
+    grow_to(start);
+    ASSERT_TRUE(wait_for(log->trim(log->durable())));
+    sync();
+  }
+  const std::uint64_t end = grow_to(ring + 100'000);
+  append("proof");
+  sync();
+  auto left = disk.visible();
+  const disk::Address proof{segment, format::log_ring_start + end - ring};
+  TestDisk::put(left, {segment, format::log_ring_start}, Bytes(ring));
+  TestDisk::put(left, proof, disk.peek(proof, format::log_sector));
+  const auto recovered = read(left);
+  ASSERT_FALSE(recovered);
+  EXPECT_THAT(recovered.error().what, HasSubstr("has written on to position"));
+}
+
+TEST_F(LogTest, ADiskThatCannotTellItsHolesIsNotTakenForEmpty) {
+  start_log();
+  append("only");
+  sync();
+  disk.fail_extents = Error{Errc::io, "test"};
+  const auto contents = wait_for(read_log(disk, slot, log_size_min, DamageCheck::whole_ring,
+                                          [](const LogRecord&) { return Status{}; }));
+  ASSERT_FALSE(contents);
+  EXPECT_EQ(contents.error().code, Errc::io);
+}
+
 TEST_F(LogTest, WhatWasNeverWrittenOfItIsNotRead) {
   start_log();
   append("only");

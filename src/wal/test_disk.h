@@ -27,7 +27,7 @@ class TestDisk : public disk::VirtualDisk {
 
   // What the test may look at and set.
   std::uint64_t reads = 0, writes = 0, flushes = 0;
-  std::optional<Error> fail_writes, fail_flushes;
+  std::optional<Error> fail_writes, fail_flushes, fail_extents;
   std::optional<std::uint64_t> fail_after_writes;  // the write after so many fails
   Contents& visible() { return visible_; }
 
@@ -114,6 +114,7 @@ class TestDisk : public disk::VirtualDisk {
   Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment,
                                                         std::uint64_t from) override {
     constexpr std::uint64_t block = 4096;
+    if (fail_extents) co_return fail(*fail_extents);
     std::optional<disk::Extent> found;
     const auto bytes = visible_.find(segment);
     if (bytes == visible_.end()) co_return found;
