@@ -90,7 +90,6 @@ class RealExecutor final : public Executor, public Clock {
   struct Watch;
   using TimerKey = std::pair<TimePoint, TimerId>;
 
-  void run_batch();
   void take_inbox();
   void run_due_timers();
   void poll_descriptors();
