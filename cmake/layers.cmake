@@ -20,6 +20,13 @@ function(add_layer name)
   endif()
 endfunction()
 
+# runs_briefly(TARGET…): to optimize them takes far longer than their tests run, so it is not done.
+function(runs_briefly)
+  foreach(target ${ARGN})
+    target_compile_options(${target} PRIVATE -O0)
+  endforeach()
+endfunction()
+
 # add_program_test(NAME name COMMAND … [VARIANTS variant…] [LABELS …] [TIMEOUT s] [SERIAL] [MOUNTS]
 #                  [COST n] [BUILDS target…]): a test that ctest runs in the variants named
 # (release: the product's own). SERIAL: nothing else runs beside it. MOUNTS: no other such test.
@@ -60,13 +67,16 @@ function(add_program_test)
   endif()
 endfunction()
 
-# add_unit_tests(LAYER SOURCES file… [LINKS library…]): one GoogleTest program `LAYER_test`, run by
-# ctest.
+# add_unit_tests(LAYER SOURCES file… [LINKS library…] [COST n]): one GoogleTest program
+# `LAYER_test`, run by ctest. COST: it takes long.
 function(add_unit_tests layer)
   cmake_parse_arguments(ARG "" "COST" "SOURCES;LINKS" ${ARGN})
   add_executable(${layer}_test ${ARG_SOURCES})
   target_link_libraries(${layer}_test PRIVATE planted_faults ${layer} ${ARG_LINKS}
     GTest::gmock GTest::gtest_main)
+  if(NOT ARG_COST)
+    runs_briefly(${layer}_test)
+  endif()
   set(variants release asan)
   if(layer IN_LIST PLUMERIA_FOLDERS_WITH_THREADS)
     list(APPEND variants tsan)

@@ -2,3 +2,7 @@
 foreach(layer base format net lock disk os diskd lockd clerk wal recovery cache check fs mount serve library fuse cli)
   add_subdirectory(${layer})
 endforeach()
+# The simulator, where the sanitizers spend their time, uses none of these.
+if(PLUMERIA_SANITIZE)
+  runs_briefly(bench cli daemon fuse os plumeria plumeria-lock)
+endif()

@@ -1,10 +1,6 @@
 # The program.
 find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
-# Optimizing these two libraries' templates with all checks in them takes far longer than the tests run.
-if(PLUMERIA_SANITIZE)
-  add_compile_options(-O0)
-endif()
 add_layer(cli
   SOURCES admin.cc cert_command.cc bench.cc bench_lock.cc bench_report.cc command.cc contact.cc fsck.cc launch.cc lock_command.cc lock_report.cc lock_store.cc lockd_command.cc locks_command.cc
     log_dump.cc logdump.cc mkfs.cc mount_command.cc mount_source.cc report.cc
