@@ -169,10 +169,8 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Reply<Result<std::uint64_t>> reply = make_reply<Result<std::uint64_t>>();
     std::deque<Step> steps;
     SimDisk* disk = &disk_;
-    steps.push_back([disk, segment, reply](std::uint64_t) {
-      const auto blocks = disk->current_.find(segment);
-      reply(blocks == disk->current_.end() ? 0 : blocks->second.size() * block_size);
-    });
+    steps.push_back(
+        [disk, segment, reply](std::uint64_t) { reply(disk->blocks_taken(segment) * block_size); });
     disk_.begin(node_, DiskOperation::read, std::move(steps));
     co_return co_await reply.promise.future();
   }
@@ -797,6 +795,18 @@ std::vector<Segment> SimDisk::segments_in(const Image& image, Segment first, std
     found.push_back(at->first);
   }
   return found;
+}
+
+std::uint64_t SimDisk::blocks_taken(Segment segment) const {
+  const auto written = current_.find(segment);
+  const bool is_written = written != current_.end();
+  std::uint64_t count = is_written ? written->second.size() : 0;
+  if (const auto reserved = preallocated_.find(segment); reserved != preallocated_.end()) {
+    for (const std::uint64_t block : reserved->second) {
+      if (!is_written || !written->second.contains(block)) ++count;
+    }
+  }
+  return count;
 }
 
 bool SimDisk::has_block(Segment segment, std::uint64_t block) const {

@@ -183,6 +183,7 @@ class SimDisk {
   static std::optional<disk::Extent> extent_in(const Image& image, Segment segment,
                                                std::uint64_t from);
   static std::vector<Segment> segments_in(const Image& image, Segment first, std::size_t limit);
+  std::uint64_t blocks_taken(Segment segment) const;  // written or preallocated
   bool has_block(Segment segment, std::uint64_t block) const;
   std::uint64_t blocks_missing(Address at, std::uint64_t length) const;
 

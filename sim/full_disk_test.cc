@@ -1,4 +1,4 @@
-// The disk fills up with writes that are answered while another mount takes the file's lock.
+// What is written when the disk is full, or becomes so while another mount takes the file's lock.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -52,6 +52,64 @@ TEST(FullDiskTest, AWriteUnderARevokeIsRefusedOrKept) {
   ASSERT_TRUE(cluster.run(1, other.close(file)));
   for (std::size_t i = 0; i < cluster.mounts(); ++i) EXPECT_TRUE(cluster.stop_mount(i));
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
+}
+
+class FilledDiskTest : public testing::Test {
+ protected:
+  FilledDiskTest() {
+    cluster_.start();
+    file_ =
+        cluster_.run(0, kernel().open("file", {.writable = true, .create = true}, 0644)).value();
+  }
+  Kernel& kernel() { return cluster_.kernel(0); }
+  bool write(std::uint64_t offset, std::uint64_t size) {
+    const auto written = cluster_.run(0, kernel().pwrite(file_, offset, Bytes(size, std::byte{7})));
+    EXPECT_TRUE(written || written.error().code == Errc::no_space) << written.error().message();
+    return written && *written == size;
+  }
+  // But for what is kept for metadata. The mount hears of it when it wants more than its share.
+  void fill() {
+    cluster_.disk().set_capacity(cluster_.disk().used_bytes() + (8u << 20));
+    EXPECT_FALSE(cluster_.run(0, reserve(0, 1ull << 40)));
+  }
+  Task<Status> reserve(std::uint64_t offset, std::uint64_t length) {
+    return cluster_.mount(0).operations().fallocate(kernel().inode_of(file_), offset, length, 0,
+                                                    nullptr, fs::Access::normal);
+  }
+
+  Cluster cluster_{{.mounts = 1}};
+  Descriptor file_{};
+};
+
+TEST_F(FilledDiskTest, WhatWasReservedBehindDirtyBytesIsWritten) {
+  ASSERT_TRUE(write(0, 32u << 10));
+  ASSERT_TRUE(cluster_.run(0, reserve(32u << 10, record_size)));
+  fill();
+  EXPECT_TRUE(write(32u << 10, record_size));
+  EXPECT_FALSE(write(2 * record_size, 4096));
+  EXPECT_TRUE(cluster_.run(0, kernel().fsync(file_)));
+}
+
+TEST_F(FilledDiskTest, WhatWasCutOffIsNoPlaceAnyMore) {
+  ASSERT_TRUE(write(0, 2 * record_size));
+  ASSERT_TRUE(cluster_.run(0, kernel().fsync(file_)));
+  ASSERT_TRUE(cluster_.run(0, kernel().ftruncate(file_, record_size)));
+  ASSERT_TRUE(cluster_.run(0, kernel().ftruncate(file_, 2 * record_size)));
+  fill();
+  EXPECT_FALSE(write(record_size + 8192, 4096));
+  EXPECT_TRUE(write(8192, 4096));
+}
+
+TEST_F(FilledDiskTest, DataBetweenHolesAreWrittenOver) {
+  ASSERT_TRUE(write(record_size, record_size));
+  ASSERT_TRUE(write(4 * record_size, 4096));
+  ASSERT_TRUE(cluster_.run(0, kernel().fsync(file_)));
+  fill();
+  EXPECT_TRUE(write(record_size + 100, 10'000));
+  EXPECT_TRUE(write(4 * record_size, 4096));
+  EXPECT_FALSE(write(2 * record_size - 100, 4096));
+  EXPECT_FALSE(write(3 * record_size, 4096));
+  EXPECT_TRUE(cluster_.run(0, kernel().fsync(file_)));
 }
 
 }  // namespace

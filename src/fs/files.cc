@@ -24,25 +24,6 @@ using format::InodeView;
 // try.
 constexpr std::uint64_t write_behind_max = 2 * io_size_max;
 
-// Whether a file of `size` has a place for all bytes from `begin` to `end` already, or was promised
-// one. Of a segment that is known only if it has no holes.
-bool has_places(const InodeView& view, const FileState* file, std::uint64_t size,
-                std::uint64_t begin, std::uint64_t end) {
-  if (file != nullptr && file->dirty.covers(begin, end)) return true;
-  std::uint64_t space = file != nullptr && file->space ? *file->space : view.segment_bytes();
-  if (!view.has_small_blocks() && view.data_segment() == 0 && space == 0) {
-    return std::max(end, size) <= view.inline_room();
-  }
-  for (std::size_t page = 0; page < format::small_count; ++page) {
-    if (view.small(page) != 0) space += format::block_size;
-  }
-  if (space >= std::max(end, size)) return true;
-  for (std::uint64_t page = begin / format::block_size; page * format::block_size < end; ++page) {
-    if (page >= format::small_count || view.small(page) == 0) return false;
-  }
-  return true;
-}
-
 bool opens_for_writing(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
 
 // What a write, a truncation or a change of owner leaves of the mode: no suid, and no sgid where it
@@ -405,12 +386,12 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     co_return fail(Errc::file_too_big);
   }
   // What was reserved, or is written over, needs none, if no snapshot needs what is there.
-  const std::uint64_t last = reply.offset + data.size();
   if (!has_space) {
     const bool is_needed = co_await has_snapshots();
-    if (is_needed || !has_places(view, core_.find_file(inode), end, reply.offset, last)) {
-      co_return fail(has_space.error());
-    }
+    if (is_needed) co_return fail(has_space.error());
+    const std::uint64_t last = reply.offset + data.size();
+    CO_TRY(const bool is_placed, co_await has_places(core_, inode, reply.offset, last));
+    if (!is_placed) co_return fail(has_space.error());
   }
   reply.written = data.size();
   // Most files have no attributes, so this is decided here.

@@ -86,6 +86,26 @@ std::uint64_t new_pages(const InodeView& view, const cache::DirtyData& dirty, st
   return count;
 }
 
+// has_places() of a file of `size`, as far as it is known without the disk: of a segment only if it
+// has no holes.
+bool is_known_to_have_places(const InodeView& view, const FileState* file, std::uint64_t size,
+                             std::uint64_t begin, std::uint64_t end) {
+  if (file != nullptr && file->dirty.covers(begin, end)) return true;
+  std::uint64_t space = file != nullptr && file->space ? *file->space : view.segment_bytes();
+  if (!view.has_small_blocks() && view.data_segment() == 0 && space == 0) {
+    return std::max(end, size) <= view.inline_room();
+  }
+  for (std::size_t page = 0; page < format::small_count; ++page) {
+    if (view.small(page) != 0) space += format::block_size;
+  }
+  const bool counts_too_much = file != nullptr && file->cut_tail;
+  if (space >= std::max(end, size) && !counts_too_much) return true;
+  for (std::uint64_t page = begin / format::block_size; page * format::block_size < end; ++page) {
+    if (page >= format::small_count || view.small(page) == 0) return false;
+  }
+  return true;
+}
+
 }  // namespace
 
 std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64_t size) {
@@ -150,6 +170,26 @@ Task<void> measure_space(Core& core, InodeNumber inode) {
   Status done = co_await give_back_tail(core, file, *block);
   if (done) done = co_await write_early(core, inode);
   if (done) co_await ask_for_space(core, file, Map(block->bytes(), &file).segment());
+}
+
+Task<Result<bool>> has_places(Core& core, InodeNumber inode, std::uint64_t begin,
+                              std::uint64_t end) {
+  CO_TRY(const BlockRef block, co_await core.load_inode(inode));
+  const InodeView view(block.bytes());
+  const std::uint64_t size = size_of(block.bytes(), core.find_file(inode));
+  const auto is_known = [&] {
+    return is_known_to_have_places(view, core.find_file(inode), size, begin, end);
+  };
+  if (is_known()) co_return true;
+  const FileState* const file = core.find_file(inode);
+  if (Map(block.bytes(), file).segment() == 0) co_return false;
+  if (file != nullptr && is_space_guessed(view, *file)) {
+    co_await measure_space(core, inode);
+    if (is_known()) co_return true;
+  }
+  if (end > size) co_return false;
+  CO_TRY(const std::uint64_t hole, co_await seek_data(core, inode, begin, /*hole=*/true));
+  co_return hole >= end;
 }
 
 Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,

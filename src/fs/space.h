@@ -21,6 +21,12 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
 Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
                           bool keep_size, bool for_revoke);
 
+// Whether all bytes of [begin, end), at least one, have a place on the disk already, or were
+// promised one. What is only reserved counts if the file has as much space as it is long, wherever
+// that is. May write what is dirty.
+Task<Result<bool>> has_places(Core& core, InodeNumber inode, std::uint64_t begin,
+                              std::uint64_t end);
+
 // The first byte at or after `offset` that may hold data, or is in a hole; the end of the file is
 // one. Errc::no_device (ENXIO) behind the end, or if no data follow.
 Task<Result<std::uint64_t>> seek_data(Core& core, InodeNumber inode, std::uint64_t offset,
