@@ -24,6 +24,18 @@ const FileLock* FileLockTable::conflicting(LeaseNumber from, const FileLock& loc
   return first;
 }
 
+// The first that the caller has in the range: what F_OFD_GETLK with F_UNLCK asks since Linux 6.6.
+const FileLock* FileLockTable::own(LeaseNumber from, const FileLock& lock) const {
+  const auto file = files_.find(file_of(lock));
+  if (file == files_.end()) return nullptr;
+  const auto owner = file->second.find(Owner{from, lock.owner});
+  if (owner == file->second.end()) return nullptr;
+  for (const FileLock& held : owner->second) {
+    if (lock::overlap(lock, held)) return &held;
+  }
+  return nullptr;
+}
+
 std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
                                                           const FileLock& lock) const {
   std::vector<Owner> owners;
@@ -93,9 +105,10 @@ void FileLockTable::call(LeaseNumber from, const lock::FileLockCall& call, Answe
       break;
     case FileLockKind::test: {
       lock::FileLockAnswer answer{call.call, FileLockResult::ok, call.lock};
-      const FileLock* other = conflicting(from, call.lock);
-      if (other != nullptr) {
-        answer.lock = *other;
+      const FileLock* found =
+          call.lock.mode == Mode::none ? own(from, call.lock) : conflicting(from, call.lock);
+      if (found != nullptr) {
+        answer.lock = *found;
       } else {
         answer.lock.mode = Mode::none;
       }

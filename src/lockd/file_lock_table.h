@@ -69,6 +69,7 @@ class FileLockTable {
 
   static File file_of(const FileLock& lock) { return {lock.inode, lock.is_flock}; }
   const FileLock* conflicting(LeaseNumber from, const FileLock& lock) const;
+  const FileLock* own(LeaseNumber from, const FileLock& lock) const;
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
   bool would_deadlock(LeaseNumber from, const FileLock& lock) const;
   void change(LeaseNumber from, const FileLock& lock);

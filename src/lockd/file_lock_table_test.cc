@@ -60,6 +60,23 @@ class FileLockTableTest : public ::testing::Test {
   FileLockCall last_;
 };
 
+TEST_F(FileLockTableTest, ATestWithoutAModeTellsTheOwnersOwnLock) {
+  EXPECT_EQ(set(first, range(1, 10, 19, Mode::shared)), "ok");
+  const auto own = [this](LeaseNumber from, std::uint64_t start) {
+    FileLockCall message;
+    message.call = CallNumber{++calls_[from]};
+    message.kind = FileLockKind::test;
+    message.lock = range(1, start, 99, Mode::none);
+    FileLockTable::Answers answers;
+    table_.call(from, message, answers);
+    const auto& [to, answer] = answers.at(0);
+    return answer.lock;
+  };
+  EXPECT_EQ(own(first, 15), range(1, 10, 19, Mode::shared));
+  EXPECT_EQ(own(first, 20).mode, Mode::none);
+  EXPECT_EQ(own(second, 15).mode, Mode::none);
+}
+
 TEST_F(FileLockTableTest, RangesOfDifferentOwnersConflictWhereTheyOverlap) {
   EXPECT_EQ(set(first, range(1, 0, 9, Mode::exclusive)), "ok");
   EXPECT_EQ(set(second, range(1, 10, 19, Mode::exclusive)), "ok");
