@@ -10,6 +10,7 @@
 #include "cli/bench_lock.h"
 #include "cli/bench_report.h"
 #include "cli/command.h"
+#include "cli/report.h"
 #include "cli/runtime.h"
 #include "os/bench/directory_bench.h"
 #include "os/signals.h"
@@ -75,7 +76,7 @@ Exit run_bench(const BenchArguments& arguments) {
   watch.clear();
   if (!figures) return complain(figures.error());
   const std::string text =
-      arguments.json ? bench_report(plan, *figures).dump(2) + "\n" : bench_table(plan, *figures);
+      arguments.json ? to_json_text(bench_report(plan, *figures)) : bench_table(plan, *figures);
   std::fputs(text.c_str(), stdout);
   return Exit::ok;
 }

@@ -15,6 +15,7 @@
 #include "clerk/clerk.h"
 #include "cli/command.h"
 #include "cli/lock_store.h"
+#include "cli/report.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "os/asio_transport.h"
@@ -290,7 +291,7 @@ Exit run_bench_lock(const BenchLockArguments& arguments) {
   Bench bench(arguments, *address);
   const Status done = bench.executor().run_until_done(bench.run(parts));
   if (!done) return complain(done.error());
-  const std::string text = arguments.json ? json_of(parts).dump(2) + "\n" : table_of(parts);
+  const std::string text = arguments.json ? to_json_text(json_of(parts)) : table_of(parts);
   std::fputs(text.c_str(), stdout);
   return Exit::ok;
 }

@@ -160,6 +160,8 @@ Exit complain_of_repair(const Error& error, const std::string& path) {
 Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
   auto disk = os::HostStore::open(runtime.executor, runtime.pool, path, {});
   if (!disk) return complain(disk.error());
+  const Status has_view = runtime.executor.run_until_done(check_view(**disk));
+  if (!has_view) return complain_of_repair(has_view.error(), path);
   Progress progress(runtime.executor);
   // Each line is out before what it tells is written, whoever reads it, and whatever happens.
   std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);

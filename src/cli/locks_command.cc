@@ -12,6 +12,7 @@
 #include "cli/command.h"
 #include "cli/lock_report.h"
 #include "cli/lock_store.h"
+#include "cli/report.h"
 #include "os/this_process.h"
 
 namespace plumeria::cli {
@@ -46,7 +47,7 @@ struct ListArguments {
 Exit list(const ListArguments& arguments) {
   auto answer = ask_for_locks(arguments.store, {.table = arguments.table});
   if (!answer) return complain(answer.error());
-  std::string text = arguments.json ? answer->dump(2) + "\n" : locks_to_text(*answer);
+  std::string text = arguments.json ? to_json_text(*answer) : locks_to_text(*answer);
   if (text.empty() && os::is_terminal(stdout)) text = "no lock is held or waited for\n";
   std::fputs(text.c_str(), stdout);
   return Exit::ok;

@@ -50,6 +50,12 @@ Exit run_mkfs(const MkfsArguments& arguments) {
     os::HostStore::remove(arguments.store);
     return complain(made.error());
   }
+  const auto room = runtime.executor.run_until_done((*disk)->usage());
+  if (room && room->available < arguments.log_size) {
+    complain(absl::StrCat("warning: each mount needs ", arguments.log_size >> 20,
+                          " MiB for its log, and the disk has ", room->available >> 20,
+                          " free; make room before you mount it, or choose a smaller --log-size"));
+  }
   std::printf("%s is a store now; mount it: plumeria mount %s DIR\n", arguments.store.c_str(),
               arguments.store.c_str());
   return Exit::ok;
@@ -85,7 +91,7 @@ void add_mkfs(CLI::App& app, Exit& exit) {
       ->add_option("--inode-size", arguments->geometry.inode_size,
                    "bytes of each inode: 512, 1K, 2K or 4K; all but 320 of them hold the data of a "
                    "small file or directory")
-      ->transform(size_between(format::inode_size_min, format::block_size, format::inode_size_min))
+      ->transform(size_between(format::inode_size_min, format::block_size, 1))
       ->check(CLI::IsMember({512, 1024, 2048, 4096}).description(""))
       ->type_name("SIZE")
       ->default_str("4K");

@@ -65,6 +65,9 @@ std::string apply_option(std::string_view option, Wanted& wanted) {
     wanted.remount = true;
   } else if (option.starts_with("snapshot=")) {
     wanted.snapshot = std::string(option.substr(option.find('=') + 1));
+    if (wanted.snapshot.empty()) return "-o: snapshot= needs the name of a snapshot";
+  } else if (option == "dirsync") {
+    return "-o: dirsync is not supported; names are durable after fsync(2)";
   } else if (option == "nonempty") {
     wanted.over_files = true;
   } else if (option != "defaults" && option != "_netdev" && option != "nofail" && !option.empty()) {
@@ -258,9 +261,23 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   return target;
 }
 
-Status remount_at(const MountArguments& arguments) {
+// Its source ends with @NAME; but so may the path of a store.
+bool is_snapshot(const std::string& directory, const fuse::MountEntry& mount) {
+  if (!absl::StrContains(mount.source, '@')) return false;
+  const auto status = ask(admin_address_of_mount(directory), "status", patience_for_status);
+  return !status || status->contains("snapshot");
+}
+
+// mount(8) names the snapshot again that is mounted there.
+Status remount_at(const MountArguments& arguments, const std::string& snapshot) {
   TRY(const std::string directory, directory_path(arguments.directory));
-  return fuse::remount(directory, absl::StrJoin(arguments.options, ","));
+  const auto present = fuse::find_mount(directory);
+  if (present && !snapshot.empty() && !present->source.ends_with("@" + snapshot)) {
+    return fail(Errc::invalid, absl::StrCat(directory, " is not snapshot ", snapshot,
+                                            ", and a remount changes only flags"));
+  }
+  return fuse::remount(directory, absl::StrJoin(arguments.options, ","),
+                       present && is_snapshot(directory, *present));
 }
 
 Exit run_mount(const MountArguments& arguments) {
@@ -272,7 +289,7 @@ Exit run_mount(const MountArguments& arguments) {
     return Exit::usage;
   }
   if (wanted.remount) {
-    const Status done = remount_at(arguments);
+    const Status done = remount_at(arguments, wanted.snapshot);
     return done ? Exit::ok : complain(done.error());
   }
   fuse::MountPoint& point = wanted.point;

@@ -1,7 +1,10 @@
 #include "cli/report.h"
 
+#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
+
+#include <algorithm>
 
 #include "base/number.h"
 #include "lock/layout.h"
@@ -42,7 +45,9 @@ std::uint64_t number(const json& value) { return value.get<std::uint64_t>(); }
 std::string seconds(const json& milliseconds) {
   return absl::StrFormat("%.1f s", milliseconds.get<double>() / 1000);
 }
-void line(std::string& text, const char* name, const std::string& value) {
+// Labels are of other people's choosing, and must not steer the terminal.
+void line(std::string& text, const char* name, std::string value) {
+  std::ranges::replace_if(value, absl::ascii_iscntrl, '?');
   absl::StrAppendFormat(&text, "%-12s %s\n", name, value);
 }
 
@@ -234,6 +239,10 @@ json report(const os::HostStore& store, const format::Superblock& superblock) {
           {"incarnation", store.incarnation()},
           {"was_clean", store.was_clean()},
           {"late_changes", late}};
+}
+
+std::string to_json_text(const json& report) {
+  return report.dump(2, ' ', /*ensure_ascii=*/false, json::error_handler_t::replace) + "\n";
 }
 
 std::string to_text(const json& report) {

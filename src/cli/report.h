@@ -23,5 +23,7 @@ nlohmann::json report(const disk::RemoteDisk::Counters& counters);
 nlohmann::json report(const os::HostStore& store, const format::Superblock& superblock);
 
 std::string to_text(const nlohmann::json& report);
+// What --json prints, with the end of its last line. Bytes of names that are no UTF-8 are replaced.
+std::string to_json_text(const nlohmann::json& report);
 
 }  // namespace plumeria::cli

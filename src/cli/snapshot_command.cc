@@ -14,6 +14,7 @@
 #include "cli/contact.h"
 #include "cli/mount_command.h"
 #include "cli/mount_source.h"
+#include "cli/report.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "cli/snapshot_place.h"
@@ -169,7 +170,7 @@ Exit run_create(const SnapshotArguments& arguments) {
   const auto made = create(arguments);
   if (!made) return complain(made.error());
   if (arguments.json) {
-    std::puts(made->dump(2).c_str());
+    std::fputs(to_json_text(*made).c_str(), stdout);
   } else {
     std::printf("snapshot %s: changes paused for %.0f ms\n", arguments.name.c_str(),
                 made->value("paused_ms", 0.0));
@@ -201,7 +202,7 @@ Exit run_list(const SnapshotArguments& arguments) {
                   one.name.c_str());
     }
   }
-  if (arguments.json) std::puts(report.dump(2).c_str());
+  if (arguments.json) std::fputs(to_json_text(report).c_str(), stdout);
   return Exit::ok;
 }
 

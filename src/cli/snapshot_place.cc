@@ -22,7 +22,8 @@ SnapshotPlace server_at(const std::string& address) {
 Result<SnapshotPlace> of_mount(const std::string& directory) {
   auto status = ask(admin_address_of_mount(directory), "status", place_patience);
   if (!status) return fail(std::move(status).error());
-  const std::string source = status->value("source", "");
+  // Not from the answer, which cannot carry a path that is no UTF-8.
+  const std::string source = fuse::find_mount(directory).value_or(fuse::MountEntry()).source;
   if (status->contains("snapshot") || source.empty()) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
   }

@@ -58,7 +58,7 @@ Result<nlohmann::json> find_out(const std::string& text) {
 Exit run_status(const StatusArguments& arguments) {
   const auto found = find_out(arguments.target);
   if (!found) return complain(found.error());
-  const std::string text = arguments.json ? found->dump(2) + "\n" : to_text(*found);
+  const std::string text = arguments.json ? to_json_text(*found) : to_text(*found);
   std::fputs(text.c_str(), stdout);
   return Exit::ok;
 }

@@ -4,6 +4,8 @@
 
 #include "base/async.h"
 #include "format/layout.h"
+#include "lock/server_end.h"
+#include "lock/view.h"
 #include "os/store_directory.h"
 
 namespace plumeria::cli {
@@ -13,6 +15,16 @@ Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk) {
                             format::superblock_id.offset()};
   CO_TRY(const Bytes block, co_await disk.read(place, format::block_size));
   co_return format::decode_superblock(block);
+}
+
+// The first lease is in the view before it writes anything else, and before it is fenced.
+Task<Status> check_view(os::HostStore& disk) {
+  CO_TRY(const disk::Register view, co_await disk.read_register(lock::view_register));
+  CO_TRY(const disk::Register end, co_await disk.read_register(lock::server_end_register));
+  const bool was_used = end.version > 0 || disk.is_fenced(lock::LeaseNumber{1});
+  if (view.version > 0 || !was_used) co_return Status();
+  if (disk.was_clean()) (void)co_await disk.close();  // It stays as it was found.
+  co_return fail(Errc::corrupt, disk.path() + "/registers/view (missing)");
 }
 
 namespace {
@@ -41,6 +53,7 @@ Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const st
 Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool read_only) {
   OpenStore store;
   TRY(store.disk, open_when_free(runtime, path, read_only));
+  TRY_STATUS(runtime.executor.run_until_done(check_view(*store.disk)));
   auto superblock = runtime.executor.run_until_done(read_superblock(*store.disk));
   if (!superblock) {
     Error error = superblock.error();

@@ -1,6 +1,5 @@
 #include "fuse/mount_flags.h"
 
-#include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
 #include <sys/mount.h>
@@ -52,7 +51,7 @@ bool apply_flag(std::string_view option, unsigned long& flags) {
   return false;
 }
 
-Status remount(const std::string& directory, std::string_view options) {
+Status remount(const std::string& directory, std::string_view options, bool is_snapshot) {
   const auto present = find_mount(directory);
   if (!present) {
     return fail(Errc::no_entry,
@@ -63,7 +62,7 @@ Status remount(const std::string& directory, std::string_view options) {
   for (const std::string& option : std::vector<std::string>(absl::StrSplit(all, ','))) {
     apply_flag(option, flags);
   }
-  if ((flags & MS_RDONLY) == 0 && absl::StrContains(present->source, '@')) {
+  if ((flags & MS_RDONLY) == 0 && is_snapshot) {
     return fail(Errc::read_only, absl::StrCat(directory, ": a snapshot stays as it is"));
   }
   if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};

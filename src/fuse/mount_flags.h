@@ -12,7 +12,8 @@ namespace plumeria::fuse {
 bool apply_flag(std::string_view option, unsigned long& flags);
 
 // Gives the mount at this path other flags: `options`, separated by commas, on top of those that it
-// has. Errc::busy: files are open for writing, and it is to become read-only.
-Status remount(const std::string& directory, std::string_view options);
+// has. Errc::busy: files are open for writing, and it is to become read-only; read_only: it
+// `is_snapshot`, and is to become writable.
+Status remount(const std::string& directory, std::string_view options, bool is_snapshot);
 
 }  // namespace plumeria::fuse

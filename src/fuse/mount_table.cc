@@ -1,5 +1,6 @@
 #include "fuse/mount_table.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
 #include <absl/strings/str_format.h>
 #include <absl/strings/str_split.h>
@@ -43,9 +44,11 @@ std::vector<MountLine> mount_table() {
     // Number, parent, device, root, mount point, options, …, "-", type, source, ….
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
     if (fields.size() < 10) continue;
+    std::string source;
+    if (!absl::CUnescape(fields[fields.size() - 2], &source)) source.clear();
     all.push_back({fields[4],
                    absl::StrContains(line, " - fuse.plumeria "),
-                   {fields[2], fields[5], fields[fields.size() - 2]}});
+                   {fields[2], fields[5], std::move(source)}});
   }
   return all;
 }

@@ -260,6 +260,9 @@ const std::string& HostStore::half_damaged() const { return state_->directory.ha
 void HostStore::on_broken(std::function<void(const Error&)> handler) {
   state_->broken_handler = std::move(handler);
 }
+bool HostStore::is_fenced(LeaseNumber lease) const {
+  return state_->directory.admission.is_fenced(lease);
+}
 std::map<LeaseNumber, disk::LateChanges> HostStore::late_changes() const {
   return state_->directory.admission.late();
 }

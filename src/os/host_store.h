@@ -79,6 +79,7 @@ class HostStore final : public disk::VirtualDisk {
   // nothing may be under way.
   Task<Status> close();
 
+  bool is_fenced(disk::LeaseNumber lease) const;
   // Changes of leases that are not admitted, tried and refused.
   std::map<disk::LeaseNumber, disk::LateChanges> late_changes() const;
 

@@ -175,7 +175,7 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
-  TRY_STATUS(store.check_folders());
+  TRY_STATUS(store.check_parts());
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
@@ -185,7 +185,13 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
   return store;
 }
 
-Status StoreDirectory::check_folders() const {
+Status StoreDirectory::check_parts() const {
+  for (const char* name : {"state", "leases", "registers"}) {
+    const std::string path = absl::StrCat(path_, "/", name);
+    if (::access(path.c_str(), F_OK) != 0 && errno == ENOENT) {
+      return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
+    }
+  }
   for (int folder = 0; folder < segment_folders; ++folder) {
     const std::string path = segment_folder(path_, folder);
     struct stat status {};

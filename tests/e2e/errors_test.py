@@ -41,10 +41,7 @@ class Errors(harness.Case):
     def fails(self, code, words, *command, timeout=60):
         """The command ends with this code and one message that has all these words."""
         done = run(PLUMERIA, *command, timeout=timeout, check=False)
-        if code is None:
-            self.assertIn(done.returncode, (1, 4), f"{command}: {done.stderr}")
-        else:
-            self.assertEqual(done.returncode, code, f"{command}: {done.stderr}")
+        self.assertEqual(done.returncode, code, f"{command}: {done.stderr}")
         for word in words.split("|"):
             self.assertIn(word, done.stderr, command)
         self.assertNotIn("CHECK", done.stderr)
@@ -67,6 +64,7 @@ class Errors(harness.Case):
                 ("--log-size|99999999999999999999", "mkfs", "x", "--log-size", "9" * 20),
                 ("--log-size", "mkfs", "x", "--log-size"),
                 ("--inode-size|256", "mkfs", "x", "--inode-size", "256"),
+                ("--inode-size|768|1024,2048", "mkfs", "x", "--inode-size", "768"),
                 ("--inode-size|1536", "mkfs", "x", "--inode-size", "1536"),
                 ("--inode-size|8K", "mkfs", "x", "--inode-size", "8K"),
                 ("--lease|0.5|between 1", "mkfs", "x", "--lease", "0.5"),
@@ -75,6 +73,8 @@ class Errors(harness.Case):
                 ("TARGET", "mount"), ("DIR", "mount", store),
                 ("extra", "mount", store, point, "extra"),
                 ("-o|bogus", "mount", store, point, "-o", "ro,bogus"),
+                ("-o|snapshot=|name", "mount", store, point, "-o", "snapshot="),
+                ("-o|dirsync|fsync", "mount", store, point, "-o", "dirsync"),
                 ("--cache-size|1k|8388608", "mount", store, point, "--cache-size", "1k"),
                 ("--timeout|-1", "mount", store, point, "--timeout", "-1"),
                 ("127.0.0.1:99999", "mount", "127.0.0.1:99999", point),
@@ -199,15 +199,38 @@ class Errors(harness.Case):
         for command in commands:
             self.fails(4, f"{store}|format 7|up to 3", *command)
         (store / "store").write_bytes(identity)
-        for name in ("state", "leases", "registers", "segments"):
+        for name in ("state", "leases", "registers", "registers/view", "segments"):
             os.rename(store / name, self.world.folder / "aside")
-            for command in commands[:3]:
-                self.fails(None, f"{store}/{name}", *command)
+            for command in (*commands[:3], ["fsck", "--repair", store]):
+                self.fails(4, f"{store}/{name}", *command)
             os.rename(self.world.folder / "aside", store / name)
         mount = self.world.mount(store, "m")
         self.assertEqual((mount / "f").read_text(), "x")
         mount.umount()
         self.world.fsck(store)
+
+    def test_names_that_are_no_text(self):
+        odd = os.fsdecode(b"a@ \xe9")
+        store = self.world.folder / odd
+        run(PLUMERIA, "mkfs", store, "--label", f"{odd}\n\033[2J", errors="replace")
+        self.assertEqual(self.world.status(store)["store"]["label"], "a@ \ufffd\n\033[2J")
+        self.assertIn("??[2J", run(PLUMERIA, "status", store, errors="replace").stdout)
+        mount = self.world.mount(store, "m")
+        run(PLUMERIA, "snapshot", "create", mount.path, "one", "--timeout", "20")
+        self.assertIn("one", run(PLUMERIA, "snapshot", "list", mount.path, "--json").stdout)
+        past = self.world.folder / "past"
+        past.mkdir()
+        run(PLUMERIA, "snapshot", "mount", mount.path, "one", past)
+        self.fails(1, "snapshot", "mount", store, past, "-o", "remount,rw,snapshot=one")
+        run(PLUMERIA, "umount", past)
+        run(PLUMERIA, "mount", store, mount.path, "-o", "remount,rw,nosuid")
+        os.mkdir(mount / odd)
+        run(PLUMERIA, "bench", mount / odd, "--files", "10", "--size", "1M", "--json")
+        mount.umount()
+
+    def test_a_log_that_the_disk_has_no_room_for(self):
+        self.fails(0, "warning|--log-size", "mkfs", self.small_disk("tmpfs") / "store",
+                   "--log-size", "1G")
 
     def test_a_store_in_use_names_its_holder(self):
         store = self.world.mkfs()
@@ -217,6 +240,7 @@ class Errors(harness.Case):
         self.fails(3, f"{store}|{mount.popen.pid}", "serve", store)
         self.fails(3, f"{store}|{mount.popen.pid}", "mount", store, other)
         self.fails(1, "exists already", "mkfs", store)
+        self.fails(2, "not snapshot two", "mount", store, mount.path, "-o", "remount,snapshot=two")
         (mount / "f").write_text("still works")
         with open(mount / "f", encoding="utf-8"):
             self.fails(3, "busy", "umount", mount.path)
@@ -643,9 +667,10 @@ class Errors(harness.Case):
         disk = self.small_disk("ext4")
         run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")
         mount = self.world.mount(disk / "store", "m")
-        for size in (8192, 1 << 20):
+        for before, size in ((0, 8192), (0, 1 << 20), (32 << 10, 1 << 20)):
             with open(mount / "f", "wb", buffering=0) as file, open(mount / "g", "wb") as filler:
-                os.posix_fallocate(file.fileno(), 0, size)
+                file.write(b"x" * before)
+                os.posix_fallocate(file.fileno(), before, size)
                 for step in (1 << 20, 4096):
                     with self.assertRaisesRegex(OSError, "No space"):
                         while True:

@@ -95,7 +95,7 @@ def listen_at(address):
 def mounts_below(folder):
     """[(mount point, kind of file system, minor device number)], in the order of mounting."""
     mounts = []
-    with open("/proc/self/mountinfo", encoding="utf-8") as table:
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as table:
         for line in table:
             fields = line.split()
             if fields[4].startswith(f"{str(folder).rstrip('/')}/"):
