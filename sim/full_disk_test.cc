@@ -1,8 +1,10 @@
 // What is written when the disk is full, or becomes so while another mount takes the file's lock.
+#include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "sim/cluster.h"
+#include "sim/write_file.h"
 
 namespace plumeria::sim::full_disk_test {
 namespace {
@@ -111,6 +113,126 @@ TEST_F(FilledDiskTest, DataBetweenHolesAreWrittenOver) {
   EXPECT_FALSE(write(3 * record_size, 4096));
   EXPECT_TRUE(cluster_.run(0, kernel().fsync(file_)));
 }
+
+// A disk with room for `room` bytes of files, which are filled with many little things.
+class SmallDiskTest : public testing::TestWithParam<bool> {
+ protected:
+  static constexpr std::uint64_t reserve = 16u << 20;
+  static std::string name(std::uint64_t i) { return absl::StrCat("f", i); }
+  static Bytes content(std::uint64_t i, std::size_t size) {
+    return Bytes(size, static_cast<std::byte>(i % 255 + 1));
+  }
+
+  void start(std::uint64_t room, std::uint64_t seed = 1) {
+    cluster_.emplace(ClusterOptions{.seed = seed, .mounts = 1, .embedded = GetParam()}).start();
+    capacity_ = cluster_->disk().used_bytes() + reserve + room;
+    cluster_->disk().set_capacity(capacity_);
+  }
+  Kernel& kernel() { return cluster_->kernel(0); }
+  Status make(std::uint64_t i, std::size_t size) {
+    return cluster_->run(0, write_file(&kernel(), name(i), content(i, size)));
+  }
+  // How many.
+  std::uint64_t fill_with_files(std::size_t size) {
+    for (std::uint64_t count = 0;; ++count) {
+      const Status made = make(count, size);
+      if (made) continue;
+      EXPECT_EQ(made.error().code, Errc::no_space);
+      (void)cluster_->run(0, kernel().unlink(name(count)));
+      return count;
+    }
+  }
+  // Nothing if there is no such file.
+  std::optional<Bytes> read(std::uint64_t i) {
+    const auto file = cluster_->run(0, kernel().open(name(i), OpenFlags{}, 0));
+    if (!file) return {};
+    return cluster_->run(0, kernel().pread(*file, 0, 1u << 20)).value();
+  }
+  void expect_the_reserve_to_be_left() {
+    ASSERT_TRUE(cluster_->stop_mount(0));
+    EXPECT_GT(capacity_ - cluster_->disk().used_bytes(), reserve - (256u << 10));
+    EXPECT_THAT(cluster_->check(), testing::IsEmpty());
+  }
+
+  std::optional<Cluster> cluster_;
+  std::uint64_t capacity_ = 0;
+};
+
+TEST_P(SmallDiskTest, ScatteredBytesCountAsTheirPages) {
+  start(2u << 20);
+  const Descriptor file =
+      cluster_->run(0, kernel().open("f", {.writable = true, .create = true}, 0644)).value();
+  std::uint64_t count = 0;
+  while (count < 5000 && cluster_->run(0, kernel().pwrite(file, count * 8192, Bytes(10)))) ++count;
+  EXPECT_GT(count, 480u);
+  EXPECT_TRUE(cluster_->run(0, kernel().fsync(file)));
+  ASSERT_TRUE(cluster_->run(0, kernel().close(file)));
+  expect_the_reserve_to_be_left();
+}
+
+TEST_P(SmallDiskTest, InodesThatFilledItAreUsedAgain) {
+  start(2u << 20);
+  const std::uint64_t count = fill_with_files(100);
+  EXPECT_GT(count, 480u);
+  for (std::uint64_t i = 0; i < count; ++i) ASSERT_TRUE(cluster_->run(0, kernel().unlink(name(i))));
+  cluster_->simulation().run_for(3s);
+  EXPECT_GE(fill_with_files(100), count - 5);
+  EXPECT_TRUE(cluster_->run(0, kernel().rename(name(0), "moved", 0)));
+  expect_the_reserve_to_be_left();
+}
+
+TEST_P(SmallDiskTest, SmallFilesThatAreGoneLeaveTheirSpaceUnasked) {
+  start(2u << 20);
+  const std::uint64_t count = fill_with_files(60'000);
+  ASSERT_TRUE(cluster_->run(0, kernel().sync()));
+  for (std::uint64_t i = 0; i < count; ++i) ASSERT_TRUE(cluster_->run(0, kernel().unlink(name(i))));
+  cluster_->simulation().run_for(3s);
+  EXPECT_GT(capacity_ - cluster_->disk().used_bytes(), reserve + (1800u << 10));
+}
+
+TEST_P(SmallDiskTest, WhatASnapshotKeptIsGivenBackAfterIt) {
+  start(2u << 20);
+  const std::uint64_t count = fill_with_files(60'000);
+  ASSERT_TRUE(cluster_->run(0, cluster_->mount(0).create_snapshot("s")));
+  for (std::uint64_t i = 0; i < count; ++i) ASSERT_TRUE(cluster_->run(0, kernel().unlink(name(i))));
+  EXPECT_FALSE(make(0, 1u << 20));
+  ASSERT_TRUE(cluster_->run(0, cluster_->mount(0).delete_snapshot("s")));
+  cluster_->simulation().run_for(6s);
+  EXPECT_TRUE(make(0, 1u << 20));
+}
+
+// Those that were removed may be back after the power cut, but only whole.
+TEST_P(SmallDiskTest, ALargeFileGetsTheSpaceOfSmallOnesWhereverPowerIsCut) {
+  constexpr std::size_t size = 60'000;
+  for (std::uint64_t changes = 0;; ++changes) {
+    start(512u << 10, /*seed=*/changes + 1);
+    const std::uint64_t count = fill_with_files(size);
+    ASSERT_TRUE(cluster_->run(0, kernel().sync()));
+    cluster_->disk().cut_power_after(changes);
+    const auto replace = [](Kernel* in, std::uint64_t files, bool* done) -> Task<void> {
+      for (std::uint64_t i = 0; i < files; i += 2) (void)co_await in->unlink(name(i));
+      const Status written = co_await write_file(in, "large", Bytes(3 * size));
+      *done = written.has_value();
+    };
+    bool done = false;
+    cluster_->spawn(0, replace(&kernel(), count, &done));
+    const auto is_over = [&] { return done || cluster_->disk().power_was_cut(); };
+    ASSERT_TRUE(cluster_->simulation().run_until(is_over, 10s)) << "changes=" << changes;
+    const bool was_cut = cluster_->disk().power_was_cut();
+    cluster_->disk().never_cut_power();
+    cluster_->wait_until_all_up(100s);
+    for (std::uint64_t i = 0; i < count; ++i) {
+      const std::optional<Bytes> found = read(i);
+      EXPECT_TRUE(found ? *found == content(i, size) : i % 2 == 0) << i << ", changes=" << changes;
+    }
+    if (!was_cut) break;
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(Stores, SmallDiskTest, testing::Values(true, false),
+                         [](const auto& param_info) {
+                           return std::string(param_info.param ? "Embedded" : "Served");
+                         });
 
 }  // namespace
 }  // namespace plumeria::sim::full_disk_test

@@ -30,6 +30,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   if (random.chance(1, 3)) cluster.trim_log_above = random.chance(1, 2) ? 0.02 : 0.1;
   if (options.trim_log_above) cluster.trim_log_above = *options.trim_log_above;
   if (random.chance(1, 3)) cluster.geometry.inode_size = format::inode_size_min << random.below(3);
+  cluster.gives_back_at_once = random.chance(1, 3);  // as on a disk that is nearly full
   return cluster;
 }
 

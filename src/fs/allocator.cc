@@ -21,6 +21,8 @@ constexpr std::uint32_t operations_side_by_side = 32;
 // Free small blocks that the log holds data of: more of them are not looked at for one file.
 constexpr std::size_t held_blocks_passed_over = 256;
 
+constexpr Duration give_back_pause = 5s;  // before a piece is tried again
+
 // What one piece takes of the longest region.
 constexpr std::uint64_t piece_bytes_max =
     format::units_per_piece(Unit::small_block) * format::block_size;
@@ -341,6 +343,7 @@ std::optional<std::uint64_t> Allocator::take(Transaction& transaction, const Pin
 void Allocator::use(Transaction& transaction, const PinnedPiece& piece, Unit unit,
                     std::uint64_t number) {
   format::PieceEditor(edit(transaction, piece)).set_used(unit, number, true);
+  if (unit == Unit::small_block) idle_bytes_ -= std::min(idle_bytes_, format::block_size);
 }
 
 void Allocator::free(Transaction& transaction, const PinnedPiece& piece, Unit unit,
@@ -392,7 +395,9 @@ void Allocator::unreserve_small(const std::vector<std::uint64_t>& numbers) {
 }
 
 void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record) {
+  idle_bytes_ += numbers.size() * format::block_size;
   for (std::uint64_t number : numbers) {
+    to_give_back_.insert(format::piece_of(Unit::small_block, number));
     BusyBlocks& busy = busy_small_[format::piece_of(Unit::small_block, number)];
     busy.freed[number] = record;
     if (busy.freed.size() <= busy.forget_above) continue;
@@ -400,6 +405,86 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
     absl::erase_if(busy.freed, [durable](const auto& freed) { return freed.second <= durable; });
     busy.forget_above = std::max<std::size_t>(4096, 2 * busy.freed.size());
   }
+}
+
+bool Allocator::may_give_back() const {
+  const bool is_left = !knows_all_to_give_back_ || !to_give_back_.empty();
+  return idle_bytes_ > 0 || (is_left && core_.world.clock.now() >= gives_back_at_);
+}
+
+void Allocator::give_back_later() {
+  idle_bytes_ = 0;
+  gives_back_at_ = core_.world.clock.now() + give_back_pause;
+}
+
+Task<Status> Allocator::find_pieces_with_small_blocks() {
+  const disk::Segment segment{format::small_segment};
+  for (std::uint64_t piece = 0;; ++piece) {
+    CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, piece * piece_bytes_max));
+    if (!extent) break;
+    piece = std::max(piece, extent->offset / piece_bytes_max);
+    to_give_back_.insert(piece);
+  }
+  knows_all_to_give_back_ = true;
+  co_return Status();
+}
+
+Task<Status> Allocator::give_back(const bool* ends) {
+  rarely<"fs: the space of free small blocks is given back">();
+  give_back_later();
+  // So that what has been freed until now may be used.
+  if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
+  CO_TRY_STATUS(co_await core_.logged_data->settle());
+  if (!knows_all_to_give_back_) CO_TRY_STATUS(co_await find_pieces_with_small_blocks());
+  const std::set<std::uint64_t> pieces = std::exchange(to_give_back_, {});
+  for (const std::uint64_t piece : pieces) {
+    if (*ends) break;
+    const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
+    const Status done = co_await discard_free_small_blocks(piece);
+    if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
+    // Others allocate only from pieces that nobody keeps.
+    if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
+  }
+  co_return Status();
+}
+
+// A block that may be written for a new file may as well be discarded, and is reserved in the same
+// way until the flush, before which a remote disk may send the discard again. (A flush that fails
+// ends the lease.)
+Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
+  CO_TRY(Pin pin, co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive));
+  CO_TRY(const PinnedPiece piece, co_await load(number, std::move(pin)));
+  if (piece.block->never_written()) co_return Status();  // It may be damaged.
+  std::vector<std::uint64_t> blocks;
+  for (auto free = piece.view().find_free(Unit::small_block, 0); free;
+       free = piece.view().find_free(Unit::small_block, *free + 1)) {
+    if (small_block_usable(*free) && !core_.logged_data->holds(*free)) blocks.push_back(*free);
+  }
+  busy_small_[number].reserved.insert(blocks.begin(), blocks.end());
+  Status done;
+  for (std::size_t from = 0, to = 0; from < blocks.size() && done; from = to) {
+    while (to < blocks.size() && blocks[to] - blocks[from] == to - from) ++to;
+    const disk::Address first{disk::Segment{format::small_segment},
+                              blocks[from] * format::block_size};
+    done = co_await core_.disk.discard(first, (to - from) * format::block_size, core_.lease);
+  }
+  const Status flushed = co_await core_.disk.flush_retained();
+  unreserve_small(blocks);
+  search_from(Unit::small_block) = std::min(search_from(Unit::small_block), number);
+  co_return done ? flushed : done;
+}
+
+Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
+  const format::BlockId id = format::inode_block(raw(inode));
+  const std::uint64_t offset = core_.superblock.geometry.offset(id);
+  CO_TRY(const auto extent, co_await core_.disk.next_extent(disk::Segment{id.segment}, offset));
+  const bool is_there = extent && extent->offset <= offset;
+  co_return is_there;
+}
+
+void Allocator::begin_again() {
+  current_.reset();
+  search_from_ = {};
 }
 
 void Allocator::given_up(std::uint64_t piece) {

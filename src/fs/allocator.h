@@ -17,6 +17,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "base/async.h"
@@ -80,6 +81,19 @@ class Allocator {
   void unreserve_small(const std::vector<std::uint64_t>& numbers);
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
 
+  // Of small blocks: how much more was freed here than used since the last give_back().
+  std::uint64_t idle_bytes() const { return idle_bytes_; }
+  // Discards free small blocks: in the pieces in which this mount has freed some, and the first
+  // time in all. Pieces that other mounts have are left for later. Ends early when `*ends` is true.
+  Task<Status> give_back(const bool* ends);
+  bool may_give_back() const;  // It is worth a try.
+  void give_back_later();      // Not for some seconds, unless more is freed.
+
+  // Whether the disk has space for this inode already: it keeps that of all that were ever used.
+  Task<Result<bool>> has_place(InodeNumber inode);
+  // The next inode is the lowest that can be had.
+  void begin_again();
+
   bool takes_from(std::uint64_t piece) const { return current_ == piece; }
   // The piece's lock is gone.
   void given_up(std::uint64_t piece);
@@ -88,6 +102,8 @@ class Allocator {
   Task<Result<PinnedPiece>> load(std::uint64_t number, Pin pin);
   Task<Result<std::optional<PinnedPiece>>> pin_current(Needs needs);
   Task<Result<PinnedPiece>> find_piece(Needs needs);
+  Task<Status> find_pieces_with_small_blocks();
+  Task<Status> discard_free_small_blocks(std::uint64_t piece);
   Task<Result<bool>> was_touched(std::uint64_t piece);
   bool has_room(const PinnedPiece& piece, const Needs& needs) const;
   bool has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const;  // for this alone
@@ -110,6 +126,10 @@ class Allocator {
   // that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
   std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
+  std::uint64_t idle_bytes_ = 0;
+  std::set<std::uint64_t> to_give_back_;  // pieces
+  bool knows_all_to_give_back_ = false;   // also of the mounts before this one
+  TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()
   absl::flat_hash_set<std::uint64_t> unusable_;  // pieces that are damaged

@@ -59,7 +59,7 @@ constexpr std::uint64_t operation_log_bytes = 64u << 10;
 struct FileState {
   InodeNumber inode{};
   cache::DirtyData dirty;
-  std::uint64_t accounted = 0;  // bytes of `dirty` that Core::dirty_bytes counts
+  std::uint64_t accounted = 0, accounted_runs = 0;  // what Core counts of `dirty`
 
   // What the inode block does not say yet; the next commit logs it.
   std::optional<std::uint64_t> size;
@@ -127,7 +127,7 @@ struct Core {
   // Files of which this mount knows, since it has their lock, that the disk holds zeros where they
   // will grow (docs/format.md, "The tail").
   NumberSet<InodeNumber> clean_tails;
-  std::uint64_t dirty_bytes = 0;
+  std::uint64_t dirty_bytes = 0, dirty_runs = 0;
   // Files in the order in which they became dirty, for the background writer. An entry counts only
   // while the file's dirty_since is still the entry's.
   struct DirtySince {
@@ -162,6 +162,8 @@ struct Core {
   void account(FileState& file) {
     dirty_bytes += file.dirty.bytes() - file.accounted;
     file.accounted = file.dirty.bytes();
+    dirty_runs += file.dirty.runs().size() - file.accounted_runs;
+    file.accounted_runs = file.dirty.runs().size();
   }
 
   // The inode's block; Errc::stale if it is free. Requires: its lock is held.

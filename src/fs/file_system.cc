@@ -133,6 +133,7 @@ Task<void> FileSystem::background() {
       const Status synced = co_await core_.log.sync_all();
       if (!synced) break;
     }
+    if (!stopping_) tasks_.spawn(mind_freed_space());
     if (stopping_) break;
     const TimePoint next = core_.world.clock.now() + options_.write_back_interval / 2;
     const TimerId timer = core_.world.executor.at(next, [this] { wake_.notify_all(); });
@@ -257,8 +258,9 @@ std::uint64_t FileSystem::dirty_data_max() const {
   return std::min(options_.dirty_data_max, dirty_data_careful);
 }
 
-// All that is dirty now is in the log or on the disk, and durable, when this returns.
-Task<Status> FileSystem::commit_all_dirty() {
+// All that is dirty now, and that `commit` gets at, is in the log or on the disk, and durable, when
+// this returns.
+Task<Status> FileSystem::commit_all_dirty(Commit commit) {
   std::vector<InodeNumber> dirty;
   for (const auto& [inode, file] : core_.files) {
     if (file->is_dirty()) dirty.push_back(inode);
@@ -266,7 +268,7 @@ Task<Status> FileSystem::commit_all_dirty() {
   for (auto next = dirty.begin(); next != dirty.end();) {
     std::vector<Task<Status>> commits;
     for (; next != dirty.end() && commits.size() < commits_before_barrier; ++next) {
-      commits.push_back(commit_dirty(*next));
+      commits.push_back((this->*commit)(*next));
     }
     const Status committed = co_await run_all(core_.world.executor, std::move(commits));
     clean_.notify_all();

@@ -29,7 +29,8 @@ namespace plumeria::fs {
 struct FileSystemOptions {
   std::uint64_t dirty_data_max = 64ull << 20;  // bytes; writers wait beyond it
   Duration write_back_interval = 1s;
-  bool disk_is_remote = false;  // each call that is spared is a round trip
+  bool disk_is_remote = false;      // each call that is spared is a round trip
+  bool gives_back_at_once = false;  // the space of free small blocks, also on a disk with much room
   // What a request means by this number: the number may have been given to another file since the
   // caller learned it. 0: whatever has it now.
   std::function<std::uint64_t(InodeNumber)> generation_told;
@@ -205,8 +206,16 @@ class FileSystem : public Operations {
   HandleId add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags);
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // with its lock held
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes, wal::Reservation& room);
-  Task<Status> take_space(std::uint64_t bytes);
-  Task<Status> wait_for_space(std::uint64_t bytes);  // Requires: no lock is pinned.
+  // Whether the disk has room for so many more bytes; if so they count as promised.
+  enum class Fit : std::uint8_t { surely, perhaps, not_at_all };
+  enum class Reserve : std::uint8_t { kept, half_used };  // what is not for files
+  Task<Result<Fit>> fit(std::uint64_t bytes, Reserve reserve);
+  Task<Status> take_space(std::uint64_t bytes);  // for who cannot wait: perhaps will do
+  // Both require: no lock is pinned.
+  Task<Status> wait_for_space(std::uint64_t bytes, Reserve reserve = Reserve::kept);
+  Task<Status> wait_for_space_in_reserve();  // for a block of a directory
+  Task<void> find_space();
+  Task<void> mind_freed_space();
   Task<bool> has_snapshots();
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
   Task<void> write_behind(InodeNumber inode, Pin exclusive);
@@ -224,7 +233,8 @@ class FileSystem : public Operations {
   // The barrier for an operation that a revoke may have to wait for, like hold_data().
   Task<Result<Pin>> hold_barrier(InodeNumber inode, Access access);
   Task<void> fetch(LockName name);
-  Task<Status> commit_all_dirty();
+  using Commit = Task<Status> (FileSystem::*)(InodeNumber);
+  Task<Status> commit_all_dirty(Commit commit = &FileSystem::commit_dirty);
   Task<Status> commit_dirty(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
   std::uint64_t dirty_data_max() const;
@@ -291,6 +301,10 @@ class FileSystem : public Operations {
   std::uint64_t next_handle_ = 1;
   std::set<InodeNumber> locked_files_;  // those on which somebody here has flock or fcntl locks
   std::uint64_t space_ = 0;  // bytes that may still be written before the disk is asked again
+  std::uint64_t space_under_way_ = 0;  // bytes promised to writes that have not ended
+  std::uint64_t bytes_minded_ = 0;     // Allocator::idle_bytes() at the last look
+  std::uint64_t space_searches_ = 0;   // calls of find_space() that have ended
+  bool finding_space_ = false;
   std::uint64_t segment_max_ = disk::segment_limit;
   TimePoint space_asked_{};
   Event clean_;  // dirty data were written back

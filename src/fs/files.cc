@@ -1,4 +1,5 @@
 // Operations on open files and attributes.
+#include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <linux/falloc.h>
 #include <sys/stat.h>
@@ -10,6 +11,7 @@
 #include "base/rare.h"
 #include "disk/lacking.h"
 #include "fs/data.h"
+#include "fs/data_steps.h"
 #include "fs/file_system.h"
 #include "fs/space.h"
 #include "fs/xattr_block.h"
@@ -47,7 +49,8 @@ bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
 Status FileSystem::check_lost(InodeNumber inode) const {
   const auto entry = core_.files.find(inode);
   if (entry != core_.files.end() && entry->second->lost) {
-    return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost data with its mount's lease"));
+    return fail(Errc::io, absl::StrCat("inode ", raw(inode),
+                                       " lost data: writing them failed, or the lease ended"));
   }
   return {};
 }
@@ -354,14 +357,18 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   // Under a revoke the disk is asked only if it may be full, and not while the lease runs out: the
   // kernel's pages stay until it answers.
   const bool under_revoke = access == Access::under_revoke;
-  if (under_revoke && data.size() <= space_) {
-    space_ -= data.size();
+  const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
+  if (under_revoke && pages <= space_) {
+    space_ -= pages;
   } else if (!under_revoke ||
              (kind != WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode)))) {
-    Task<Status> taking = under_revoke ? take_space(data.size()) : wait_for_space(data.size());
+    Task<Status> taking = under_revoke ? take_space(pages) : wait_for_space(pages);
     has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
   }
+  const std::uint64_t promised = has_space ? pages : 0;
+  space_under_way_ += promised;
+  const absl::Cleanup ended = [this, promised] { space_under_way_ -= promised; };
   if (access == Access::normal) {
     while (core_.dirty_bytes > dirty_data_max() && !is_lost_) {
       wake_.notify_all();

@@ -14,38 +14,101 @@ constexpr std::uint64_t space_shares = 16;
 
 // So long an operation that finds no space waits for files that are being freed.
 constexpr Duration reclaim_patience = 2s;
+// And so long for find_space(), which rests after a failure.
+constexpr Duration search_patience = 4s, search_pause = 100ms;
+
+std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
 
 }  // namespace
 
 // Asks the disk for its free space once a second, and in between counts what is promised, so that a
 // write is refused before it is acknowledged rather than lost after.
-Task<Status> FileSystem::take_space(std::uint64_t bytes) {
+Task<Result<FileSystem::Fit>> FileSystem::fit(std::uint64_t bytes, Reserve reserve) {
   const TimePoint now = core_.world.clock.now();
-  if (bytes > space_ || now - space_asked_ > 1s) {
-    space_asked_ = now;
-    auto usage = co_await core_.disk.usage();
-    if (!usage) co_return fail(std::move(usage).error());
-    const std::uint64_t promised = core_.dirty_bytes + space_reserve;
-    const std::uint64_t free = usage->available > promised ? usage->available - promised : 0;
-    space_ = bytes <= free ? std::max(bytes, free / space_shares) : free / space_shares;
-    segment_max_ = usage->segment_max;
+  if (bytes <= space_ && now - space_asked_ <= 1s) {
+    space_ -= bytes;
+    co_return Fit::surely;
   }
-  if (bytes > space_) co_return fail(Errc::no_space);
-  space_ -= bytes;
-  co_return Status();
+  space_asked_ = now;
+  CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
+  segment_max_ = usage.segment_max;
+  // Only the disk knows which changed blocks are new, and which pages around dirty bytes.
+  const std::uint64_t in_doubt =
+      (core_.cache.status().dirty + 2 * core_.dirty_runs) * format::block_size;
+  const std::uint64_t left = beyond(usage.available, core_.dirty_bytes + space_under_way_);
+  space_ = beyond(beyond(left, space_reserve + in_doubt), bytes) / space_shares;
+  const std::uint64_t free =
+      beyond(left, reserve == Reserve::kept ? space_reserve : space_reserve / 2);
+  if (bytes > free) co_return Fit::not_at_all;
+  co_return bytes <= beyond(free, in_doubt) ? Fit::surely : Fit::perhaps;
 }
 
-// The space of a file that was just removed is given back in the background: it is waited for.
-Task<Status> FileSystem::wait_for_space(std::uint64_t bytes) {
-  const TimePoint end = core_.world.clock.now() + reclaim_patience;
+Task<Status> FileSystem::take_space(std::uint64_t bytes) {
+  CO_TRY(const Fit fits, co_await fit(bytes, Reserve::kept));
+  co_return fits == Fit::not_at_all ? fail(Errc::no_space) : Status();
+}
+
+// The space of a file that was just removed is given back in the background, and doubts are ended
+// there: that is waited for.
+Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
+  std::optional<TimePoint> begun;  // to wait
   for (;;) {
-    const bool more_may_come =
-        orphans_.is_busy(reclaim_patience) && core_.world.clock.now() < end && !stopping_;
-    const Status taken = co_await take_space(bytes);
-    if (taken || taken.error().code != Errc::no_space || !more_may_come) co_return taken;
-    rarely<"fs: space is waited for that an orphan has">();
+    const bool was_freeing = orphans_.is_busy(reclaim_patience);
+    const std::uint64_t searches_before = space_searches_;
+    CO_TRY(const Fit fits, co_await fit(bytes, reserve));
+    if (fits == Fit::surely) co_return Status();
+    if (!begun) begun = core_.world.clock.now();
+    const Duration waited = core_.world.clock.now() - *begun;
+    if (stopping_ || waited > search_patience) co_return fail(Errc::no_space);
+    if (!finding_space_ && space_searches_ == searches_before) {
+      if (fits == Fit::perhaps || allocator_.may_give_back()) {
+        tasks_.spawn(find_space());
+      } else if (!was_freeing || waited >= reclaim_patience) {
+        co_return fail(Errc::no_space);
+      }
+    }
+    rarely<"fs: space is waited for">();
     co_await sleep_for(core_.world, 2ms);
   }
+}
+
+// Where inodes have taken all, and have been freed, names must not be refused for ever.
+Task<Status> FileSystem::wait_for_space_in_reserve() {
+  const bool is_needed = co_await has_snapshots();
+  if (is_needed) co_return fail(Errc::no_space);
+  co_return co_await wait_for_space(format::block_size, Reserve::half_used);
+}
+
+// Waits for no inode's lock: its revoke may wait for who waits for this.
+Task<void> FileSystem::find_space() {
+  finding_space_ = true;
+  Status done = co_await commit_all_dirty(&FileSystem::commit_one);
+  if (done) done = co_await core_.cache.checkpoint();
+  if (done && allocator_.may_give_back()) {
+    const bool are_needed = co_await has_snapshots();
+    if (are_needed) {
+      allocator_.give_back_later();
+    } else {
+      done = co_await allocator_.give_back(&stopping_);
+    }
+  }
+  // What has failed is met again by those whose work it is.
+  if (!done) co_await sleep_for(core_.world, search_pause);
+  finding_space_ = false;
+  ++space_searches_;
+}
+
+// Free small blocks keep their space, where the next file is written faster, until it matters.
+Task<void> FileSystem::mind_freed_space() {
+  const std::uint64_t idle = allocator_.idle_bytes();
+  if (finding_space_ || idle <= std::exchange(bytes_minded_, idle)) co_return;
+  const auto usage = co_await core_.disk.usage();
+  if (!usage || finding_space_ || stopping_) co_return;
+  const std::uint64_t little =
+      options_.gives_back_at_once ? 0 : beyond(usage->available, space_reserve) / space_shares;
+  if (idle <= little) co_return;
+  bytes_minded_ = 0;
+  co_await find_space();
 }
 
 Task<Result<FileSystemStatistics>> FileSystem::statfs() {
@@ -54,8 +117,7 @@ Task<Result<FileSystemStatistics>> FileSystem::statfs() {
   FileSystemStatistics statistics;
   statistics.block_size = format::block_size;
   statistics.blocks_total = usage->total / format::block_size;
-  const std::uint64_t promised = core_.dirty_bytes + space_reserve;
-  const std::uint64_t available = usage->available > promised ? usage->available - promised : 0;
+  const std::uint64_t available = beyond(usage->available, core_.dirty_bytes + space_reserve);
   statistics.blocks_free = available / format::block_size;
   // There is no limit to inodes but the space, so none are told, as by Btrfs.
   co_return statistics;

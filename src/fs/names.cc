@@ -233,8 +233,14 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
 Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::string name,
                                                    NewInode kind) {
   if (kind.has_name) CO_TRY_STATUS(check_name(name));
-  CO_TRY_STATUS(co_await wait_for_space(2 * format::block_size));
-  for (;;) {
+  // On a full disk an inode will do that was used before.
+  const Status has_space = co_await wait_for_space(2 * format::block_size);
+  if (!has_space) {
+    if (has_space.error().code != Errc::no_space || !kind.has_name)
+      co_return fail(has_space.error());
+    CO_TRY_STATUS(co_await wait_for_space_in_reserve());
+  }
+  for (bool has_begun_again = false;;) {
     auto reservation = co_await begin_change();
     if (!reservation) co_return fail(std::move(reservation).error());
     auto directory_pin = co_await core_.clerk.acquire(inode_lock(parent), Mode::exclusive);
@@ -267,6 +273,14 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
       directory_pin->drop();
       co_await allocator_.refill();
       continue;
+    }
+    if (!has_space) {
+      CO_TRY(const bool has_place, co_await allocator_.has_place(fresh->number));
+      if (!has_place) {
+        if (std::exchange(has_begun_again, true)) co_return fail(Errc::no_space);
+        allocator_.begin_again();
+        continue;
+      }
     }
     const BlockRef block =
         core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
@@ -398,7 +412,7 @@ Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
                                                    std::string name) {
   CO_TRY_STATUS(check_name(name));
-  CO_TRY_STATUS(co_await take_space(format::block_size));
+  CO_TRY_STATUS(co_await wait_for_space(format::block_size));
   auto reservation = co_await begin_change();
   if (!reservation) co_return fail(std::move(reservation).error());
   if (inode == parent) co_return fail(Errc::not_permitted);

@@ -39,7 +39,11 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
   }
   CO_TRY_STATUS(check_movable(name));
   CO_TRY_STATUS(check_movable(new_name));
-  CO_TRY_STATUS(co_await take_space(format::block_size));
+  Status has_space = co_await wait_for_space(format::block_size);
+  if (!has_space && has_space.error().code == Errc::no_space) {
+    has_space = co_await wait_for_space_in_reserve();
+  }
+  CO_TRY_STATUS(has_space);
   RenameRequest request;
   request.parent = parent;
   request.new_parent = new_parent;

@@ -89,6 +89,7 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
 
 Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
   CO_TRY_STATUS(check_lost(inode));
+  const Status has_space = co_await wait_for_space(format::block_size);  // if a block is needed
   CO_TRY(Change reservation, co_await begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY(const BlockRef block, co_await load_named(inode));
@@ -98,7 +99,7 @@ Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
   if (!format::fits(all.xattrs)) co_return fail(Errc::no_space);
   std::optional<PinnedPiece> piece;
   if (!all.block && !all.xattrs.empty()) {
-    CO_TRY_STATUS(co_await take_space(format::block_size));
+    CO_TRY_STATUS(has_space);
     Needs needs;
     needs.directory_blocks = 1;
     CO_TRY(piece, co_await allocator_.pin(needs));

@@ -136,6 +136,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   fs::FileSystemOptions fs_options;
   fs_options.dirty_data_max = std::max<std::uint64_t>(options.cache_size / 4, 4u << 20);
   fs_options.write_back_interval = options.write_back_interval;
+  fs_options.gives_back_at_once = options.gives_back_at_once;
   fs_options.disk_is_remote = disk.is_remote();
   fs_options.generation_told = [this](fs::InodeNumber inode) {
     return kernel.generation_told(inode);

@@ -681,6 +681,33 @@ class Errors(harness.Case):
             os.unlink(mount / "again")
         mount.umount()
 
+    def test_many_little_things_leave_the_reserve_and_their_space(self):
+        disk = self.small_disk("ext4")
+        run(PLUMERIA, "mkfs", disk / "store", "--log-size", "8M")
+        mount = self.world.mount(disk / "store", "m")
+
+        def fill_and_empty(make):
+            count = 0
+            with self.assertRaisesRegex(OSError, "No space"):
+                while True:
+                    make(count)
+                    count += 1
+            run("sync", mount.path)
+            self.assertGreater(shutil.disk_usage(disk).free, 14 << 20)
+            run("find", mount.path, "-mindepth", "1", "-delete")
+            return count
+
+        with open(mount / "scattered", "wb", buffering=0) as file:
+            fill_and_empty(lambda i: os.pwrite(file.fileno(), b"x" * 100, i * 8100))
+            os.fsync(file.fileno())
+        fill_and_empty(lambda i: (mount / str(i)).write_bytes(b"x" * 40_000))
+        self.eventually(lambda: shutil.disk_usage(mount.path).free > 40 << 20, 30, "df tells of it")
+        # Inodes keep their space, for others.
+        count = fill_and_empty(lambda i: os.mknod(mount / str(i)))
+        self.assertGreater(fill_and_empty(lambda i: os.mknod(mount / str(i))), count * 0.9)
+        mount.umount()
+        self.world.fsck(disk / "store")
+
     def test_space_that_a_file_has_or_had_is_not_needed_again(self):
         disk, most = self.small_disk("ext4"), 35 << 20
         run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")
