@@ -243,11 +243,18 @@ Task<Status> Kernel::write_through(InodeNumber number, std::uint64_t offset, Byt
   const bool append = flags.append;
   Inode& inode = inode_at(number);
   const SharedBytes bytes(std::move(data));
+  const auto is_touched = [&](std::uint64_t page) {
+    return page >= offset / page_size && page * page_size < offset + bytes.size();
+  };
   std::uint64_t drops_before = 0;
   for (;;) {
     if (!append) copy_into_pages(inode, offset, bytes.view(), PagesMissing::made);
     drops_before = inode.pages_dropped;
     co_await request_time();
+    // It does not overtake a mapping's page that is on its way (fuse_send_write_pages() in Linux).
+    while (!append && std::ranges::any_of(inode.writing, is_touched)) {
+      co_await inode.answered.next();
+    }
     std::shared_ptr<Kept> kept;
     const fs::Access access = co_await turn(number, RequestKind::write, &kept);
     trace("sends WRITE", number, offset);
