@@ -327,7 +327,11 @@ Task<bool> Kernel::drop_everything(TimePoint deadline) {
     ++inode->names_dropped;
     inode->attributes.reset();
     inode->size_valid = false;
-    if (inode->drops > 0) continue;  // Its own revoke does it.
+    if (inode->drops > 0) {  // Its own revoke does the rest, unless a request waits for the disk.
+      std::erase_if(inode->pages, [](const auto& page) { return !page.second.dirty; });
+      ++inode->pages_dropped;
+      continue;
+    }
     ++*left;
     tasks_.spawn(forget_pages(number, left));
   }

@@ -304,7 +304,7 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   std::vector<fs::InodeNumber> all = lookups_.all();
   all.push_back(fs::root_inode);
   std::sort(all.begin(), all.end());
-  std::vector<Bytes> plain;
+  std::vector<Bytes> plain, around_requests;
   auto waiting = std::make_shared<Watch>(executor_);
   auto left = std::make_shared<std::size_t>(1);
   struct Run {
@@ -321,7 +321,13 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     tasks_.spawn(Run::one(std::move(task), left, waiting));
   };
   for (const fs::InodeNumber inode : all) {
-    const PageGate* pages = gate(inode);
+    PageGate* pages = gate(inode);
+    // A request that waits for a disk which does not answer holds up the drop of its file.
+    if (pages != nullptr && (pages->reading() || pages->dropping())) {
+      for (const Range range : pages->invalidate_around_requests()) {
+        around_requests.push_back(forget_range(inode, range));
+      }
+    }
     // Its own revoke does it. One that has begun and waits for a pin may wait for longer than the
     // lease lasts.
     if (pages != nullptr && pages->dropping()) continue;
@@ -333,6 +339,8 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     if (plain.size() == batch_size) run(drop_batch(std::exchange(plain, {})));
   }
   if (!plain.empty()) run(drop_batch(std::move(plain)));
+  // By one thread, which a READ that comes meanwhile may keep for long.
+  if (!around_requests.empty()) run(drop_batch(std::move(around_requests)));
   if (--*left == 0) co_return true;
   const TimerId timer = executor_.at(deadline, [waiting] {
     waiting->done = true;

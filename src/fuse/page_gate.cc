@@ -83,6 +83,7 @@ bool PageGate::keeps_back() const {
 PageGate::Verdict PageGate::arrives(const DataRequest& request) {
   ++under_way_;
   if (request.kind != DataKind::attributes) ++data_under_way_;
+  if (request.kind == DataKind::read) reads_.push_back(request);
   const auto is_it = [&](const DataRequest& r) { return r.unique == request.unique; };
   if (request.kind == DataKind::write && std::none_of(writes_.begin(), writes_.end(), is_it)) {
     writes_.push_back(request);
@@ -109,6 +110,7 @@ void PageGate::leaves(const DataRequest& request) {
   if (request.kind == DataKind::attributes) return;
   CHECK(data_under_way_ > 0);
   --data_under_way_;
+  std::erase_if(reads_, [&](const DataRequest& read) { return read.unique == request.unique; });
 }
 
 // The kernel numbers requests in the order in which it makes them.
@@ -212,6 +214,16 @@ void PageGate::end_drop() {
   }
   dropping_everything_ = false;
   touched_.clear();
+}
+
+std::vector<Range> PageGate::invalidate_around_requests() {
+  disturbed_ = true;
+  RangeSet pages;
+  pages.add(Range());
+  for (const auto* requests : {&reads_, &writes_}) {
+    for (const DataRequest& request : *requests) pages.remove(pages_touched(request.range));
+  }
+  return pages.ranges();
 }
 
 std::vector<std::uint64_t> PageGate::release() {

@@ -119,6 +119,9 @@ class PageGate {
   // What is to be invalidated again, because requests were answered since the last call.
   std::vector<Range> next_round();
   void end_drop();
+  // For when READs may never be answered, and so would stop an invalidation: all pages but those
+  // that requests have locked.
+  std::vector<Range> invalidate_around_requests();
   // Everything that is still kept: it starts over.
   std::vector<std::uint64_t> release();
 
@@ -149,6 +152,7 @@ class PageGate {
   bool was_read_late() const { return read_late_; }
   // A write(2) has put bytes into pages, and they are not ordered yet.
   bool writing() const { return !writes_.empty(); }
+  bool reading() const { return !reads_.empty(); }
   bool dropping() const { return drops_ > 0; }
   // Whether READs may be answered under a lock that is given up now.
   bool may_read() const { return drops_ > 0 && may_read_; }
@@ -167,6 +171,7 @@ class PageGate {
 
   std::vector<DataRequest> kept_;
   std::vector<DataRequest> writes_;  // arrived and not yet done
+  std::vector<DataRequest> reads_;   // arrived and not yet replied
   RangeSet cached_;                  // what READs and WRITEs may have left in the page cache
   RangeSet touched_;                 // by answers since the current drop began
   std::uint32_t holds_ = 0;

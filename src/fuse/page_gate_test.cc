@@ -27,6 +27,18 @@ TEST(RangeTest, TouchedAndCoveredPages) {
   EXPECT_EQ(pages_covered({0, 8191}), (Range{0, 4096}));
 }
 
+TEST(PageGateTest, PagesThatRequestsHaveLockedCanBeLeftOut) {
+  PageGate gate;
+  const DataRequest read = request(1, DataKind::read, 4096, 8192);
+  gate.arrives(read);
+  gate.arrives(request(2, DataKind::write, 20'000, 20'010));
+  EXPECT_THAT(gate.invalidate_around_requests(),
+              ElementsAre(Range{0, 4096}, Range{8192, 16384}, Range{20480, Range::no_end}));
+  EXPECT_TRUE(gate.reading());
+  gate.replying(read);
+  EXPECT_FALSE(gate.reading());
+}
+
 TEST(RangeSetTest, JoinsWhatTouches) {
   RangeSet set;
   set.add({0, 10});

@@ -434,6 +434,29 @@ class Lease(harness.Case):
         self.late_changes()
         self.finish()
 
+    def test_a_read_that_waits_for_the_server_does_not_keep_other_pages(self):
+        server, a, b = self.world.served_pair("--lease", LEASE)
+        content = os.urandom(64 * PAGE)
+        write_synced(b / "f", content)
+        waiter, reader = self.hands(), self.hands()
+        fds = {hands: hands.do(os.open, a / "f", os.O_RDONLY) for hands in (waiter, reader)}
+        for hands, fd in fds.items():
+            hands.do(os.posix_fadvise, fd, 0, 0, os.POSIX_FADV_RANDOM)
+        reader.do(os.pread, fds[reader], PAGE, 40 * PAGE)
+        server.signal(signal.SIGSTOP)
+        try:
+            waiter.begin(os.pread, fds[waiter], PAGE, 20 * PAGE)
+
+            def waits():
+                reader.begin(os.pread, fds[reader], PAGE, 40 * PAGE)
+                return not (reader.is_done(1) and reader.result())
+
+            self.eventually(waits, PATIENCE, "the page that was cached is asked for")
+        finally:
+            server.signal(signal.SIGCONT)
+        self.assertEqual(waiter.result(), content[20 * PAGE:21 * PAGE])
+        self.assertEqual(reader.result(), content[40 * PAGE:41 * PAGE])
+
     def test_a_server_away_for_longer_than_a_lease(self):
         """Frozen, stopped, or killed and started again."""
         for way in ("frozen", "stopped", "killed"):
