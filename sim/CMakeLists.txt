@@ -1,7 +1,7 @@
 # The simulated world alone (time, disk, network): what the unit tests of the layers run on.
 add_layer(sim
-  SOURCES disk.cc history.cc network.cc shared_state.cc tree_history.cc which_run.cc
-    whole_history.cc world.cc
+  SOURCES disk.cc disk_handle.cc disk_image.cc history.cc network.cc shared_state.cc tree_history.cc
+    which_run.cc whole_history.cc world.cc
   LINKS base disk format lock net absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_commit(sim)
 add_unit_tests(sim SOURCES contract_test.cc disk_test.cc history_test.cc network_test.cc tell_run.cc

@@ -14,7 +14,6 @@
 // Threads    One, like all of sim.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -28,12 +27,11 @@
 #include <vector>
 
 #include "disk/disk.h"
+#include "sim/disk_image.h"
 #include "sim/world.h"
 
 namespace plumeria::sim {
 
-using disk::Address;
-using disk::Segment;
 using lock::LeaseNumber;
 
 struct DiskOptions {
@@ -121,15 +119,11 @@ class SimDisk {
   std::uint64_t unflushed() const { return pending_.size(); }
 
  private:
-  static constexpr std::uint64_t block_size = 4096;
-  // Copies of an image share a block until one of them changes it.
-  using Block = std::shared_ptr<std::array<std::byte, block_size>>;
-  using Blocks = std::map<std::uint64_t, Block>;  // by block number; absent: zeros
-  using Image = std::map<Segment, Blocks>;
+  static constexpr std::uint64_t block_size = DiskImage::block_size;
 
   struct KeptSnapshot {
     disk::Snapshot about;
-    Image image;
+    DiskImage image;
     std::map<std::string, disk::Register, std::less<>> registers;
   };
 
@@ -160,9 +154,9 @@ class SimDisk {
   Duration latency(DiskOperation kind);
 
   // Steps of changes: the first returns why the change is refused, if it is.
-  std::optional<Error> admission(std::uint64_t operation, LeaseNumber lease, Address at,
-                                 std::uint64_t length, bool takes_space);
-  std::optional<Error> error_by_plan_or_chance(DiskOperation kind);
+  Status admission(std::uint64_t operation, LeaseNumber lease, Address at, std::uint64_t length,
+                   bool takes_space);
+  Status by_plan_or_chance(DiskOperation kind);
   // Applies a change, or cuts the power at it: then it may or may not have been applied.
   void apply_change(LeaseNumber lease, std::optional<Address> at,
                     const std::function<void()>& apply);
@@ -171,19 +165,13 @@ class SimDisk {
   void apply_pending(Pending change);
   void make_durable(std::uint64_t last, const std::vector<Segment>& segments);  // none: all
   void settle_all_pending();
+  void settle_whole(const Pending& change);
   void settle_torn(const Pending& change);
   void recount_blocks();
 
   void write_current(Address at, ByteView data);
   void discard_current(Address at, std::uint64_t length);
-  static std::byte* own(Block& block);
-  static void write_to(Image& image, Address at, ByteView data);
-  static void clear_in(Image& image, Address at, std::uint64_t length);
-  static void read_from(const Image& image, Address at, MutableByteView into);
-  static std::optional<disk::Extent> extent_in(const Image& image, Segment segment,
-                                               std::uint64_t from);
-  static std::vector<Segment> segments_in(const Image& image, Segment first, std::size_t limit);
-  std::uint64_t blocks_taken(Segment segment) const;  // written or preallocated
+  std::uint64_t only_preallocated(Segment segment) const;  // blocks
   bool has_block(Segment segment, std::uint64_t block) const;
   std::uint64_t blocks_missing(Address at, std::uint64_t length) const;
 
@@ -191,8 +179,8 @@ class SimDisk {
   DiskOptions options_;
   const std::string name_;
   RandomStream random_;
-  Image current_;                             // with all pending changes
-  Image durable_;                             // without them
+  DiskImage current_;                         // with all pending changes
+  DiskImage durable_;                         // without them
   std::map<std::uint64_t, Pending> pending_;  // by number of the change
   std::uint64_t last_pending_ = 0;
   std::map<Segment, std::set<std::uint64_t>> preallocated_;  // blocks, also those written since

@@ -1,0 +1,52 @@
+// What a simulated disk holds at one moment: sparse segments of blocks. A value; copies share a
+// block until one of them changes it, so snapshots and trial power cuts are cheap.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "disk/disk.h"
+
+namespace plumeria::sim {
+
+using disk::Address;
+using disk::Segment;
+
+// The end of a range that may reach to the end of its segment.
+inline std::uint64_t end_of_range(std::uint64_t offset, std::uint64_t length) {
+  return length > ~0ull - offset ? ~0ull : offset + length;
+}
+
+class DiskImage {
+ public:
+  static constexpr std::uint64_t block_size = 4096;  // bytes
+
+  Bytes read(Address from, std::uint64_t length) const;  // Zeros where nothing was written.
+  void write(Address to, ByteView data);
+  void clear(Address from, std::uint64_t length);  // Whole blocks go, parts become zeros.
+
+  // As those of disk::VirtualDisk.
+  std::optional<disk::Extent> next_extent(Segment segment, std::uint64_t from) const;
+  std::vector<Segment> list_segments(Segment first, std::size_t limit) const;
+
+  // Numbers of the blocks that hold any of these bytes, ascending.
+  std::vector<std::uint64_t> blocks(Address from, std::uint64_t length) const;
+  bool has_block(Segment segment, std::uint64_t number) const;
+  std::uint64_t block_count(Segment segment) const;
+  std::uint64_t block_count() const;
+
+ private:
+  using Block = std::shared_ptr<std::array<std::byte, block_size>>;
+  using Blocks = std::map<std::uint64_t, Block>;  // by number
+
+  static std::byte* own(Block& block);
+  const Blocks& blocks_of(Segment segment) const;
+
+  std::map<Segment, Blocks> segments_;  // none is empty
+};
+
+}  // namespace plumeria::sim
