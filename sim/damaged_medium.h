@@ -69,6 +69,7 @@ inline Task<Status> make_tree(Kernel* kernel) {
   for (const char* path : {"inline", "plain", "large"}) {
     CO_TRY_STATUS(co_await kernel->setxattr(path, "user.x", content(700, 7), 0));
   }
+  CO_TRY_STATUS(co_await kernel->setxattr("large", "user.x", content(9000, 7), 0));
   co_return co_await make_orphan(kernel);
 }
 

@@ -117,6 +117,18 @@ Task<Status> set_xattr(Kernel* kernel) {
   CO_TRY_STATUS(co_await kernel->setxattr("a/small", "user.x", filled(3000, 5), 0));
   co_return co_await kernel->sync();
 }
+Task<Status> set_long_xattr(Kernel* kernel) {
+  CO_TRY_STATUS(co_await kernel->setxattr("b/described", "user.a", filled(40'000, 5), 0));
+  co_return co_await kernel->sync();
+}
+Task<Status> make_tree_with_long_xattr(Kernel* kernel) {
+  CO_TRY_STATUS(co_await make_tree(kernel));
+  co_return co_await set_long_xattr(kernel);
+}
+Task<Status> remove_long_xattr(Kernel* kernel) {
+  CO_TRY_STATUS(co_await kernel->removexattr("b/described", "user.a"));
+  co_return co_await kernel->sync();
+}
 Task<Status> remove_file_with_xattr(Kernel* kernel) {
   CO_TRY_STATUS(co_await kernel->unlink("b/described"));
   co_return co_await kernel->sync();
@@ -339,6 +351,9 @@ INSTANTIATE_TEST_SUITE_P(
                     Case{"PunchSmall", punch_small_file}, Case{"PunchLarge", punch_large_file},
                     Case{"Reserve", reserve_space}, Case{"Exchange", exchange},
                     Case{"SetXattr", set_xattr}, Case{"RemoveWithXattr", remove_file_with_xattr},
+                    Case{"SetLongXattr", set_long_xattr, make_tree, format::directory_block(11)},
+                    Case{"RemoveLongXattr", remove_long_xattr, make_tree_with_long_xattr},
+                    Case{"RemoveWithLongXattr", remove_file_with_xattr, make_tree_with_long_xattr},
                     Case{"LongLink", make_long_link},
                     Case{"DirectoryOutgrowsInode", add_long_name,
                          make_full_directory<names_in_inode>, format::directory_block(1)},

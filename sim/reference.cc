@@ -460,7 +460,7 @@ Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, 
     mode = (mode & ~0777u) | fs::mode_of(list);
     if (fs::is_minimal(list)) after.erase(name);
   }
-  if (!format::fits(after)) co_return fail(Errc::no_space);
+  if (format::blocks_for(after) > format::xattr_blocks_max) co_return fail(Errc::no_space);
   node->xattrs = std::move(after);
   node->attributes.mode = mode;
   co_return Status();

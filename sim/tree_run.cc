@@ -11,6 +11,7 @@
 #include "base/checksum.h"
 #include "base/number.h"
 #include "base/rare.h"
+#include "format/xattrs.h"
 #include "fs/acl.h"
 #include "sim/posix.h"
 #include "sim/reference.h"
@@ -425,7 +426,8 @@ class TreeRun {
       case Do::remove_xattr:
         call.other = one_of<std::string_view>(
             {"user.x", "trusted.x", "security.x", fs::access_acl_name, fs::default_acl_name});
-        call.size = std::min<std::uint64_t>(call.size, 3000);
+        call.size = random_.chance(1, 3) ? below(format::xattr_value_max + 1)
+                                         : std::min<std::uint64_t>(call.size, 3000);
         call.value =
             call.other.starts_with("system.") ? random_list() : pattern(call.number, call.size);
         call.flags = below(3);

@@ -169,9 +169,12 @@ class Checker {
       for (std::size_t i = at; i < at + count; ++i) {
         ids.push_back(format::directory_block(owners[i]->xattr_block));
       }
-      CO_TRY(const auto blocks, co_await reader_->blocks(ids));
+      CO_TRY(auto blocks, co_await reader_->blocks(ids));
       for (std::size_t i = 0; i < count; ++i) {
-        check_xattrs(*owners[at + i], ids[i], blocks[i]);
+        const InodeInfo& inode = *owners[at + i];
+        CO_TRY(const StoreReader::XattrsRead read,
+               co_await reader_->xattrs(inode.number, inode.xattr_block, std::move(blocks[i])));
+        check_xattrs(inode, read);
       }
     }
     co_return Status{};
@@ -181,18 +184,15 @@ class Checker {
     return absl::StrCat("inode ", inode, " lacks the end of a symlink's target");
   }
 
-  void check_xattrs(const InodeInfo& inode, BlockId id, ByteView block) {
-    if (!census_.use_directory_block(id.number, inode.number)) return;
-    Status status = format::verify(block, id);
-    if (status) {
-      Result<format::Xattrs> xattrs = format::decode_xattrs(block, id, inode.number);
-      if (!xattrs) {
-        status = fail(std::move(xattrs).error());
-      } else if (format::target_end_of(*xattrs).size() != inode.target_end) {
-        findings_.problem(without_target_end(inode.number));
-      }
+  void check_xattrs(const InodeInfo& inode, const StoreReader::XattrsRead& read) {
+    for (const std::uint64_t block : read.blocks) {
+      if (!census_.use_directory_block(block, inode.number)) return;
     }
-    if (!status) findings_.problem(status.error().message());
+    if (!read.xattrs) {
+      findings_.problem(read.xattrs.error().message());
+    } else if (format::target_end_of(*read.xattrs).size() != inode.target_end) {
+      findings_.problem(without_target_end(inode.number));
+    }
   }
 
   Task<Status> walk_directories() {

@@ -262,28 +262,24 @@ void Inventory::see_orphan_list(BlockId id, ByteView block, std::uint32_t slot) 
 Task<Status> Inventory::look_at_xattrs() {
   for (const auto& [inode, number] : xattr_blocks_) {
     const BlockId id = format::directory_block(number);
-    Status status = fail(Errc::corrupt, absl::StrCat(to_string(id), " (cannot be)"));
+    StoreReader::XattrsRead read;
+    read.xattrs = fail(Errc::corrupt, absl::StrCat(to_string(id), " (cannot be)"));
     if (format::piece_of(Unit::directory_block, number) < format::piece_limit) {
       std::vector<BlockId> ids{id};
-      CO_TRY(const std::vector<Bytes> blocks, co_await reader_.blocks(std::move(ids)));
-      status = format::verify(blocks.front(), id);
-      if (status) {
-        const auto xattrs = format::decode_xattrs(blocks.front(), id, inode);
-        if (!xattrs) {
-          status = fail(xattrs.error());
-        } else if (const auto end = target_ends_.find(inode);
-                   end != target_ends_.end() &&
-                   end->second == format::target_end_of(*xattrs).size()) {
-          target_ends_.erase(end);
-        }
-      }
+      CO_TRY(std::vector<Bytes> blocks, co_await reader_.blocks(std::move(ids)));
+      CO_TRY(read, co_await reader_.xattrs(inode, number, std::move(blocks.front())));
     }
-    if (status) {
-      use_directory_block(number);
+    if (read.xattrs) {
+      const auto end = target_ends_.find(inode);
+      if (end != target_ends_.end() && end->second == format::target_end_of(*read.xattrs).size()) {
+        target_ends_.erase(end);
+      }
+      for (const std::uint64_t block : read.blocks) use_directory_block(block);
+      if (read.blocks.size() > 1) xattr_chains_.emplace(number, std::move(read.blocks));
       continue;
     }
     account_.lost(
-        absl::StrCat("extended attributes of inode ", inode, ", ", status.error().what,
+        absl::StrCat("extended attributes of inode ", inode, ", ", read.xattrs.error().what,
                      "; its group has no permissions now, lest an access list is missed"));
     changes_[inode].xattrs_go = true;
   }
@@ -295,6 +291,12 @@ Task<Status> Inventory::look_at_xattrs() {
   }
   target_ends_.clear();
   co_return Status{};
+}
+
+std::span<const std::uint64_t> Inventory::xattr_chain(std::uint64_t first) const {
+  const auto found = xattr_chains_.find(first);
+  if (found == xattr_chains_.end()) return {};
+  return found->second;
 }
 
 // ---- Writing ----
@@ -318,6 +320,7 @@ Task<Status> Inventory::write_back(BlockWriter& writer) {
     if (change.segment_goes) editor.data_segment(0);
     if (change.xattrs_go) {
       editor.xattr_block(0);
+      editor.more_xattr_blocks(0);
       // With an access list these bits are its mask; without one they are the group's.
       editor.mode(inode.mode() & ~0070u);
       find(number)->mode = inode.mode();

@@ -79,6 +79,8 @@ class Inventory {
 
   // Leaves that say they are a part of this directory and are marked as used.
   std::vector<std::uint64_t> leaves_of(std::uint64_t directory) const;
+  // All blocks of extended attributes that begin in `first`, if they are whole and more than one.
+  std::span<const std::uint64_t> xattr_chain(std::uint64_t first) const;
 
   // What stands in the orphan lists that are whole.
   const absl::flat_hash_set<std::uint64_t>& orphan_inodes() const { return orphan_inodes_; }
@@ -132,6 +134,7 @@ class Inventory {
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> xattr_blocks_;  // inode, block
+  std::map<std::uint64_t, std::vector<std::uint64_t>> xattr_chains_;   // by their first block
   std::map<std::uint64_t, std::uint64_t> target_ends_;  // symlink, bytes that are not in the inode
   absl::flat_hash_set<std::uint64_t> used_directory_blocks_;
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;

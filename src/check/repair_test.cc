@@ -420,17 +420,51 @@ TEST_F(RepairTest, OfTwoUsersOfASmallBlockTheOneThatWasChangedLastKeepsIt) {
 // Block 5 has an attribute of inode 2.
 class XattrRepairTest : public RepairTest {
  protected:
-  static constexpr BlockId xattrs = format::directory_block(5);
+  static constexpr BlockId xattrs = format::directory_block(5), more = format::directory_block(6);
 
   XattrRepairTest() {
     edit(xattrs, [](MutableByteView block) {
       format::format_block(block, format::BlockType::xattrs, file, 1);
-      format::encode_xattrs(block, {{"user.x", Bytes(10)}});
+      format::set_xattr_part(block, format::encode_xattrs({{"user.x", Bytes(10)}}));
     });
     edit_inode(file, [](InodeEditor& inode) { inode.xattr_block(xattrs.number); });
     edit_piece([](auto& piece) { piece.set_used(Unit::directory_block, xattrs.number, true); });
   }
+  // They go on in block 6, which the piece does not know of.
+  void lengthen() {
+    const Bytes row = format::encode_xattrs({{"user.x", Bytes(5000)}});
+    edit(xattrs, [&row](MutableByteView block) {
+      format::set_xattr_part(block, ByteView(row).first(format::xattr_part_max));
+      format::set_next_xattr_block(block, more.number);
+    });
+    edit(more, [&row](MutableByteView block) {
+      format::format_block(block, format::BlockType::xattrs, file, 1);
+      format::set_xattr_part(block, ByteView(row).subspan(format::xattr_part_max));
+    });
+  }
 };
+
+TEST_F(XattrRepairTest, KeepAllTheirBlocks) {
+  lengthen();
+  EXPECT_THAT(problems(), Contains(HasSubstr("directory block 6")));
+  repair_all();
+  EXPECT_THAT(lines, testing::ElementsAre(HasSubstr("1 directory blocks are in use")));
+}
+
+TEST_F(XattrRepairTest, GoIfAnyOfTheirBlocksIsDamaged) {
+  lengthen();
+  fill_with_noise(more);
+  repair_all();
+  EXPECT_THAT(lines,
+              Contains(HasSubstr("lost: extended attributes of inode 2, directory block 6")));
+}
+
+TEST_F(XattrRepairTest, ThatLeadInACircleGo) {
+  lengthen();
+  edit(more, [](MutableByteView block) { format::set_next_xattr_block(block, xattrs.number); });
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("extended attributes without end")));
+}
 
 TEST_F(XattrRepairTest, StayWhereTheyAre) {
   repair_all();

@@ -76,7 +76,12 @@ Task<Status> SpaceRepair::repair_pieces(
     const absl::flat_hash_set<std::uint64_t>& directory_blocks) {
   auto inode = [this](BlockId id, ByteView block) {
     parts_.show_progress("inodes counted", id.number);
-    if (format::verify(block, id)) count_.see_inode(id, block);
+    if (!format::verify(block, id)) return;
+    count_.see_inode(id, block);
+    const std::uint64_t first = format::InodeView(block).xattr_block();
+    for (const std::uint64_t part : parts_.inventory.xattr_chain(first)) {
+      count_.use_directory_block(part);
+    }
   };
   CO_TRY_STATUS(co_await parts_.reader.each_block(format::inode_segment, std::move(inode)));
   for (const std::uint64_t block : directory_blocks) count_.use_directory_block(block);

@@ -115,4 +115,24 @@ Task<Result<std::vector<std::uint64_t>>> StoreReader::segments(std::uint64_t fir
   co_return std::vector<std::uint64_t>(found.begin(), found.end());
 }
 
+Task<Result<StoreReader::XattrsRead>> StoreReader::xattrs(std::uint64_t inode, std::uint64_t number,
+                                                          Bytes first) {
+  format::XattrChain chain(inode, number);
+  XattrsRead read;
+  Bytes bytes = std::move(first);
+  while (const std::optional<BlockId> id = chain.next()) {
+    if (!read.blocks.empty()) {
+      CO_TRY(bytes, co_await block(*id));
+    }
+    read.blocks.push_back(id->number);
+    Status good = format::verify(bytes, *id);
+    if (good) good = chain.add(bytes);
+    if (good) continue;
+    read.xattrs = fail(std::move(good).error());
+    co_return read;
+  }
+  read.xattrs = std::move(chain.xattrs());
+  co_return read;
+}
+
 }  // namespace plumeria::check

@@ -1,7 +1,7 @@
 // Reads metadata blocks as they are after a replay of all logs, which nobody has done yet.
 //
 // Threads: the executor's. Ownership: borrows the disk. Errors: those of the disk; blocks are not
-// verified here.
+// verified here, unless one leads to the next.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -19,6 +19,7 @@
 #include "disk/disk.h"
 #include "format/block.h"
 #include "format/geometry.h"
+#include "format/xattrs.h"
 
 namespace plumeria::check {
 
@@ -45,6 +46,13 @@ class StoreReader {
   Task<Status> each_block(std::uint64_t segment, Visitor visit);
   // All segments in [first, end) that hold something, ascending.
   Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
+
+  struct XattrsRead {
+    std::vector<std::uint64_t> blocks;  // numbers, as far as they were read
+    Result<format::Xattrs> xattrs;      // Errc::corrupt names the block
+  };
+  // The extended attributes of an inode, whose `first` block the caller has read.
+  Task<Result<XattrsRead>> xattrs(std::uint64_t inode, std::uint64_t number, Bytes first);
 
  private:
   // Block numbers [first, end).

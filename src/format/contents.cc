@@ -15,11 +15,7 @@ Status check_contents(ByteView block, BlockId id) {
     case piece_segment:
       return check_piece(block, id.number);
     case directory_segment:
-      if (type_of(block) == BlockType::xattrs) {
-        Result<Xattrs> xattrs = decode_xattrs(block, id, owner_of(block));
-        if (!xattrs) return fail(std::move(xattrs).error());
-        return {};
-      }
+      if (type_of(block) == BlockType::xattrs) return check_xattr_block(block, id, owner_of(block));
       return check_directory_block(block, id, owner_of(block));
     default:
       break;

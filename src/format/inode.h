@@ -7,7 +7,7 @@
 //  56  u32 rdev     60  u32 left_out      bytes at the block's end that the store does not keep
 //  64  u64 size                bytes
 //  72  i64 atime    80  i64 mtime    88  i64 ctime    96  i64 btime      ns since 1970-01-01 UTC
-// 104  u64 xattr_block         directory block with the extended attributes; 0: none
+// 104  u64 xattr_block         first directory block with extended attributes; 0: none
 // 112  u64 data_segment        0: none
 // 120  u64 parent              of a directory
 // 128  u64 directory_root      block number; 0: the entries are in the inline area
@@ -17,7 +17,8 @@
 // 144  u64 directory_entries   without "." and ".."
 // 152  u64 segment_bytes       space of the data segment at the last commit; for st_blocks alone
 // 160  u64 small[16]           small block of each of the first 16 pages; 0: none
-// 288  reserved to 320
+// 288  u32 more_xattr_blocks   behind the first; for st_blocks alone
+// 292  reserved to 320
 // 320  inline area, up to the inode's size
 //
 // A page (4 KiB) of a regular file is in the inline area if inline_length > 0 or nothing else holds
@@ -58,6 +59,7 @@ class InodeView {
   std::int64_t ctime() const { return at<std::int64_t>(88); }
   std::int64_t btime() const { return at<std::int64_t>(96); }
   std::uint64_t xattr_block() const { return at<std::uint64_t>(104); }
+  std::uint32_t more_xattr_blocks() const { return at<std::uint32_t>(288); }
   std::uint64_t data_segment() const { return at<std::uint64_t>(112); }
   std::uint64_t parent() const { return at<std::uint64_t>(120); }
   std::uint64_t directory_root() const { return at<std::uint64_t>(128); }
@@ -110,6 +112,7 @@ class InodeEditor {
   void ctime(std::int64_t v) { put(88, v); }
   void btime(std::int64_t v) { put(96, v); }
   void xattr_block(std::uint64_t v) { put(104, v); }
+  void more_xattr_blocks(std::uint32_t v) { put(288, v); }
   void data_segment(std::uint64_t v) { put(112, v); }
   void parent(std::uint64_t v) { put(120, v); }
   void directory_root(std::uint64_t v) { put(128, v); }

@@ -29,8 +29,10 @@ constexpr std::uint64_t feature_long_links = 1;
 constexpr std::uint64_t feature_logged_data = 2;
 // Inodes take less than a block.
 constexpr std::uint64_t feature_small_inodes = 4;
+// Extended attributes may take more than one block.
+constexpr std::uint64_t feature_xattr_chains = 8;
 constexpr std::uint64_t known_features =
-    feature_long_links | feature_logged_data | feature_small_inodes;
+    feature_long_links | feature_logged_data | feature_small_inodes | feature_xattr_chains;
 constexpr std::size_t label_max = 63;
 
 struct Superblock {

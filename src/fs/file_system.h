@@ -22,7 +22,7 @@
 #include "fs/new_blocks.h"
 #include "fs/operations.h"
 #include "fs/orphans.h"
-#include "fs/xattr_block.h"
+#include "fs/xattr_blocks.h"
 
 namespace plumeria::fs {
 
@@ -170,8 +170,11 @@ class FileSystem : public Operations {
   // In one transaction. The edit may change attributes and mode, or fail, and then nothing changes.
   using XattrEdit = std::function<Status(format::Xattrs&, std::uint32_t& mode)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit);
+  // 0 if it is done, else how many new blocks it needs: more than there is space promised for.
+  Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
+                                                std::uint32_t blocks_promised);
   // The extended attributes as they are to be after a setattr.
-  Task<Result<XattrBlock>> follow_attributes(BlockRef block, Changes changes);
+  Task<Result<XattrBlocks>> follow_attributes(BlockRef block, Changes changes);
   // By the permission bits or the access list, as Linux looks at them.
   Task<Result<bool>> may_open(BlockRef inode, Caller caller, bool read, bool write);
   struct PinnedChild {

@@ -14,7 +14,7 @@
 #include "fs/data_steps.h"
 #include "fs/file_system.h"
 #include "fs/space.h"
-#include "fs/xattr_block.h"
+#include "fs/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -272,10 +272,11 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
   const Changes changes = changes_by_reference;
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
-  std::optional<XattrBlock> xattrs;
+  std::optional<XattrBlocks> xattrs;
   if (InodeView(block->bytes()).xattr_block() != 0 &&
       (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
     CO_TRY(xattrs, co_await follow_attributes(*block, changes));
+    CO_TRY_STATUS(co_await make_room_to_save(core_, &*xattrs, &room));
   }
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
@@ -313,8 +314,8 @@ Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
   if (!view.is_symlink()) co_return fail(Errc::invalid);
   std::string target(as_text(view.inline_data()));
   if (target.size() == view.size()) co_return target;
-  CO_TRY(const XattrBlock all, co_await load_xattrs(core_, *block));
-  target += as_text(format::target_end_of(all.xattrs));
+  CO_TRY(const auto end, co_await load_xattr(core_, *block, format::target_end_name));
+  if (end) target += as_text(*end);
   if (target.size() != view.size()) {
     co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(inode), " (the end of a symlink)"));
   }
@@ -520,8 +521,8 @@ Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
   }
   const bool kills_ids = mode != view.mode();
   if (!kills_ids && view.xattr_block() == 0) co_return Status();
-  CO_TRY(const XattrBlock all, co_await load_xattrs(core_, block));
-  if (!kills_ids && !all.xattrs.contains(capability_name)) co_return Status();
+  CO_TRY(const auto capabilities, co_await load_xattr(core_, block, capability_name));
+  if (!kills_ids && !capabilities) co_return Status();
   Changes changes;
   if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;

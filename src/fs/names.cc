@@ -256,14 +256,15 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
       co_return fail(Errc::too_many_links);
     CO_TRY(Inheritance inherited, co_await inheritance(*directory, kind));
     // A directory inherits a long list twice.
-    if (!format::fits(inherited.xattrs)) co_return fail(Errc::no_space);
+    if (!may_have(core_, inherited.xattrs)) co_return fail(Errc::no_space);
     if (kind.target.size() > parent_view.inline_room()) {
       inherited.xattrs.emplace(format::target_end_name,
                                to_bytes(as_bytes(kind.target).subspan(parent_view.inline_room())));
     }
+    const XattrBlocks xattrs{{}, std::move(inherited.xattrs)};
     Needs needs;
     needs.inodes = 1;
-    needs.directory_blocks = insert_blocks_max + (inherited.xattrs.empty() ? 0 : 1);
+    needs.directory_blocks = insert_blocks_max + xattrs.blocks_missing();
     auto piece = co_await allocator_.pin(needs);
     if (!piece) co_return fail(std::move(piece).error());
     if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.make_room(1));
@@ -291,7 +292,6 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     as_inherited.mode = inherited.mode;
     reply.value = format_new(transaction, block, version, fresh->number, parent_view, as_inherited);
     allocator_.use(transaction, *piece, Unit::inode, raw(fresh->number));
-    const XattrBlock xattrs{{}, std::move(inherited.xattrs)};
     CO_TRY_STATUS(save_xattrs(core_, transaction, block, xattrs, &*piece));
     if (kind.has_name) {
       CO_TRY_STATUS(insert_name(core_, transaction, place->path, *piece, name, fresh->number,

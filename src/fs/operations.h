@@ -228,7 +228,7 @@ class Operations {
 
   // Extended attributes; names carry their namespace: "user.", "trusted.", "security.", or they are
   // those of POSIX access control lists, whose permission bits follow the mode and the other way
-  // round. Other names are not supported. All of an inode must fit into a block
+  // round. Other names are not supported. All of an inode must fit into its blocks
   // (format/xattrs.h), else Errc::no_space. Nothing: there is none of that name.
   virtual Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode,
                                                                std::string name) = 0;

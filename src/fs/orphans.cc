@@ -7,7 +7,7 @@
 #include "base/rare.h"
 #include "fs/allocator.h"
 #include "fs/directory.h"
-#include "fs/xattr_block.h"
+#include "fs/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -234,29 +234,38 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
   }
 }
 
+// Leaves their first block, and returns it; nothing if there is none, or they are damaged.
+Task<Result<BlockRef>> Orphans::take_xattrs_apart(BlockRef inode_block) {
+  auto all = co_await load_xattrs(core_, inode_block);
+  if (!all && all.error().code != Errc::corrupt) co_return fail(std::move(all).error());
+  if (!all) log_error(absl::StrCat(all.error().message(), "; its space stays in use"));
+  if (!all || all->blocks.empty()) co_return BlockRef();
+  std::erase_if(all->xattrs,
+                [](const auto& xattr) { return xattr.first != format::target_end_name; });
+  CO_TRY_STATUS(co_await free_spare_xattr_blocks(core_, inode_block, &*all));
+  co_return all->blocks.front();
+}
+
 // Requires: the inode is pinned exclusively, has no links, and nobody has it open.
 Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   const Orphan orphan{OrphanKind::inode, raw(inode)};
+  CO_TRY(const BlockRef xattrs, co_await take_xattrs_apart(block));
   auto reservation = co_await core_.log.reserve(operation_log_bytes, true);
   if (!reservation) co_return fail(std::move(reservation).error());
   CO_TRY_STATUS(co_await make_room(2));
-  auto loaded = co_await load_xattrs(core_, block);
-  if (!loaded && loaded.error().code != Errc::corrupt) co_return fail(std::move(loaded).error());
-  if (!loaded) log_error(absl::StrCat(loaded.error().message(), "; its space stays in use"));
-  const XattrBlock xattrs = loaded ? std::move(*loaded) : XattrBlock();
   std::vector<std::uint64_t> numbers = pieces_to_free(block.bytes());
   auto pieces = co_await core_.allocator->pin_numbers(std::move(numbers));
   if (!pieces) co_return fail(std::move(pieces).error());
-  if (xattrs.block) {
-    std::vector<BlockRef> leaving{xattrs.block};
+  if (xattrs) {
+    std::vector<BlockRef> leaving{xattrs};
     co_await core_.cache.settle(std::move(leaving));
   }
   Transaction transaction(core_.cache);
-  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs.block, *pieces);
+  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *pieces);
   remove(transaction, orphan);
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
-  if (xattrs.block) core_.cache.forget(xattrs.block);
+  if (xattrs) core_.cache.forget(xattrs);
   after_free(core_, inode, freed, *position);
   co_return Status();
 }

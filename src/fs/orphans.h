@@ -33,7 +33,7 @@ struct FreedInode {
 // The pieces that must be pinned for free_inode_in().
 std::vector<std::uint64_t> pieces_to_free(ByteView inode_block);
 // In a transaction: the inode, its small blocks, and its segments, which go to the orphan list (two
-// places are needed), and the block of its extended attributes, if it has a good one: `xattrs`,
+// places are needed), and the one block of its extended attributes, if it has a good one: `xattrs`,
 // settled and to be forgotten afterwards. Requires: links 0, not open anywhere, a directory without
 // index blocks.
 FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
@@ -79,6 +79,7 @@ class Orphans {
   Task<Status> reclaim(Orphan orphan);
   Task<Status> reclaim_segment(Orphan orphan);
   Task<Status> reclaim_inode(InodeNumber inode);
+  Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
   Task<Status> free_inode(InodeNumber inode, BlockRef block);
   Task<Status> take_directory_apart(InodeNumber inode);
   Task<Status> drop_entry(Orphan orphan);

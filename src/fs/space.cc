@@ -145,7 +145,8 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
   attributes.size = view.is_directory() ? std::max<std::uint64_t>(view.size(), block_size)
                                         : size_of(inode_block, file);
   attributes.blocks = space_of(view, file, attributes.size) / 512;
-  if (view.xattr_block() != 0) attributes.blocks += block_size / 512;
+  if (view.xattr_block() != 0)
+    attributes.blocks += (1 + std::uint64_t{view.more_xattr_blocks()}) * block_size / 512;
   attributes.is_lasting = file == nullptr || !is_space_guessed(view, *file);
   attributes.atime = WallTime{view.atime()};
   attributes.mtime = WallTime{file != nullptr && file->mtime ? *file->mtime : view.mtime()};

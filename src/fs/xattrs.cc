@@ -6,7 +6,7 @@
 
 #include "fs/acl.h"
 #include "fs/file_system.h"
-#include "fs/xattr_block.h"
+#include "fs/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -15,10 +15,17 @@ using format::InodeEditor;
 using format::InodeView;
 using format::Xattrs;
 
+// What FUSE can fetch of an access control list, a page: fuse_get_acl() in fs/fuse/acl.c of Linux.
+constexpr std::size_t acl_bytes_max = 4096;
+
+bool is_acl_name(const std::string& name) {
+  return name == access_acl_name || name == default_acl_name;
+}
+
 // As Linux's own file systems: namespaces that they do not know are not supported.
 Status check_xattr_name(const std::string& name) {
   if (name.size() > name_max) return fail(Errc::range);
-  if (name == access_acl_name || name == default_acl_name) return {};
+  if (is_acl_name(name)) return {};
   for (const std::string_view space : {"user.", "trusted.", "security."}) {
     if (!name.starts_with(space)) continue;
     if (name.size() == space.size() || name.find('\0') != std::string::npos) {
@@ -68,18 +75,14 @@ Task<Result<std::optional<Bytes>>> FileSystem::getxattr_unless_revoked(InodeNumb
 // Requires: the inode's lock is held.
 Task<Result<std::optional<Bytes>>> FileSystem::find_xattr(InodeNumber inode, std::string name) {
   CO_TRY(const BlockRef block, co_await load_named(inode));
-  CO_TRY(XattrBlock all, co_await load_xattrs(core_, block));
-  std::optional<Bytes> value;
-  const auto found = all.xattrs.find(name);
-  if (found != all.xattrs.end()) value = std::move(found->second);
-  co_return value;
+  co_return co_await load_xattr(core_, block, std::move(name));
 }
 
 Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) {
   CO_TRY_STATUS(check_lost(inode));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await load_named(inode));
-  CO_TRY(const XattrBlock all, co_await load_xattrs(core_, block));
+  CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
   std::vector<std::string> names;
   for (const auto& [name, value] : all.xattrs) {
     if (name != format::target_end_name) names.push_back(name);
@@ -87,21 +90,30 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
   co_return names;
 }
 
+// Space is waited for without a lock, and only under the lock is it known how much is needed.
 Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
   CO_TRY_STATUS(check_lost(inode));
-  const Status has_space = co_await wait_for_space(format::block_size);  // if a block is needed
+  for (std::uint32_t blocks = 0;;) {
+    CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks));
+    if (blocks == 0) co_return Status();
+    CO_TRY_STATUS(co_await wait_for_space(blocks * format::block_size));
+  }
+}
+
+Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
+                                                          std::uint32_t blocks_promised) {
   CO_TRY(Change reservation, co_await begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY(const BlockRef block, co_await load_named(inode));
-  CO_TRY(XattrBlock all, co_await load_xattrs(core_, block));
+  CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
-  CO_TRY_STATUS(edit(all.xattrs, mode));
-  if (!format::fits(all.xattrs)) co_return fail(Errc::no_space);
+  CO_TRY_STATUS((*edit)(all.xattrs, mode));
+  if (!may_have(core_, all.xattrs)) co_return fail(Errc::no_space);
+  const Needs needs{.directory_blocks = all.blocks_missing()};
+  if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
+  CO_TRY_STATUS(co_await make_room_to_save(core_, &all, &reservation));
   std::optional<PinnedPiece> piece;
-  if (!all.block && !all.xattrs.empty()) {
-    CO_TRY_STATUS(has_space);
-    Needs needs;
-    needs.directory_blocks = 1;
+  if (needs.directory_blocks > 0) {
     CO_TRY(piece, co_await allocator_.pin(needs));
   }
   Transaction transaction(core_.cache);
@@ -112,14 +124,17 @@ Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
   editor.ctime(std::max(core_.now(), InodeView(bytes).ctime()));
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (FileState* file = core_.find_file(inode)) file->last = position;
-  co_return Status();
+  // The change is made. Blocks that are left do no harm, and go with the next one.
+  (void)co_await free_spare_xattr_blocks(core_, block, &all);
+  co_return 0;
 }
 
 Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
                                   std::uint32_t flags, bool kill_sgid) {
   CO_TRY_STATUS(check_xattr_name(name));
   if ((flags & ~std::uint32_t{XATTR_CREATE | XATTR_REPLACE}) != 0) co_return fail(Errc::invalid);
-  if (value.size() > format::xattrs_max) co_return fail(Errc::no_space);
+  const std::size_t longest = is_acl_name(name) ? acl_bytes_max : format::xattr_value_max;
+  if (value.size() > longest) co_return fail(Errc::no_space);
   XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t& mode) -> Status {
     const bool exists = xattrs.contains(name);
     if ((flags & XATTR_CREATE) != 0 && exists) return fail(Errc::exist);
@@ -151,14 +166,13 @@ Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name) {
   };
   Status removed = co_await change_xattrs(inode, std::move(edit));
   // Of an access control list it is said that there shall be none; the bits of the mode stay.
-  const bool is_list = name == access_acl_name || name == default_acl_name;
-  if (!removed && removed.error().code == Errc::no_data && is_list) co_return Status();
+  if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
   co_return removed;
 }
 
 // Requires: the inode is held exclusively.
-Task<Result<XattrBlock>> FileSystem::follow_attributes(BlockRef block, Changes changes) {
-  CO_TRY(XattrBlock all, co_await load_xattrs(core_, block));
+Task<Result<XattrBlocks>> FileSystem::follow_attributes(BlockRef block, Changes changes) {
+  CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   if (changes.mode) {
     const auto list = all.xattrs.find(std::string(access_acl_name));
     if (list != all.xattrs.end()) {
@@ -175,16 +189,18 @@ Task<Result<FileSystem::Inheritance>> FileSystem::inheritance(BlockRef parent, N
   Inheritance result;
   result.mode = kind.mode;
   if (S_ISLNK(kind.mode)) co_return result;
-  CO_TRY(const XattrBlock all, co_await load_xattrs(core_, parent));
-  const auto list = all.xattrs.find(std::string(default_acl_name));
-  if (list == all.xattrs.end()) {
+  std::optional<Bytes> list;
+  if (InodeView(parent.bytes()).xattr_block() != 0) {
+    CO_TRY(list, co_await load_xattr(core_, parent, std::string(default_acl_name)));
+  }
+  if (!list) {
     result.mode &= ~(kind.caller.umask & 0777);
     co_return result;
   }
-  CO_TRY(Acl acl, decode_acl(list->second));
+  CO_TRY(Acl acl, decode_acl(*list));
   result.mode = inherit(acl, kind.mode);
   if (!is_minimal(acl)) result.xattrs.emplace(access_acl_name, encode_acl(acl));
-  if (S_ISDIR(kind.mode)) result.xattrs.emplace(*list);
+  if (S_ISDIR(kind.mode)) result.xattrs.emplace(default_acl_name, *list);
   co_return result;
 }
 
@@ -192,10 +208,9 @@ Task<Result<bool>> FileSystem::may_open(BlockRef inode, Caller caller, bool read
   if (caller.uid == 0) co_return true;
   const std::uint32_t wanted = (read ? 4u : 0u) | (write ? 2u : 0u);
   const InodeView view(inode.bytes());
-  CO_TRY(const XattrBlock all, co_await load_xattrs(core_, inode));
-  const auto list = all.xattrs.find(std::string(access_acl_name));
-  if (list != all.xattrs.end()) {
-    CO_TRY(const Acl acl, decode_acl(list->second));
+  CO_TRY(const auto list, co_await load_xattr(core_, inode, std::string(access_acl_name)));
+  if (list) {
+    CO_TRY(const Acl acl, decode_acl(*list));
     co_return grants(acl, view.uid(), view.gid(), caller.uid, caller.gid, caller.groups, wanted);
   }
   const auto& groups = caller.groups;

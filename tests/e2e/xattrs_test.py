@@ -78,14 +78,28 @@ class Xattrs(harness.SharedCase):
         longest = "user." + "n" * 250
         os.setxattr(self.a / "f", longest, b"v")
         self.assertEqual(os.getxattr(self.b / "f", longest), b"v")
-        self.fails(errno.ENOSPC, os.setxattr, self.a / "f", "user.big", b"v" * 5000)
-        self.fails(errno.ENOSPC, os.setxattr, self.a / "f", "user.big", b"v" * 65536)
         os.setxattr(self.a / "f", "user.big", b"v" * 3500)
         self.assertEqual(os.getxattr(self.b / "f", "user.big"), b"v" * 3500)
         with nobody():
             self.assertEqual(sorted(os.listxattr(self.b / "f")),
                              sorted(["user.big", "user.x", longest]))
             self.fails(errno.EACCES, os.setxattr, self.b / "f", "user.x", b"")
+
+    def test_the_longest_value_and_a_thousand_names(self):
+        make(self.a / "f")
+        longest = os.urandom(65536)
+        os.setxattr(self.a / "f", "user.long", longest)
+        self.assertEqual(os.stat(self.b / "f").st_blocks, 17 * 8)
+        self.fails(errno.ENOSPC, os.setxattr, self.b / "f", "user.second", longest)
+        many = {f"user.attribute_{i}": f"value_{i}".encode() for i in range(1000)}
+        for i, (name, value) in enumerate(many.items()):
+            os.setxattr((self.a, self.b)[i // 100 % 2] / "f", name, value)
+        found = {name: os.getxattr(self.a / "f", name) for name in os.listxattr(self.a / "f")}
+        self.assertEqual(found, {**many, "user.long": longest})
+        for name in found:
+            os.removexattr(self.b / "f", name)
+        self.assertEqual(os.listxattr(self.a / "f"), [])
+        self.assertEqual(os.stat(self.a / "f").st_blocks, 8)
 
     def test_they_change_ctime_alone_and_go_with_the_file(self):
         make(self.a / "f", b"1")
@@ -176,15 +190,16 @@ class Xattrs(harness.SharedCase):
         os.removexattr(self.a / "d", DEFAULT)
         self.assertEqual(os.listxattr(self.b / "d"), [])
 
-    def test_a_list_that_is_too_long_to_be_inherited_twice(self):
+    def test_the_longest_list_is_inherited_twice(self):
         os.mkdir(self.a / "d")
-        named = [(USER, 7, 10_000 + i) for i in range(300)]
+        named = [(USER, 7, 10_000 + i) for i in range(507)]
         os.setxattr(self.a / "d", DEFAULT,
                     acl((OWNER, 7), *named, (OWNING_GROUP, 5), (MASK, 7), (OTHER, 0)))
         make(self.b / "d" / "f")
-        self.assertEqual(len(entries_of(os.getxattr(self.a / "d" / "f", ACCESS))), 304)
-        self.fails(errno.ENOSPC, os.mkdir, self.b / "d" / "sub")
-        self.assertEqual(os.listdir(self.a / "d"), ["f"])
+        self.assertEqual(len(entries_of(os.getxattr(self.a / "d" / "f", ACCESS))), 511)
+        os.mkdir(self.b / "d" / "sub")
+        for name in (ACCESS, DEFAULT):
+            self.assertEqual(len(entries_of(os.getxattr(self.a / "d" / "sub", name))), 511)
 
     def test_set_ids_and_capabilities_go_when_others_write(self):
         make(self.a / "f", b"1", 0o777)

@@ -31,12 +31,13 @@ void run(ByteView bytes) {
   (void)decode_superblock(block);
   (void)decode_log_header(block, id);
   if (verify(block, id)) (void)check_contents(block, id);
-  if (const auto xattrs = decode_xattrs(block, id, owner_of(block))) {
-    CHECK(fits(*xattrs));
-    encode_xattrs(block, *xattrs);
-    const auto again = decode_xattrs(block, id, owner_of(block));
-    CHECK(again && *again == *xattrs);
+  XattrChain chain(owner_of(block), 1);  // Whatever it leads to is this block again.
+  while (chain.next()) {
+    if (!chain.add(block)) return;
   }
+  set_xattr_part(block, encode_xattrs(chain.xattrs()));
+  XattrChain again(owner_of(block), 1);
+  CHECK(again.add(block) && again.xattrs() == chain.xattrs());
 }
 
 }  // namespace plumeria::fuzz
