@@ -61,6 +61,20 @@ void lose_lease_of_mount_0(Cluster& cluster, Task<Status> meanwhile_on_mount_1) 
   EXPECT_TRUE(cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, limit));
 }
 
+TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", 0, filled(100, 'a'))));
+  cluster.simulation().run_for(100ms);  // The log has nothing more to write.
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  EXPECT_FALSE(cluster.stop_mount(0));
+  const auto content = cluster.run(1, read_file(&cluster.kernel(1), "file", 100));
+  ASSERT_TRUE(content) << content.error().message();
+  EXPECT_EQ(*content, filled(100, 'a'));
+  EXPECT_TRUE(cluster.stop_mount(1));
+  EXPECT_THAT(cluster.check(), testing::IsEmpty());
+}
+
 TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   Cluster cluster(two_mounts());
   cluster.start();

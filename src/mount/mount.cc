@@ -378,6 +378,12 @@ Task<Status> Mount::stop() {
   Status status = co_await session.file_system->stop();
   if (status) status = co_await session.log->finish();
   state.leaving = true;
+  // Who leaves in peace says that all of its log is in place, and nobody would replay it.
+  if (!status && !session.clerk->status().lost) {
+    rarely<"mount: it ends without having written everything back">();
+    session.clerk->declare_lost(absl::StrCat("it ends with an error: ", status.error().message()));
+    state.abandon(session.clerk->membership().lease, status.error());
+  }
   Status left = co_await session.clerk->leave();
   co_return status ? left : status;
 }
