@@ -114,6 +114,19 @@ TEST_F(FilledDiskTest, DataBetweenHolesAreWrittenOver) {
   EXPECT_TRUE(cluster_.run(0, kernel().fsync(file_)));
 }
 
+// Whether there is space only the disk knows, once it has the new inodes.
+TEST_F(FilledDiskTest, WhoWaitsForSpaceIsToldOfADiskThatFails) {
+  for (int i = 0; i < 100; ++i) {
+    ASSERT_TRUE(cluster_.run(0, kernel().mkdir(absl::StrCat("d", i), 0755)));
+  }
+  cluster_.simulation().run_for(2s);
+  cluster_.disk().set_capacity(cluster_.disk().used_bytes() + (16u << 20) + (200u << 10));
+  cluster_.disk().fail_next(DiskOperation::write, Errc::io);
+  const Status linked = cluster_.run(0, kernel().link("file", "other"));
+  ASSERT_FALSE(linked);
+  EXPECT_EQ(linked.error().code, Errc::io);
+}
+
 // A disk with room for `room` bytes of files, which are filled with many little things.
 class SmallDiskTest : public testing::TestWithParam<bool> {
  protected:

@@ -442,6 +442,9 @@ Task<Status> Allocator::give_back(const bool* ends) {
     const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
     const Status done = co_await discard_free_small_blocks(piece);
     if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
+    if (!done && done.error().code == Errc::io) {
+      log_warning(absl::StrCat("cannot give free blocks back: ", done.error().message()));
+    }
     // Others allocate only from pieces that nobody keeps.
     if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
   }

@@ -133,8 +133,8 @@ Task<void> FileSystem::background() {
       const Status synced = co_await core_.log.sync_all();
       if (!synced) break;
     }
-    if (!stopping_) tasks_.spawn(mind_freed_space());
     if (stopping_) break;
+    tasks_.spawn(mind_freed_space());
     const TimePoint next = core_.world.clock.now() + options_.write_back_interval / 2;
     const TimerId timer = core_.world.executor.at(next, [this] { wake_.notify_all(); });
     do {

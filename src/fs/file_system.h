@@ -217,7 +217,9 @@ class FileSystem : public Operations {
   // Both require: no lock is pinned.
   Task<Status> wait_for_space(std::uint64_t bytes, Reserve reserve = Reserve::kept);
   Task<Status> wait_for_space_in_reserve();  // for a block of a directory
-  Task<void> find_space();
+  // Gives back what is free; to end doubts, first writes back all that is dirty. One at a time.
+  Task<Status> find_space(bool ends_doubts);
+  Task<Status> write_and_give_back(bool ends_doubts);
   Task<void> mind_freed_space();
   Task<bool> has_snapshots();
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
@@ -308,6 +310,7 @@ class FileSystem : public Operations {
   std::uint64_t bytes_minded_ = 0;     // Allocator::idle_bytes() at the last look
   std::uint64_t space_searches_ = 0;   // calls of find_space() that have ended
   bool finding_space_ = false;
+  Event space_search_ended_{core_.world.executor};
   std::uint64_t segment_max_ = disk::segment_limit;
   TimePoint space_asked_{};
   Event clean_;  // dirty data were written back

@@ -14,8 +14,8 @@ constexpr std::uint64_t space_shares = 16;
 
 // So long an operation that finds no space waits for files that are being freed.
 constexpr Duration reclaim_patience = 2s;
-// And so long for find_space(), which rests after a failure.
-constexpr Duration search_patience = 4s, search_pause = 100ms;
+// And so long it has find_space() called again, while others take what that has found.
+constexpr Duration search_patience = 4s;
 
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
 
@@ -60,15 +60,17 @@ Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
     if (!begun) begun = core_.world.clock.now();
     const Duration waited = core_.world.clock.now() - *begun;
     if (stopping_ || waited > search_patience) co_return fail(Errc::no_space);
-    if (!finding_space_ && space_searches_ == searches_before) {
-      if (fits == Fit::perhaps || allocator_.may_give_back()) {
-        tasks_.spawn(find_space());
-      } else if (!was_freeing || waited >= reclaim_patience) {
-        co_return fail(Errc::no_space);
-      }
-    }
+    if (space_searches_ != searches_before) continue;  // The disk was asked before that ended.
     rarely<"fs: space is waited for">();
-    co_await sleep_for(core_.world, 2ms);
+    if (!finding_space_ && (fits == Fit::perhaps || allocator_.may_give_back())) {
+      CO_TRY_STATUS(co_await find_space(/*ends_doubts=*/fits == Fit::perhaps));
+    } else if (finding_space_) {
+      co_await space_search_ended_.next();
+    } else if (was_freeing && waited < reclaim_patience) {
+      co_await sleep_for(core_.world, 2ms);
+    } else {
+      co_return fail(Errc::no_space);
+    }
   }
 }
 
@@ -79,23 +81,26 @@ Task<Status> FileSystem::wait_for_space_in_reserve() {
   co_return co_await wait_for_space(format::block_size, Reserve::half_used);
 }
 
-// Waits for no inode's lock: its revoke may wait for who waits for this.
-Task<void> FileSystem::find_space() {
+Task<Status> FileSystem::find_space(bool ends_doubts) {
   finding_space_ = true;
-  Status done = co_await commit_all_dirty(&FileSystem::commit_one);
-  if (done) done = co_await core_.cache.checkpoint();
-  if (done && allocator_.may_give_back()) {
-    const bool are_needed = co_await has_snapshots();
-    if (are_needed) {
-      allocator_.give_back_later();
-    } else {
-      done = co_await allocator_.give_back(&stopping_);
-    }
-  }
-  // What has failed is met again by those whose work it is.
-  if (!done) co_await sleep_for(core_.world, search_pause);
+  const Status done = co_await write_and_give_back(ends_doubts);
   finding_space_ = false;
   ++space_searches_;
+  space_search_ended_.notify_all();
+  co_return done;
+}
+
+// Waits for no inode's lock: its revoke may wait for who waits for this.
+Task<Status> FileSystem::write_and_give_back(bool ends_doubts) {
+  if (ends_doubts) {
+    CO_TRY_STATUS(co_await commit_all_dirty(&FileSystem::commit_one));
+    CO_TRY_STATUS(co_await core_.cache.checkpoint());
+  }
+  if (!allocator_.may_give_back()) co_return Status();
+  const bool are_needed = co_await has_snapshots();
+  if (!are_needed) co_return co_await allocator_.give_back(&stopping_);
+  allocator_.give_back_later();
+  co_return Status();
 }
 
 // Free small blocks keep their space, where the next file is written faster, until it matters.
@@ -108,7 +113,7 @@ Task<void> FileSystem::mind_freed_space() {
       options_.gives_back_at_once ? 0 : beyond(usage->available, space_reserve) / space_shares;
   if (idle <= little) co_return;
   bytes_minded_ = 0;
-  co_await find_space();
+  (void)co_await find_space(/*ends_doubts=*/false);  // Who needs the space meets the error again.
 }
 
 Task<Result<FileSystemStatistics>> FileSystem::statfs() {
