@@ -238,6 +238,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
+  if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.
   const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;

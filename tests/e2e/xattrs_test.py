@@ -12,6 +12,7 @@ from harness import NOBODY, nobody
 ACCESS, DEFAULT = "system.posix_acl_access", "system.posix_acl_default"
 # Tags of acl(5), in the kernel's numbers.
 OWNER, USER, OWNING_GROUP, GROUP, MASK, OTHER = 1, 2, 4, 8, 16, 32
+CAPABILITY = struct.pack("<IIIII", 0x02000001, 1 << 13, 0, 0, 0)
 
 
 def acl(*entries):
@@ -203,15 +204,14 @@ class Xattrs(harness.SharedCase):
 
     def test_set_ids_and_capabilities_go_when_others_write(self):
         make(self.a / "f", b"1", 0o777)
-        capability = struct.pack("<IIIII", 0x02000001, 1 << 13, 0, 0, 0)
-        os.setxattr(self.a / "f", "security.capability", capability)
+        os.setxattr(self.a / "f", "security.capability", CAPABILITY)
         os.chmod(self.a / "f", 0o6777)
         with nobody():
             with open(self.b / "f", "r+b") as file:
                 file.write(b"2")
         self.assertEqual(stat.S_IMODE(os.stat(self.a / "f").st_mode), 0o777)
         self.assertEqual(os.listxattr(self.a / "f"), [])
-        os.setxattr(self.a / "f", "security.capability", capability)
+        os.setxattr(self.a / "f", "security.capability", CAPABILITY)
         os.chown(self.b / "f", NOBODY, NOBODY)
         self.assertEqual(os.listxattr(self.a / "f"), [])
 
@@ -223,9 +223,15 @@ class Xattrs(harness.SharedCase):
                               capture_output=True, text=True, timeout=20)
         self.assertEqual(said.stdout.split(), ["6777", "777"])
 
+    def test_chown_leaves_those_of_a_directory(self):
+        os.mkdir(self.a / "d")
+        os.setxattr(self.a / "d", "security.capability", CAPABILITY)
+        for owner in (-1, 1):
+            os.chown(self.a / "d", owner, -1)
+        self.assertEqual(os.listxattr(self.b / "d"), ["security.capability"])
+
     def test_capabilities_go_also_when_root_writes(self):
         make(self.a / "f", b"123", 0o755)
-        capability = struct.pack("<IIIII", 0x02000001, 1 << 13, 0, 0, 0)
         file = os.open(self.b / "f", os.O_RDWR)
         self.addCleanup(os.close, file)
         for change in (lambda: os.write(file, b"x"),
@@ -234,7 +240,7 @@ class Xattrs(harness.SharedCase):
                        lambda: (self.a / "f").write_bytes(b""),
                        lambda: os.posix_fallocate(file, 0, 10_000)):
             os.setxattr(self.a / "f", "user.other", b"stays")
-            os.setxattr(self.a / "f", "security.capability", capability)
+            os.setxattr(self.a / "f", "security.capability", CAPABILITY)
             self.assertEqual(len(os.listxattr(self.b / "f")), 2)
             change()
             for mount in (self.a, self.b):
