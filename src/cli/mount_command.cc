@@ -272,12 +272,12 @@ bool is_snapshot(const std::string& directory, const fuse::MountEntry& mount) {
 Status remount_at(const MountArguments& arguments, const std::string& snapshot) {
   TRY(const std::string directory, directory_path(arguments.directory));
   const auto present = fuse::find_mount(directory);
-  if (present && !snapshot.empty() && !present->source.ends_with("@" + snapshot)) {
+  const bool is_past = present && is_snapshot(directory, *present);
+  if (present && !snapshot.empty() && !(is_past && present->source.ends_with("@" + snapshot))) {
     return fail(Errc::invalid, absl::StrCat(directory, " is not snapshot ", snapshot,
                                             ", and a remount changes only flags"));
   }
-  return fuse::remount(directory, absl::StrJoin(arguments.options, ","),
-                       present && is_snapshot(directory, *present));
+  return fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past);
 }
 
 Exit run_mount(const MountArguments& arguments) {

@@ -209,6 +209,13 @@ class Errors(harness.Case):
         mount.umount()
         self.world.fsck(store)
 
+    def test_a_store_whose_path_ends_like_a_snapshot(self):
+        store = self.world.folder / "store@one"
+        run(PLUMERIA, "mkfs", store)
+        mount = self.world.mount(store, "m")
+        self.fails(2, "not snapshot", "mount", store, mount.path, "-o", "remount,snapshot=one")
+        mount.umount()
+
     def test_names_that_are_no_text(self):
         odd = os.fsdecode(b"a@ \xe9")
         store = self.world.folder / odd
