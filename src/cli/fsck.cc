@@ -157,26 +157,40 @@ Exit complain_of_repair(const Error& error, const std::string& path) {
   }
 }
 
+// It is told only once, so it must not go with an output that cannot be written.
+void tell_of_repair(std::string_view line) {
+  std::printf("%.*s\n", static_cast<int>(line.size()), line.data());
+  if (std::ferror(stdout) != 0) complain(std::string(line));
+}
+
 Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
-  auto disk = os::HostStore::open(runtime.executor, runtime.pool, path, {});
+  // Each line is out before what it tells is written, whoever reads it, and whatever happens.
+  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+  std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
+  os::HostStore::Options opening;
+  opening.salvage = [&](std::string_view line) {
+    ++(line.starts_with("lost") ? snapshot_losses : snapshot_repairs);
+    tell_of_repair(line);
+  };
+  auto disk = os::HostStore::open(runtime.executor, runtime.pool, path, std::move(opening));
   if (!disk) return complain(disk.error());
   const Status has_view = runtime.executor.run_until_done(check_view(**disk));
   if (!has_view) return complain_of_repair(has_view.error(), path);
   Progress progress(runtime.executor);
-  // Each line is out before what it tells is written, whoever reads it, and whatever happens.
-  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
   runtime.on_signal([&progress](int) { progress.end(); });
   check::RepairOptions options;
   options.observer = &progress;
   options.tell = [&progress](std::string_view line) {
     progress.clear();
-    std::printf("%.*s\n", static_cast<int>(line.size()), line.data());
+    tell_of_repair(line);
   };
-  const auto repaired =
+  auto repaired =
       runtime.executor.run_until_done(check::repair(runtime.world(), **disk, std::move(options)));
   progress.clear();
   std::fflush(stdout);
   if (!repaired) return complain_of_repair(repaired.error(), path);
+  repaired->losses += snapshot_losses;
+  repaired->repairs += snapshot_repairs;
 
   const auto report =
       check_and_print(runtime, arguments, **disk, (*disk)->half_damaged(), progress);

@@ -35,10 +35,6 @@ Exit run_logdump(const LogdumpArguments& arguments) {
       dump_logs(runtime.world(), *store->disk, store->superblock, std::move(options),
                 [](std::string_view text) { std::fwrite(text.data(), 1, text.size(), stdout); }));
   if (!report) return complain(report.error());
-  if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
-    complain("the output could not be written");
-    return Exit::failed;
-  }
   if (report->damaged == 0) return Exit::ok;
   complain(absl::StrCat(*path, ": ", report->damaged, " damaged"));
   return Exit::damaged;

@@ -1,5 +1,6 @@
 // plumeria: one program, one command for each thing to do.
 #include <algorithm>
+#include <cstdio>
 #include <exception>
 #include <string>
 #include <string_view>
@@ -79,6 +80,10 @@ int main(int argc, char** argv) {
   } catch (const std::exception& error) {  // Out of memory and the like, thrown by libraries.
     complain(error.what());
     return static_cast<int>(Exit::failed);
+  }
+  if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
+    complain("the output could not be written");
+    if (exit == Exit::ok) exit = Exit::failed;
   }
   return static_cast<int>(exit);
 }

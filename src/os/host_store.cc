@@ -221,10 +221,16 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
                                                                 Options options) {
   TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only));
   if (!directory.was_clean()) drop_cached_regions(path);
-  TRY(SnapshotFiles snapshots, SnapshotFiles::open(path, options.read_only, directory.was_clean()));
-  if (!options.read_only && !snapshots.any()) {
-    TRY_STATUS(directory.set_format(host_store_format_plain));
+  TRY(SnapshotFiles snapshots,
+      SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
+  if (!options.read_only) {
+    // Only when nothing can be found wrong any more: else the next one would take the damage of a
+    // store that was left in peace for what a power cut may have torn.
+    TRY_STATUS(directory.begin_incarnation());
+    TRY_STATUS(snapshots.tidy(directory.was_clean()));
+    if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));
   }
+  options.salvage = nullptr;  // reopen() gives nothing up.
   auto state = std::make_unique<State>(executor, pool, std::move(path), options,
                                        std::move(directory), std::move(snapshots));
   const auto& registers = state->directory.registers;
@@ -274,8 +280,10 @@ Task<Status> HostStore::close() {
   if (state.options.read_only) co_return Status();
   CO_TRY_STATUS(co_await flush());
   CHECK(state.under_way.empty());
-  const Status marked =
-      co_await state.pool.run([directory = &state.directory] { return directory->mark_clean(); });
+  const Status marked = co_await state.pool.run([at = &state]() -> Status {
+    TRY_STATUS(at->snapshots.settle());
+    return at->directory.mark_clean();
+  });
   state.broken = Error{Errc::shut_down, state.path};
   co_return marked;
 }
@@ -363,11 +371,10 @@ Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber 
   std::uint64_t stored_end = std::min(end, file->length);
   const State::UnderWay guard(state, lease);
   while (state.snapshot_waits || state.snapshots.needs(from.segment, {from.offset, stored_end})) {
-    co_await state.until_no_snapshot_waits();
-    CO_TRY_STATUS(state.may_change(lease));
-    CO_TRY_STATUS(co_await state.keep(from.segment, {from.offset, stored_end}));
+    CO_TRY(from.offset,
+           co_await state.keep_and_discard_some(from.segment, {from.offset, stored_end}, lease));
     CO_TRY(file, state.files.find(from.segment));
-    if (!file || from.offset >= file->length) co_return Status();
+    if (!file || from.offset >= std::min(end, file->length)) co_return Status();
     stored_end = std::min(end, file->length);
   }
   file->filled_end = file->filled_from;

@@ -39,6 +39,9 @@ class HostStore final : public disk::VirtualDisk {
   struct Options {
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
     std::size_t open_files_max = 0;  // 0: a quarter of `ulimit -n`, at most 1024
+    // If set, open() deletes snapshots whose files are damaged instead of failing, and tells this
+    // first: "lost: …" or "repaired: …".
+    std::function<void(std::string_view)> salvage = nullptr;
   };
 
   // Makes a store in `path`, which must be missing or an empty directory, and opens it.

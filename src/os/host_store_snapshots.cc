@@ -18,6 +18,7 @@ namespace {
 
 // What snapshots need is copied in rounds of at most this.
 constexpr std::uint64_t kept_at_once_max = 32u << 20;
+constexpr std::uint64_t discard_step = 4u << 20;
 constexpr std::uint64_t kept_reserve_max = 512u << 20;
 // Who changes what follows the last change will go on: more is copied at once, up to this.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
@@ -108,6 +109,32 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
   CO_TRY(const std::vector<NowKept> done, co_await copying);
   for (const NowKept& one : done) to->kept[one.segment].insert(one.range, one.place);
   co_return Status();
+}
+
+// What is copied away takes as much space as its discard gives back, so little more than a step's
+// is needed, however full the disk is. Holes stay holes, and need not be kept.
+Task<Result<std::uint64_t>> HostStore::State::keep_and_discard_some(Segment segment, Range range,
+                                                                    LeaseNumber lease) {
+  const Mutex::Guard alone = co_await discard_mutex.lock();
+  for (;;) {
+    co_await until_no_snapshot_waits();
+    CO_TRY_STATUS(may_change(lease));
+    CO_TRY(const SegmentFilePointer file, files.find(segment));
+    if (!file) co_return range.end;
+    const off_t found = ::lseek(file->file.get(), static_cast<off_t>(range.from), SEEK_DATA);
+    if (found < 0 && errno != ENXIO) co_return fail(host_error(errno, "seek", file->path));
+    const std::uint64_t data =
+        found < 0 ? range.end : std::min(static_cast<std::uint64_t>(found), range.end);
+    const Range step{data, std::min(range.end, data / host_page * host_page + discard_step)};
+    if (step.from < step.end && snapshots.needs(segment, step)) {
+      CO_TRY_STATUS(co_await keep(segment, step));
+      continue;
+    }
+    file->filled_end = file->filled_from;
+    mark_dirty(file);
+    CO_TRY_STATUS(punch(*file, range.from, step.end));
+    co_return step.end;
+  }
 }
 
 // A segment that is discarded as a whole goes to the snapshot that needs it, as a file.
@@ -318,26 +345,24 @@ Task<Result<Bytes>> HostStore::read_snapshot(disk::SnapshotId id, Address from,
     CO_TRY(std::vector<State::Part> parts, state_->parts_of(id, from, length));
     if (parts.empty()) co_return Bytes(length);
     const std::vector<State::Part> before = parts;
-    Task<Result<Bytes>> reading = state_->pool.run(
-        [segment = from.segment, length, parts = std::move(parts)]() -> Result<Bytes> {
-          using Kind = SnapshotFiles::Source::Kind;
-          Bytes bytes(length);
-          for (const State::Part& part : parts) {
-            const MutableByteView into = MutableByteView(bytes).subspan(part.at, part.length);
-            const SnapshotFiles::Source& source = part.source;
-            if (source.kind == Kind::present) {
-              TRY_STATUS(read_at(part.present->file.get(), part.present->path, source.place, into));
-            } else if (source.kind == Kind::data) {
-              const std::string& folder = source.snapshot->folder;
-              TRY_STATUS(read_at(source.snapshot->data.get(), folder, source.place, into));
-            } else {
-              const std::string path = source.snapshot->whole_path(segment);
-              TRY(const FileDescriptor file, open_file(path, O_RDONLY));
-              TRY_STATUS(read_at(file.get(), path, source.place, into));
-            }
-          }
-          return bytes;
-        });
+    Task<Result<Bytes>> reading = state_->pool.run([segment = from.segment, length,
+                                                    parts = std::move(parts)]() -> Result<Bytes> {
+      using Kind = SnapshotFiles::Source::Kind;
+      Bytes bytes(length);
+      for (const State::Part& part : parts) {
+        const MutableByteView into = MutableByteView(bytes).subspan(part.at, part.length);
+        const SnapshotFiles::Source& source = part.source;
+        if (source.kind == Kind::present) {
+          TRY_STATUS(read_at(part.present->file.get(), part.present->path, source.place, into));
+        } else {
+          const std::string path = source.kind == Kind::data ? source.snapshot->data_path()
+                                                             : source.snapshot->whole_path(segment);
+          TRY(const FileDescriptor file, open_file(path, O_RDONLY));
+          TRY_STATUS(read_at(file.get(), path, source.place, into));
+        }
+      }
+      return bytes;
+    });
     Result<Bytes> bytes = co_await reading;
     // The present may have become the past while it was read.
     CO_TRY(const std::vector<State::Part> after, state_->parts_of(id, from, length));

@@ -118,6 +118,9 @@ struct HostStore::State {
   Task<Status> keep(Segment segment, Range range);
   Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted);
   std::uint64_t look_ahead(Segment segment, Range range);
+  // Of the beginning of the range; returns where that ends.
+  Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,
+                                                    LeaseNumber lease);
   Task<Status> move_to_snapshot(Segment segment);
   Task<Status> write_snapshot_list(Bytes list);
   Task<Status> free_unneeded();
@@ -181,6 +184,7 @@ struct HostStore::State {
   Mutex registers_mutex{executor};
 
   Mutex snapshots_mutex{executor};  // one is made or deleted at a time
+  Mutex discard_mutex{executor};    // one step of keep_and_discard_some() at a time
   std::vector<std::pair<Segment, Range>> to_keep;
   bool keeping = false;
   Event keep_ended{executor};

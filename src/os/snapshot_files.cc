@@ -117,8 +117,8 @@ std::vector<std::string> names_if_any(const std::string& path) {
 
 // A power cut leaves records of which nobody was told; what was told of and is gone is damage, and
 // so is whatever is wrong after a clean end.
-Status read_index(KeptSnapshot& snapshot, bool read_only, bool was_clean) {
-  const std::string path = snapshot.folder + "/index";
+Status read_index(KeptSnapshot& snapshot, bool was_clean) {
+  const std::string path = snapshot.index_path();
   TRY(const Bytes bytes, read_file(path, index_size_max));
   std::uint64_t at = 0;
   const auto record_at = [&](std::uint64_t position) {
@@ -149,19 +149,41 @@ Status read_index(KeptSnapshot& snapshot, bool read_only, bool was_clean) {
       return fail(Errc::corrupt, absl::StrCat(path, " at ", at));
     }
   }
-  if (read_only || at == bytes.size()) return {};
-  if (::ftruncate(snapshot.index.get(), static_cast<off_t>(at)) != 0) {
-    return fail(host_error(errno, "truncate", path));
-  }
-  return sync_data(snapshot.index.get(), path);
+  return {};
 }
 
-Status open_snapshot(KeptSnapshot& snapshot, bool read_only, bool was_clean) {
-  const int flags = read_only ? O_RDONLY : O_RDWR;
-  TRY(snapshot.index, open_file(snapshot.folder + "/index", flags));
-  TRY(snapshot.data, open_file(snapshot.folder + "/data", flags));
-  TRY(snapshot.registers, read_registers(snapshot.folder + "/registers"));
-  TRY_STATUS(read_index(snapshot, read_only, was_clean));
+Result<std::uint64_t> length_of(const std::string& path) {
+  struct stat found {};
+  if (::stat(path.c_str(), &found) != 0) return fail(host_error(errno, "stat", path));
+  return static_cast<std::uint64_t>(found.st_size);
+}
+
+Status cut_off(const std::string& path, std::uint64_t length) {
+  TRY(const std::uint64_t before, length_of(path));
+  if (before <= length) return {};
+  TRY(const FileDescriptor file, open_file(path, O_RDWR));
+  if (::ftruncate(file.get(), static_cast<off_t>(length)) != 0) {
+    return fail(host_error(errno, "truncate", path));
+  }
+  return sync_data(file.get(), path);
+}
+
+// What a round of copying has left that did not come to its end must never count.
+Status cut_off_unfinished(const KeptSnapshot& snapshot) {
+  TRY_STATUS(cut_off(snapshot.index_path(), snapshot.index_length));
+  return cut_off(snapshot.data_path(), snapshot.data_length);
+}
+
+// All that older snapshots need of it.
+Status read_kept(KeptSnapshot& snapshot, bool was_clean) {
+  TRY_STATUS(read_index(snapshot, was_clean));
+  TRY(const std::uint64_t length, length_of(snapshot.data_path()));
+  if (length < snapshot.data_length || (was_clean && length > snapshot.data_length)) {
+    return fail(Errc::corrupt,
+                absl::StrCat(snapshot.data_path(), " (has ", length, " bytes, its index tells of ",
+                             snapshot.data_length, ")"));
+  }
+  TRY_STATUS(length_of(snapshot.folder + "/segments"));
   for (const std::string& name : names_if_any(snapshot.folder + "/segments")) {
     std::uint64_t number = 0;
     if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
@@ -169,23 +191,33 @@ Status open_snapshot(KeptSnapshot& snapshot, bool read_only, bool was_clean) {
   return {};
 }
 
-// Of a part that has data in its file: to the end of the data file.
-Status copy_run(KeptSnapshot& snapshot, const ToKeep& from, Range run, std::uint64_t place) {
+// A file of the snapshots that is missing is damage as well.
+bool is_damage(const Error& error) {
+  return error.code == Errc::corrupt || error.code == Errc::no_entry;
+}
+
+// A snapshot's `data`, while something is appended.
+struct DataFile {
+  std::string path;
+  FileDescriptor file;
+  std::uint64_t end = 0;
+};
+
+// Of a part that has data in its file.
+Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t place) {
   Bytes buffer(std::min<std::uint64_t>(copy_size, run.end - run.from));
   for (std::uint64_t at = run.from; at < run.end;) {
     const std::uint64_t part = std::min<std::uint64_t>(buffer.size(), run.end - at);
     const MutableByteView bytes = MutableByteView(buffer).first(part);
     TRY_STATUS(read_at(from.file->file.get(), from.file->path, at, bytes));
-    TRY_STATUS(
-        write_at(snapshot.data.get(), snapshot.folder + "/data", place + (at - run.from), bytes));
+    TRY_STATUS(write_at(to.file.get(), to.path, place + (at - run.from), bytes));
     at += part;
   }
   return {};
 }
 
 // Holes need no bytes.
-Status copy_part(KeptSnapshot& snapshot, const ToKeep& part, std::uint64_t& data_end,
-                 std::vector<NowKept>& kept) {
+Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept) {
   const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
   std::uint64_t at = part.range.from;
   const auto are_zeros = [&](std::uint64_t end) {
@@ -203,9 +235,9 @@ Status copy_part(KeptSnapshot& snapshot, const ToKeep& part, std::uint64_t& data
     if (hole < 0) return fail(host_error(errno, "seek", part.file->path));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
     const std::uint64_t place =
-        (data_end + host_page - 1) / host_page * host_page + run.from % host_page;
-    TRY_STATUS(copy_run(snapshot, part, run, place));
-    data_end = place + (run.end - run.from);
+        (data.end + host_page - 1) / host_page * host_page + run.from % host_page;
+    TRY_STATUS(copy_run(data, part, run, place));
+    data.end = place + (run.end - run.from);
     kept.push_back({part.segment, run, place});
     at = run.end;
   }
@@ -214,27 +246,37 @@ Status copy_part(KeptSnapshot& snapshot, const ToKeep& part, std::uint64_t& data
 }
 
 Status write_index(KeptSnapshot& snapshot, const std::vector<NowKept>& kept) {
-  const std::string path = snapshot.folder + "/index";
+  const std::string path = snapshot.index_path();
+  TRY(const FileDescriptor index, open_file(path, O_WRONLY));
   Bytes records;
   for (const NowKept& one : kept) {
     const Bytes record = encode_record(snapshot.id, snapshot.index_length + records.size(),
                                        snapshot.index_length, one);
     records.insert(records.end(), record.begin(), record.end());
   }
-  Status written = write_at(snapshot.index.get(), path, snapshot.index_length, records);
-  if (written) written = sync_data(snapshot.index.get(), path);
-  if (!written) {
-    // What stays of them must never count. A sync that failed is the end of it all anyway.
-    (void)!::ftruncate(snapshot.index.get(), static_cast<off_t>(snapshot.index_length));
-    return written;
-  }
+  TRY_STATUS(write_at(index.get(), path, snapshot.index_length, records));
+  TRY_STATUS(sync_data(index.get(), path));
   snapshot.index_length += records.size();
   return {};
 }
 
-void punch_if_possible(int fd, Range range) {
-  (void)!::fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(range.from),
-                     static_cast<off_t>(range.end - range.from));
+Result<std::vector<NowKept>> copy_round(KeptSnapshot& snapshot, const std::vector<ToKeep>& all) {
+  std::vector<NowKept> kept;
+  DataFile data{snapshot.data_path(), {}, snapshot.data_length};
+  TRY(data.file, open_file(data.path, O_WRONLY));
+  for (const ToKeep& part : all) TRY_STATUS(copy_part(data, part, kept));
+  // A record must never be there without its bytes.
+  if (data.end > snapshot.data_length) TRY_STATUS(sync_data(data.file.get(), data.path));
+  TRY_STATUS(write_index(snapshot, kept));
+  snapshot.data_length = data.end;
+  return kept;
+}
+
+void punch_if_possible(const std::string& path, Range range) {
+  const auto file = open_file(path, O_RDWR);
+  if (!file) return;
+  (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                     static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
 }
 
 std::uint64_t blocks_of(const std::string& path) {
@@ -280,15 +322,8 @@ std::vector<Range> KeptSnapshot::gaps(Segment segment, Range range) const {
 }
 
 Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all) {
-  std::vector<NowKept> kept;
-  std::uint64_t data_end = snapshot.data_length;
-  for (const ToKeep& part : all) TRY_STATUS(copy_part(snapshot, part, data_end, kept));
-  // A record must never be there without its bytes.
-  if (data_end > snapshot.data_length) {
-    TRY_STATUS(sync_data(snapshot.data.get(), snapshot.folder + "/data"));
-  }
-  TRY_STATUS(write_index(snapshot, kept));
-  snapshot.data_length = data_end;
+  Result<std::vector<NowKept>> kept = copy_round(snapshot, all);
+  if (!kept) TRY_STATUS(cut_off_unfinished(snapshot));
   return kept;
 }
 
@@ -312,8 +347,8 @@ Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, Snapsh
   std::filesystem::remove_all(made->folder, ignored);
   TRY_STATUS(make_directory(made->folder));
   TRY_STATUS(make_directory(made->folder + "/segments"));
-  TRY(made->index, open_file(made->folder + "/index", O_RDWR | O_CREAT | O_EXCL));
-  TRY(made->data, open_file(made->folder + "/data", O_RDWR | O_CREAT | O_EXCL));
+  TRY_STATUS(open_file(made->index_path(), O_RDWR | O_CREAT | O_EXCL));
+  TRY_STATUS(open_file(made->data_path(), O_RDWR | O_CREAT | O_EXCL));
   // Everybody waits for this, and a host's journal writes what was changed before with one sync.
   const std::string of_registers = made->folder + "/registers";
   TRY(const FileDescriptor file, open_file(of_registers, O_WRONLY | O_CREAT | O_EXCL));
@@ -341,33 +376,55 @@ std::uint64_t space_of(const KeptSnapshot& snapshot) {
 }
 
 void give_back(const Unneeded& unneeded) {
-  for (const Range& range : unneeded.of_data) punch_if_possible(unneeded.rest->data.get(), range);
+  for (const Range& range : unneeded.of_data) punch_if_possible(unneeded.rest->data_path(), range);
   for (const Segment segment : unneeded.whole) {
     (void)!::unlink(unneeded.rest->whole_path(segment).c_str());
   }
   for (const auto& [segment, range] : unneeded.parts_of_whole) {
-    const auto file = open_file(unneeded.rest->whole_path(segment), O_RDWR);
-    if (file) punch_if_possible(file->get(), range);
+    punch_if_possible(unneeded.rest->whole_path(segment), range);
   }
 }
 
-Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, bool was_clean) {
+Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, bool was_clean,
+                                          const Salvage& salvage) {
   SnapshotFiles files;
   files.folder_ = std::move(store) + "/snapshots";
-  struct stat status {};
-  if (::stat((files.folder_ + "/list").c_str(), &status) != 0) {
-    if (!read_only) remove_unlisted(files.folder_, {});  // The first one did not come about.
+  Status read = files.read_list(read_only, was_clean, salvage);
+  if (!read && salvage && is_damage(read.error())) {
+    salvage(absl::StrCat("lost: all snapshots, ", read.error().what));
+    files.chain_.clear();
+    files.list_is_behind_ = true;
     return files;
   }
-  TRY(SlotFile list, SlotFile::open(files.folder_, "list", read_only));
+  if (read) read = files.read_snapshots(was_clean, salvage);
+  if (read) return files;
+  if (!is_damage(read.error())) return fail(read.error());
+  return fail(Errc::corrupt, absl::StrCat(read.error().what,
+                                          " (only snapshots need it; `plumeria fsck --repair` "
+                                          "deletes those, and keeps the rest)"));
+}
+
+Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& salvage) {
+  const std::string path = folder_ + "/list";
+  if (const auto length = length_of(path); !length) {
+    if (length.error().code != Errc::no_entry) return fail(length.error());
+    // The first one did not come about, unless something was kept for it.
+    for (const std::string& name : names_if_any(folder_)) {
+      if (length_of(absl::StrCat(folder_, "/", name, "/index")).value_or(0) == 0) continue;
+      return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
+    }
+    return {};
+  }
+  TRY(SlotFile list, SlotFile::open(folder_, "list", read_only));
   const Bytes value = list.take_value();
   if (list.one_slot_damaged()) {
-    if (was_clean) return fail(Errc::corrupt, list.path());
-    if (!read_only) TRY_STATUS(list.write(value));
+    if (was_clean && !salvage) return fail(Errc::corrupt, path);
+    if (was_clean) salvage(absl::StrCat("repaired: ", path, ": one of its two copies"));
+    list_is_behind_ = true;
   }
   Reader reader(value);
   const auto magic = reader.get<std::uint64_t>();
-  files.next_id_ = reader.get<std::uint64_t>();
+  next_id_ = reader.get<std::uint64_t>();
   while (reader.left() > 0) {
     auto snapshot = std::make_shared<KeptSnapshot>();
     snapshot->id = reader.get<SnapshotId>();
@@ -375,24 +432,54 @@ Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, boo
     snapshot->is_rest = reader.get<std::uint8_t>() == 0;
     snapshot->is_made = true;
     snapshot->name = reader.get_text();
-    snapshot->folder = folder_of_snapshot(files.folder_, snapshot->id);
-    files.chain_.push_back(std::move(snapshot));
+    snapshot->folder = folder_of_snapshot(folder_, snapshot->id);
+    chain_.push_back(std::move(snapshot));
   }
-  if (!reader.finished() || magic != list_magic) return fail(Errc::corrupt, list.path());
-  files.list_ = std::move(list);
-  // Before they are opened: a crash may have come in the middle of their removal.
-  if (!read_only && !files.take_unneeded().empty()) {
-    TRY_STATUS(files.write_list(files.encode_list()));
+  if (!reader.finished() || magic != list_magic) return fail(Errc::corrupt, path);
+  list_ = std::move(list);
+  // Before they are read: a crash may have come in the middle of their removal.
+  list_is_behind_ |= !take_unneeded().empty();
+  return {};
+}
+
+Status SnapshotFiles::read_snapshots(bool was_clean, const Salvage& salvage) {
+  for (std::size_t i = 0; i < chain_.size(); ++i) {
+    KeptSnapshot& snapshot = *chain_[i];
+    std::size_t first_lost = 0;  // Older ones read what it keeps, but have their own registers.
+    Status read = read_kept(snapshot, was_clean);
+    if (read && !snapshot.is_rest) {
+      first_lost = i;
+      read = read_registers(snapshot.folder + "/registers").map([&](Registers registers) {
+        snapshot.registers = std::move(registers);
+      });
+    }
+    if (read) continue;
+    if (!salvage || !is_damage(read.error())) return read;
+    for (std::size_t lost = first_lost; lost <= i; ++lost) {
+      if (std::exchange(chain_[lost]->is_rest, true)) continue;
+      salvage(absl::StrCat("lost: snapshot ", chain_[lost]->name, ", ", read.error().what));
+    }
+    list_is_behind_ = true;
   }
-  for (const KeptSnapshotPointer& snapshot : files.chain_) {
-    TRY_STATUS(open_snapshot(*snapshot, read_only, was_clean));
-  }
-  if (read_only) return files;
-  remove_unlisted(files.folder_, files.chain_);
-  if (!was_clean) {
-    for (const Unneeded& unneeded : files.unneeded_parts()) give_back(unneeded);
-  }
-  return files;
+  (void)take_unneeded();
+  return {};
+}
+
+Status SnapshotFiles::tidy(bool was_clean) {
+  const bool has_changed = std::exchange(list_is_behind_, false);
+  if (has_changed) TRY_STATUS(write_list(encode_list()));
+  remove_unlisted(folder_, chain_);
+  if (was_clean && !has_changed) return {};
+  for (const KeptSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
+  for (const Unneeded& unneeded : unneeded_parts()) give_back(unneeded);
+  return {};
+}
+
+Status SnapshotFiles::settle() {
+  if (!list_) return {};
+  const Bytes list = encode_list();
+  TRY_STATUS(write_list(list));
+  return write_list(list);
 }
 
 KeptSnapshotPointer SnapshotFiles::find(SnapshotId id) const {

@@ -31,6 +31,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "disk/disk.h"
@@ -49,12 +50,14 @@ struct KeptSnapshot {
   bool is_made = false;  // else a crash takes it back
   bool is_rest = false;  // it was deleted
   std::string folder;
-  FileDescriptor index, data;
   std::uint64_t index_length = 0, data_length = 0;  // of what counts
   Registers registers;
   absl::btree_map<disk::Segment, KeptRanges> kept;
   absl::btree_set<disk::Segment> whole;  // a file in segments/ has what `kept` has not
 
+  // Opened for each use: a store may have more snapshots than a process has descriptors.
+  std::string index_path() const { return folder + "/index"; }
+  std::string data_path() const { return folder + "/data"; }
   std::string whole_path(disk::Segment segment) const;
   std::vector<Range> gaps(disk::Segment segment, Range range) const;
 };
@@ -95,8 +98,16 @@ void give_back(const Unneeded& unneeded);  // Blocks.
 
 class SnapshotFiles {
  public:
-  // Frees what a crash has left, unless read_only. Errc::corrupt names a file. Blocks.
-  static Result<SnapshotFiles> open(std::string store, bool read_only, bool was_clean);
+  // Is told a line, as check/repair.h has them, of each thing that is given up or put right.
+  using Salvage = std::function<void(std::string_view)>;
+  // Changes nothing. Errc::corrupt names a file; with `salvage` the snapshots that need it are
+  // deleted instead, by tidy(). Blocks.
+  static Result<SnapshotFiles> open(std::string store, bool read_only, bool was_clean,
+                                    const Salvage& salvage);
+  // Before anything is changed: frees what a crash has left. Blocks.
+  Status tidy(bool was_clean);
+  // Before a clean end: both slots of the list get its value, so that either will do. Blocks.
+  Status settle();
 
   bool any() const { return !chain_.empty(); }
   // With those that are deleted, from the oldest on.
@@ -137,8 +148,12 @@ class SnapshotFiles {
   Status write_list(ByteView list);
 
  private:
+  Status read_list(bool read_only, bool was_clean, const Salvage& salvage);
+  Status read_snapshots(bool was_clean, const Salvage& salvage);
+
   std::string folder_;
   std::optional<SlotFile> list_;  // none before the first snapshot
+  bool list_is_behind_ = false;   // of what open() has decided
   std::uint64_t next_id_ = 1;
   std::vector<KeptSnapshotPointer> chain_;
 };

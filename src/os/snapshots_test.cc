@@ -67,6 +67,17 @@ class SnapshotsTest : public testing::Test {
     store = *std::move(opened);
     return {};
   }
+  // After a clean end, and damage that keeps the store from being opened. What it is told.
+  std::vector<std::string> salvage() {
+    std::vector<std::string> lines;
+    // The first refusal must not make the damage look like what a crash leaves.
+    for (int i = 0; i < 2; ++i) EXPECT_EQ(reopen(false).error().code, Errc::corrupt);
+    HostStore::Options options;
+    options.salvage = [&lines](std::string_view line) { lines.emplace_back(line); };
+    store = HostStore::open(executor, pool, path, options).value();
+    EXPECT_TRUE(reopen(true));
+    return lines;
+  }
   std::string folder_of(SnapshotId id) const {
     return absl::StrCat(path, "/snapshots/",
                         absl::Hex(static_cast<std::uint64_t>(id), absl::kZeroPad16));
@@ -193,6 +204,97 @@ TEST_F(SnapshotsTest, ADamagedIndexIsNotTakenForATornOne) {
   EXPECT_TRUE(wait(store->close()));
   flip_bit(folder_of(id) + "/index", 48 + 3);
   EXPECT_FALSE(reopen(false));
+}
+
+// Snapshots a, b and c, and a clean end. Each keeps one page; a needs that of b, too.
+class DamagedSnapshotsTest : public SnapshotsTest {
+ protected:
+  DamagedSnapshotsTest() {
+    write({region, 0}, filled(9 * 4096, 1));
+    std::uint64_t at = 0;
+    for (const auto& [id, name] : {std::pair(&a, "a"), {&b, "b"}, {&c, "c"}}) {
+      *id = make(name);
+      write({region, at += 8192}, filled(4096, 2));
+    }
+    EXPECT_TRUE(wait(store->close()));
+  }
+  std::string names() {
+    std::string all;
+    const std::vector<disk::Snapshot> listed = wait(store->list_snapshots()).value();
+    for (const disk::Snapshot& one : listed) all += one.name;
+    return all;
+  }
+  SnapshotId a{}, b{}, c{};
+};
+
+using testing::ElementsAre;
+using testing::StartsWith;
+
+TEST_F(DamagedSnapshotsTest, AnIndexTakesTheOlderOnesAlong) {
+  flip_bit(folder_of(b) + "/index", 3);
+  EXPECT_THAT(salvage(),
+              ElementsAre(StartsWith("lost: snapshot a"), StartsWith("lost: snapshot b")));
+  EXPECT_EQ(names(), "c");
+  EXPECT_EQ(folders(), 1u);
+  EXPECT_EQ(read(c, {region, 6 * 4096}, 4096), filled(4096, 1));
+}
+
+TEST_F(DamagedSnapshotsTest, RegistersAreOfOneAlone) {
+  flip_bit(folder_of(b) + "/registers", 3);
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot b")));
+  EXPECT_EQ(names(), "ac");
+  EXPECT_EQ(read(a, {region, 0}, 9 * 4096), filled(9 * 4096, 1));
+}
+
+TEST_F(DamagedSnapshotsTest, AnEmptiedIndexDoesNotShowThePresent) {
+  std::filesystem::resize_file(folder_of(c) + "/index", 0);
+  EXPECT_THAT(salvage(), testing::SizeIs(3));
+  EXPECT_EQ(format(), "format 1");
+}
+
+TEST_F(DamagedSnapshotsTest, AFolderIsMissed) {
+  std::filesystem::remove_all(folder_of(a));
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot a")));
+  EXPECT_EQ(names(), "bc");
+}
+
+TEST_F(DamagedSnapshotsTest, TheListIsMissed) {
+  std::filesystem::remove(path + "/snapshots/list");
+  EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: all snapshots")));
+  EXPECT_EQ(folders(), 0u);
+}
+
+TEST_F(DamagedSnapshotsTest, EitherCopyOfTheListWillDo) {
+  const std::string list = path + "/snapshots/list";
+  for (const std::uintmax_t slot : {std::uintmax_t{0}, std::filesystem::file_size(list) / 2}) {
+    flip_bit(list, static_cast<std::streamoff>(slot + 40));
+    EXPECT_THAT(salvage(), ElementsAre(StartsWith("repaired: ")));
+    EXPECT_EQ(names(), "abc");
+    EXPECT_TRUE(wait(store->close()));
+  }
+}
+
+TEST_F(SnapshotsTest, TheyKeepNoDescriptors) {
+  const auto descriptors = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
+  };
+  make("first");
+  const auto before = descriptors();
+  for (int i = 0; i < 5; ++i) make(absl::StrCat("s", i));
+  EXPECT_EQ(descriptors(), before);
+}
+
+TEST_F(SnapshotsTest, ADiscardOfManyStepsKeepsAllAndNothingElse) {
+  constexpr std::uint64_t size = 4u << 20, far = 1ull << 40;
+  for (const std::uint64_t at : {0ul, size, 2 * size, far}) write({file, at}, filled(size, 1));
+  const SnapshotId id = make("a");
+  ASSERT_TRUE(wait(store->discard({file, 100}, far, me)));
+  for (const std::uint64_t at : {0ul, size, 2 * size, far}) {
+    EXPECT_TRUE(read(id, {file, at}, size) == filled(size, 1));
+  }
+  EXPECT_EQ(std::ranges::count(*wait(store->read({file, 0}, size)), std::byte{1}), 100);
+  EXPECT_EQ(std::ranges::count(*wait(store->read({file, far}, size)), std::byte{0}), 100);
+  EXPECT_LT(*wait(store->allocated(file)), size + 65536);
 }
 
 TEST_F(SnapshotsTest, ManyChangesAtOnceAllKeepWhatWasThere) {

@@ -179,9 +179,6 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
-  // Last, when nothing can be found wrong any more: else the next one would take the damage of a
-  // store that was left in peace for what a power cut may have torn.
-  if (!read_only) TRY_STATUS(store.begin_incarnation());
   return store;
 }
 

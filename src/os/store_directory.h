@@ -56,9 +56,10 @@ class StoreDirectory {
   static Status make(const std::string& path);
   // Removes what make() makes, and what a store has got since: for a new one that is of no use.
   static void unmake(const std::string& path);
-  // Checks the identity, takes the lock, reads everything; for writing, makes a new incarnation
-  // durable. Errors: see HostStore::open().
+  // Checks the identity, takes the lock, reads everything. Errors: see HostStore::open().
   static Result<StoreDirectory> open(std::string path, bool read_only);
+  // Before anything is changed; durable when it returns. The store is not clean from then on.
+  Status begin_incarnation();
 
   std::uint64_t identity() const { return identity_; }
   std::uint64_t incarnation() const { return incarnation_; }
@@ -84,7 +85,6 @@ class StoreDirectory {
   Status lock(bool read_only);
   Status read_identity();
   Status read_state(bool read_only);
-  Status begin_incarnation();
   Status read_leases(bool read_only);
   Status read_registers(bool read_only);
   // A missing one would look like segments that were never written.

@@ -321,16 +321,53 @@ class Snapshots(harness.Case):
         snapshot("delete", mount.path, "three")
         self.assertLess(space_of(store) - empty, MIB)
 
-    def test_a_full_disk(self):
-        """Writing over what a snapshot needs is refused before it is lost; deleting works; the
-        space comes back with the snapshot."""
-        chance = random.Random(5)
+    def small_store(self):
+        """On a disk of 200 MiB."""
         disk = self.world.folder / "disk"
         disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=200m", "none", disk)
         self.world.cleanups.append(lambda: run("umount", "-l", disk, check=False))
         run(PLUMERIA, "mkfs", disk / "store", "--log-size", "8M")
-        mount = self.world.mount(disk / "store", "m")
+        return disk / "store"
+
+    def test_a_file_that_is_larger_than_the_free_space_is_cut(self):
+        store = self.small_store()
+        mount = self.world.mount(store, "m")
+        content = random.Random(5).randbytes(130 * MIB)
+        (mount / "large").write_bytes(content)
+        create(mount.path, "one")
+        run("fallocate", "--punch-hole", "-o", "1M", "-l", "64M", mount / "large")
+        os.truncate(mount / "large", MIB)
+        fsync_all(mount.path)
+        self.assertGreater(os.statvfs(mount.path).f_bavail * 4096, 10 * MIB)
+        past = self.world.mount(mount.path, "past", "-o", "snapshot=one")
+        self.assertTrue((past / "large").read_bytes() == content)
+        past.umount()
+        mount.umount()
+
+    def test_a_repair_deletes_one_whose_files_are_damaged(self):
+        store = self.world.mkfs()
+        for name in ("monday", "tuesday"):
+            create(store, name)
+        (min((store / "snapshots").iterdir()) / "registers").write_bytes(b"noise")
+        done = run(PLUMERIA, "fsck", store, check=False)
+        self.assertEqual(done.returncode, 4)
+        self.assertIn("fsck --repair", done.stderr)
+        # What was lost is said only once, also if the output cannot be written.
+        done = run("sh", "-c", '"$0" fsck --repair "$1" >/dev/full', PLUMERIA, store, check=False)
+        self.assertEqual(done.returncode, 6)
+        self.assertIn("lost: snapshot monday", done.stderr)
+        self.assertEqual(snapshot("list", store).stdout.split()[5:], ["tuesday"])
+        done = run("sh", "-c", '"$0" snapshot list "$1" >/dev/full', PLUMERIA, store, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.world.fsck(store)
+
+    def test_a_full_disk(self):
+        """Writing over what a snapshot needs is refused before it is lost; deleting works; the
+        space comes back with the snapshot."""
+        chance = random.Random(5)
+        store = self.small_store()
+        mount = self.world.mount(store, "m")
         for i in range(500):
             (mount / f"small{i}").write_bytes(bytes(100))
         fd = os.open(mount / "large", os.O_CREAT | os.O_RDWR)
@@ -353,7 +390,7 @@ class Snapshots(harness.Case):
         os.fsync(fd)
         os.close(fd)
         mount.umount()
-        self.world.fsck(disk / "store")
+        self.world.fsck(store)
 
     def test_the_disk_is_filled_from_outside(self):
         """Then not even logs can be written that a snapshot needs as they were: everything says
