@@ -35,12 +35,17 @@ struct Value {
   std::uint64_t now = 0;
   std::vector<std::uint64_t> others;  // in ascending order, each once
   bool is_unsure = false;             // after a crash: it is `now` or one of the others
+  bool has_grown = false;             // since it became unsure, and a crash may take that back
 
   bool may_be(std::uint64_t value) const {
     return value == now || (is_unsure && std::ranges::binary_search(others, value));
   }
   void is(std::uint64_t value) {
-    if (is_unsure) *this = Value{value, {}, false};
+    if (!is_unsure) return;
+    // Whoever made it grow sees that, which tells nothing of what is durable below it.
+    std::erase_if(others, [&](std::uint64_t other) { return !has_grown || other >= value; });
+    now = value;
+    is_unsure = has_grown = false;
   }
   void put(std::uint64_t value, bool may_be_lost) {
     if (may_be_lost) {
@@ -49,7 +54,7 @@ struct Value {
       others.clear();
     }
     now = value;
-    is_unsure = false;
+    is_unsure = has_grown = false;
   }
   void grow(std::uint64_t value, bool may_be_lost) {
     const std::uint64_t most = is_unsure && !others.empty() ? std::max(now, others.back()) : now;
@@ -61,11 +66,16 @@ struct Value {
     add(now);
     add(value);
     now = most;
+    has_grown = may_be_lost;
   }
   void becomes_firm() {
     if (!is_unsure) others.clear();
+    has_grown = false;
   }
-  void may_be_lost() { is_unsure = !others.empty(); }
+  void may_be_lost() {
+    is_unsure = !others.empty();
+    has_grown = false;
+  }
   friend bool operator==(const Value&, const Value&) = default;
 
  private:
@@ -153,6 +163,7 @@ struct FileModel {
       key.put(value.now);
       if (value.others.empty()) return;
       key.put(value.is_unsure);
+      key.put(value.has_grown);
       for (const std::uint64_t other : value.others) key.put(other);
     };
     put(state.size);

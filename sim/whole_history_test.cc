@@ -146,6 +146,21 @@ TEST(WholeHistoryTest, AMountThatIsLostTakesItsLastOperationsOnNamesWithIt) {
   }
 }
 
+TEST(WholeHistoryTest, WhatGrewAfterOneCrashMayBeLostInTheNext) {
+  const auto of = [](std::uint32_t mount, File kind, int when, std::uint64_t size = 0) {
+    return at(by(mount, FileOperation{.kind = kind, .size = size}), when, when + 1);
+  };
+  const std::vector<FileOperation> grown{at(by(1, write(0, 2, 7)), 0, 1), of(1, File::death, 2),
+                                         at(by(2, write(0, 1, 8)), 4, 5), of(2, File::look, 6, 1)};
+  for (const bool is_synced : {false, true}) {
+    std::vector<FileOperation> history = grown;
+    if (is_synced) history.push_back(of(2, File::sync, 8));
+    history.push_back(of(2, File::death, 10));
+    history.push_back(of(3, File::look, 12, 0));
+    EXPECT_EQ(check_file(2, history).linearizable, !is_synced);
+  }
+}
+
 TEST(WholeHistoryTest, AMountThatIsLostLeavesAnyOfItsContentsSinceTheLastThatWasFirm) {
   const FileOperation old = at(by(1, write(0, 2, 7)), 0, 1);
   const FileOperation sync = at(by(1, FileOperation{.kind = File::sync}), 2, 3);
