@@ -27,6 +27,11 @@ Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std
     all.blocks.push_back(std::move(block));
   }
   all.xattrs = std::move(chain.xattrs());
+  if (all.blocks.size() > 1 && !may_have(core, all.xattrs)) {
+    co_return fail(Errc::corrupt,
+                   absl::StrCat(to_string(all.blocks.front()->id()),
+                                " (more extended attributes than this store allows)"));
+  }
   co_return all;
 }
 
@@ -89,6 +94,7 @@ bool may_have(const Core& core, const format::Xattrs& xattrs) {
 Task<Status> make_room_to_save(Core& core, const XattrBlocks* all, wal::Reservation* room) {
   if (format::blocks_for(all->xattrs) <= xattr_blocks_usual) co_return Status();
   rarely<"fs: extended attributes need a long record">();
+  *room = {};  // Those who wait for room must not have any.
   CO_TRY(*room, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
   co_return Status();
 }

@@ -45,7 +45,7 @@ Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_b
 
 // Frees the blocks that the attributes do not need, but the first, one in each transaction: they
 // may lie in as many pieces. Requires: the attributes are saved, or need one block; no piece is
-// pinned.
+// pinned, and no room in the log reserved.
 Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBlocks* all);
 
 }  // namespace plumeria::fs

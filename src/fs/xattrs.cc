@@ -124,6 +124,7 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
   editor.ctime(std::max(core_.now(), InodeView(bytes).ctime()));
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (FileState* file = core_.find_file(inode)) file->last = position;
+  static_cast<wal::Reservation&>(reservation) = {};
   // The change is made. Blocks that are left do no harm, and go with the next one.
   (void)co_await free_spare_xattr_blocks(core_, block, &all);
   co_return 0;
