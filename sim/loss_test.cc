@@ -75,6 +75,23 @@ TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
+TEST(LossTest, AFileThatWasClosedTellsAtItsNextFsyncThatItsDataWereRefused) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
+  Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
+  ASSERT_TRUE(cluster.run(0, kernel.close(file)));
+  cluster.simulation().run_for(100ms);  // The log has nothing more to write.
+  cluster.disk().fail_next(DiskOperation::write, Errc::io);
+  cluster.simulation().run_for(3s);
+  file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
+  EXPECT_FALSE(cluster.run(0, kernel.fsync(file)));
+  EXPECT_TRUE(cluster.run(0, kernel.fsync(file)));
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+}
+
 TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   Cluster cluster(two_mounts());
   cluster.start();

@@ -197,8 +197,8 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
     file->forget_changes();
     core_.account(*file);
     core_.clean_tails.erase(inode);  // Some may have been written.
-    file->lost = file->handles > 0;
   }
+  note_lost(inode);
   co_return Status();
 }
 

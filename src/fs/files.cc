@@ -536,7 +536,7 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(check_lost(inode));
   // Of a directory, or of a file that was opened again since: said once, as Linux does.
   if (lost_unsaid_.erase(inode) > 0) {
-    co_return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost changes with a lease"));
+    co_return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost changes"));
   }
   if (const FileState* file = core_.find_file(inode); file != nullptr && file->is_dirty()) {
     auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
@@ -562,7 +562,7 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
 Task<Status> FileSystem::sync_everything() {
   if (!lost_unsaid_.empty()) {
     const std::size_t count = std::exchange(lost_unsaid_, {}).size();
-    co_return fail(Errc::io, absl::StrCat(count, " inodes lost changes with a lease"));
+    co_return fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
   }
   co_return co_await commit_everything();
 }

@@ -179,8 +179,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   if (!source_is_directory) {
     CO_TRY_STATUS(check_lost(source_number));
     if (lost_unsaid_.erase(source_number) > 0) {
-      co_return fail(Errc::io,
-                     absl::StrCat("inode ", raw(source_number), " lost changes with a lease"));
+      co_return fail(Errc::io, absl::StrCat("inode ", raw(source_number), " lost changes"));
     }
   }
   BlockRef target;
