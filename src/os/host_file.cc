@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 
 namespace plumeria::os {
 
@@ -58,6 +59,24 @@ Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mo
   const int fd = ::open(path.c_str(), flags | O_CLOEXEC, mode);
   if (fd < 0) return fail(host_error(errno, "open", path));
   return FileDescriptor(fd);
+}
+
+Result<std::uint64_t> length_of(const std::string& path) {
+  struct stat found {};
+  if (::stat(path.c_str(), &found) != 0) return fail(host_error(errno, "stat", path));
+  return static_cast<std::uint64_t>(found.st_size);
+}
+
+Result<std::vector<std::string>> names_in(const std::string& directory) {
+  std::vector<std::string> names;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
+       entry.increment(error)) {
+    names.push_back(entry->path().filename().string());
+  }
+  if (error) return fail(host_error(error.value(), "list", directory));
+  std::sort(names.begin(), names.end());
+  return names;
 }
 
 Result<Bytes> read_file(const std::string& path, std::size_t limit) {

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/result.h"
@@ -47,6 +48,9 @@ Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByt
 Status write_at(int fd, const std::string& path, std::uint64_t offset, ByteView data);
 Status sync_data(int fd, const std::string& path);
 Status sync_directory(const std::string& path);
+Result<std::uint64_t> length_of(const std::string& path);  // bytes
+// Ascending, without "." and "..".
+Result<std::vector<std::string>> names_in(const std::string& directory);
 Status make_directory(const std::string& path);
 // Durable, and either the old or the new content after a power cut.
 Status replace_file(const std::string& directory, const std::string& name, ByteView content);

@@ -1,7 +1,7 @@
 #include "os/host_store.h"
 
+#include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/resource.h>
@@ -83,12 +83,14 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   if (from >= file.filled_from && end <= file.filled_end) return;
   const int fd = file.file.get();
   const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_HOLE);
+  if (begin < 0 && errno != ENXIO) return;
   // Beyond the end of the file all is a hole.
   const std::uint64_t hole =
       begin < 0 ? from / host_page * host_page : static_cast<std::uint64_t>(begin);
   std::uint64_t filled_end = hole;
   if (hole < end) {
     const off_t data = ::lseek(fd, static_cast<off_t>(hole), SEEK_DATA);
+    if (data < 0 && errno != ENXIO) return;
     filled_end = (end + fill_step - 1) / fill_step * fill_step;
     if (data >= 0) filled_end = std::min(filled_end, static_cast<std::uint64_t>(data));
     static const Bytes zeros(fill_step);
@@ -119,32 +121,28 @@ std::uint64_t longest_file(const std::string& folder) {
 
 // After a failed write the host shows what is not on its disk, as clean pages. What is still to be
 // written stays.
-void drop_cached_regions(const std::string& store) {
+Status drop_cached_regions(const std::string& store) {
   const std::string folder = segment_folder(store, regions_folder);
-  DIR* directory = ::opendir(folder.c_str());
-  if (directory == nullptr) return;
-  while (const dirent* entry = ::readdir(directory)) {
-    const FileDescriptor file(::openat(dirfd(directory), entry->d_name, O_RDONLY | O_CLOEXEC));
-    if (file.get() >= 0) (void)::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
+  TRY(const std::vector<std::string> names, names_in(folder));
+  for (const std::string& name : names) {
+    const auto file = open_file(absl::StrCat(folder, "/", name), O_RDONLY);
+    if (file) (void)::posix_fadvise(file->get(), 0, 0, POSIX_FADV_DONTNEED);
   }
-  ::closedir(directory);
+  return {};
 }
 
 Result<std::vector<Segment>> scan_segments(const std::string& store) {
   std::vector<Segment> segments;
   for (int folder = 0; folder < segment_folders; ++folder) {
     const std::string path = segment_folder(store, folder);
-    DIR* directory = ::opendir(path.c_str());
-    if (directory == nullptr) return fail(host_error(errno, "open", path));
-    while (const dirent* entry = ::readdir(directory)) {
-      char* end = nullptr;
-      const std::uint64_t number = std::strtoull(entry->d_name, &end, 16);
-      if (end != entry->d_name + 16 || *end != '\0') continue;
-      struct stat status {};
-      if (::fstatat(dirfd(directory), entry->d_name, &status, 0) != 0) continue;
-      if (status.st_size > 0) segments.push_back(Segment{number});
+    TRY(const std::vector<std::string> names, names_in(path));
+    for (const std::string& name : names) {
+      std::uint64_t number = 0;
+      if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
+      const Result<std::uint64_t> length = length_of(absl::StrCat(path, "/", name));
+      if (!length && length.error().code != Errc::no_entry) return fail(length.error());
+      if (length.value_or(0) > 0) segments.push_back(Segment{number});
     }
-    ::closedir(directory);
   }
   return segments;
 }
@@ -200,12 +198,14 @@ Result<SegmentFilePointer> HostStore::State::find_or_make(Segment segment) {
 }
 
 HostStore::HostStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
-HostStore::~HostStore() = default;
+HostStore::~HostStore() { state_->pool.wait_until_idle(); }
 
 Result<std::unique_ptr<HostStore>> HostStore::create(RealExecutor& executor, ThreadPool& pool,
                                                      std::string path, Options options) {
   TRY_STATUS(StoreDirectory::make(path));
-  return open(executor, pool, std::move(path), options);
+  auto store = open(executor, pool, path, options);
+  if (!store && store.error().code != Errc::in_use) remove(path);
+  return store;
 }
 
 void HostStore::remove(const std::string& path) { StoreDirectory::unmake(path); }
@@ -220,12 +220,13 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
                                                                 ThreadPool& pool, std::string path,
                                                                 Options options) {
   TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only));
-  if (!directory.was_clean()) drop_cached_regions(path);
+  if (!directory.was_clean()) TRY_STATUS(drop_cached_regions(path));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
   if (!options.read_only) {
     // Only when nothing can be found wrong any more: else the next one would take the damage of a
     // store that was left in peace for what a power cut may have torn.
+    TRY_STATUS(snapshots.write_decisions());
     TRY_STATUS(directory.begin_incarnation());
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
     if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));

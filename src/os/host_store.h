@@ -16,8 +16,8 @@
 //             again, as after a power cut. The same when the directory is gone from its place.
 //             The host goes on showing what it has not written, until it forgets it: so after an
 //             unclean end what it caches of logs and metadata is dropped before anything is read.
-// Ownership   Borrows executor and pool, which outlive it; the pool must have finished (be
-//             destroyed or idle) before the store goes.
+// Ownership   Borrows executor and pool, which outlive it. The destructor waits until the pool is
+//             idle.
 // Threads     The executor's; open() and create() block and may be called before it runs.
 // Errors      disk.h's; the message names the host's path.
 #pragma once

@@ -116,6 +116,7 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
 Task<Result<std::uint64_t>> HostStore::State::keep_and_discard_some(Segment segment, Range range,
                                                                     LeaseNumber lease) {
   const Mutex::Guard alone = co_await discard_mutex.lock();
+  co_await yield_to(executor);  // Thousands of steps in a row may have nothing to wait for.
   for (;;) {
     co_await until_no_snapshot_waits();
     CO_TRY_STATUS(may_change(lease));
@@ -176,10 +177,13 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
   co_return Status();
 }
 
+// After an error either list may be on the disk: nothing must change until it is read again.
 Task<Status> HostStore::State::write_snapshot_list(Bytes encoded) {
+  if (broken) co_return fail(*broken);
   const auto list = std::make_shared<const Bytes>(std::move(encoded));
   Task<Status> writing = pool.run([files = &snapshots, list] { return files->write_list(*list); });
-  co_return co_await writing;
+  const Status written = co_await writing;
+  co_return written ? written : break_down(written.error());
 }
 
 Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, WallTime created,
@@ -231,30 +235,17 @@ Task<Status> HostStore::State::make_snapshot(std::string name, WallTime created)
   CO_TRY(const KeptSnapshotPointer made, co_await making);
   // What is not in the list is removed at the next start, with all that was kept in it.
   Bytes with_a_rest = snapshots.encode_list(made);
-  if (const Status written = co_await write_snapshot_list(std::move(with_a_rest)); !written) {
-    Task<bool> removing = pool.run([made] {
-      remove_snapshot_files(*made);
-      return true;
-    });
-    (void)co_await removing;
-    co_return written;
-  }
+  CO_TRY_STATUS(co_await write_snapshot_list(std::move(with_a_rest)));
   // A round that is under way keeps things for the one before.
   co_await come_to_rest();
   snapshots.add(made);
   go_on();
-  Status done = co_await flush();
+  const Status flushed = co_await flush();
   while (changing_in_pool > 0) co_await pool_changed.next();
-  if (done) {
-    made->is_made = true;
-    Bytes whole = snapshots.encode_list();
-    done = co_await write_snapshot_list(std::move(whole));
-  }
-  if (!done) {
-    made->is_rest = true;
-    (void)co_await free_unneeded();
-  }
-  co_return done;
+  if (!flushed) co_return flushed;  // The store has broken down, and the next open finds a rest.
+  made->is_made = true;
+  Bytes whole = snapshots.encode_list();
+  co_return co_await write_snapshot_list(std::move(whole));
 }
 
 Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {

@@ -351,12 +351,19 @@ void ThreadPool::serve() {
     if (jobs_.empty()) return;
     Job job = std::move(jobs_.front());
     jobs_.pop_front();
+    ++working_;
     lock.unlock();
     job.work();
     job.work = nullptr;
     if (job.done) executor_.post_from_any_thread(std::move(job.done));
     lock.lock();
+    if (--working_ == 0 && jobs_.empty()) idle_.notify_all();
   }
+}
+
+void ThreadPool::wait_until_idle() {
+  std::unique_lock lock(mutex_);
+  idle_.wait(lock, [&] { return working_ == 0 && jobs_.empty(); });
 }
 
 }  // namespace plumeria::os

@@ -145,6 +145,8 @@ class ThreadPool {
   // may be destroyed meanwhile.
   template <class Work>
   auto run(Work work) -> Task<std::invoke_result_t<Work&>>;
+  // Blocks until no work is left, for whoever owns what it may use.
+  void wait_until_idle();
 
  private:
   struct Job {
@@ -154,8 +156,9 @@ class ThreadPool {
 
   RealExecutor& executor_;
   std::mutex mutex_;
-  std::condition_variable wake_;
+  std::condition_variable wake_, idle_;
   std::deque<Job> jobs_;
+  std::size_t working_ = 0;  // threads
   bool stopping_ = false;
   std::vector<std::thread> threads_;
 };

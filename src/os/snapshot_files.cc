@@ -2,7 +2,6 @@
 
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -105,14 +104,9 @@ Result<Registers> read_registers(const std::string& path) {
   return registers;
 }
 
+// Where it does no harm to miss some.
 std::vector<std::string> names_if_any(const std::string& path) {
-  std::vector<std::string> names;
-  std::error_code ignored;
-  for (const auto& entry : std::filesystem::directory_iterator(path, ignored)) {
-    names.push_back(entry.path().filename().string());
-  }
-  std::sort(names.begin(), names.end());
-  return names;
+  return names_in(path).value_or(std::vector<std::string>());
 }
 
 // A power cut leaves records of which nobody was told; what was told of and is gone is damage, and
@@ -152,12 +146,6 @@ Status read_index(KeptSnapshot& snapshot, bool was_clean) {
   return {};
 }
 
-Result<std::uint64_t> length_of(const std::string& path) {
-  struct stat found {};
-  if (::stat(path.c_str(), &found) != 0) return fail(host_error(errno, "stat", path));
-  return static_cast<std::uint64_t>(found.st_size);
-}
-
 Status cut_off(const std::string& path, std::uint64_t length) {
   TRY(const std::uint64_t before, length_of(path));
   if (before <= length) return {};
@@ -178,13 +166,13 @@ Status cut_off_unfinished(const KeptSnapshot& snapshot) {
 Status read_kept(KeptSnapshot& snapshot, bool was_clean) {
   TRY_STATUS(read_index(snapshot, was_clean));
   TRY(const std::uint64_t length, length_of(snapshot.data_path()));
-  if (length < snapshot.data_length || (was_clean && length > snapshot.data_length)) {
+  if (length < snapshot.data_length || (was_clean && length > 0 && snapshot.index_length == 0)) {
     return fail(Errc::corrupt,
                 absl::StrCat(snapshot.data_path(), " (has ", length, " bytes, its index tells of ",
                              snapshot.data_length, ")"));
   }
-  TRY_STATUS(length_of(snapshot.folder + "/segments"));
-  for (const std::string& name : names_if_any(snapshot.folder + "/segments")) {
+  TRY(const std::vector<std::string> names, names_in(snapshot.folder + "/segments"));
+  for (const std::string& name : names) {
     std::uint64_t number = 0;
     if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
   }
@@ -323,7 +311,9 @@ std::vector<Range> KeptSnapshot::gaps(Segment segment, Range range) const {
 
 Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all) {
   Result<std::vector<NowKept>> kept = copy_round(snapshot, all);
-  if (!kept) TRY_STATUS(cut_off_unfinished(snapshot));
+  if (kept) return kept;
+  const Status cut = cut_off_unfinished(snapshot);
+  if (!cut) return fail(Errc::io, cut.error().what);  // The end of the store's incarnation.
   return kept;
 }
 
@@ -409,7 +399,9 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
   if (const auto length = length_of(path); !length) {
     if (length.error().code != Errc::no_entry) return fail(length.error());
     // The first one did not come about, unless something was kept for it.
-    for (const std::string& name : names_if_any(folder_)) {
+    const auto names = names_in(folder_);
+    if (!names) return is_damage(names.error()) ? Status() : fail(names.error());
+    for (const std::string& name : *names) {
       if (length_of(absl::StrCat(folder_, "/", name, "/index")).value_or(0) == 0) continue;
       return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
     }
@@ -465,11 +457,13 @@ Status SnapshotFiles::read_snapshots(bool was_clean, const Salvage& salvage) {
   return {};
 }
 
+Status SnapshotFiles::write_decisions() {
+  return list_is_behind_ ? write_list(encode_list()) : Status();
+}
+
 Status SnapshotFiles::tidy(bool was_clean) {
-  const bool has_changed = std::exchange(list_is_behind_, false);
-  if (has_changed) TRY_STATUS(write_list(encode_list()));
   remove_unlisted(folder_, chain_);
-  if (was_clean && !has_changed) return {};
+  if (was_clean && !list_is_behind_) return {};
   for (const KeptSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
   for (const Unneeded& unneeded : unneeded_parts()) give_back(unneeded);
   return {};

@@ -101,10 +101,13 @@ class SnapshotFiles {
   // Is told a line, as check/repair.h has them, of each thing that is given up or put right.
   using Salvage = std::function<void(std::string_view)>;
   // Changes nothing. Errc::corrupt names a file; with `salvage` the snapshots that need it are
-  // deleted instead, by tidy(). Blocks.
+  // deleted instead, in memory. Blocks.
   static Result<SnapshotFiles> open(std::string store, bool read_only, bool was_clean,
                                     const Salvage& salvage);
-  // Before anything is changed: frees what a crash has left. Blocks.
+  // Puts what open() has decided into the list: while the store is still marked as it was found,
+  // because damage may look like a torn write afterwards. Blocks.
+  Status write_decisions();
+  // Then, before anything is changed: frees what they, or a crash, have left. Blocks.
   Status tidy(bool was_clean);
   // Before a clean end: both slots of the list get its value, so that either will do. Blocks.
   Status settle();

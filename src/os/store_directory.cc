@@ -4,7 +4,6 @@
 #include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -27,21 +26,6 @@ namespace {
 
 constexpr char first_line[] = "plumeria store";
 constexpr std::uint64_t data_segment_bit = 1ull << 63;
-
-struct DirectoryCloser {
-  void operator()(DIR* directory) const { ::closedir(directory); }
-};
-
-Result<std::vector<std::string>> names_in(const std::string& path) {
-  const std::unique_ptr<DIR, DirectoryCloser> directory(::opendir(path.c_str()));
-  if (!directory) return fail(host_error(errno, "open", path));
-  std::vector<std::string> names;
-  while (const dirent* entry = ::readdir(directory.get())) {
-    const std::string_view name = entry->d_name;
-    if (name != "." && name != "..") names.emplace_back(name);
-  }
-  return names;
-}
 
 std::string hex(std::uint64_t number) { return absl::StrCat(absl::Hex(number, absl::kZeroPad16)); }
 
@@ -192,7 +176,10 @@ Status StoreDirectory::check_parts() const {
   for (int folder = 0; folder < segment_folders; ++folder) {
     const std::string path = segment_folder(path_, folder);
     struct stat status {};
-    if (::stat(path.c_str(), &status) != 0 || !S_ISDIR(status.st_mode)) {
+    const bool is_there = ::stat(path.c_str(), &status) == 0;
+    if (!is_there && errno != ENOENT && errno != ENOTDIR)
+      return fail(host_error(errno, "stat", path));
+    if (!is_there || !S_ISDIR(status.st_mode)) {
       return fail(Errc::corrupt, absl::StrCat(path, " (no directory)"));
     }
   }

@@ -9,10 +9,10 @@ endif()
 set(with_sanitizers coherence_data)
 # These look for no race and measure no time, so tests that only compute may run beside them.
 set(in_company operations xattrs posix tools security errors damage fio stress_ng space
-  commands helper)
+  commands helper failing_calls)
 foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
     coherence_sizes coherence_locks coherence_model new_files exec xattrs posix space handles snapshot commands helper tools crash lease
-    lock_command lock_library lockd network security durability errors broken_disk power_cut damage fio stress_ng replay scale)
+    lock_command lock_library lockd network security durability errors failing_calls broken_disk power_cut damage fio stress_ng replay scale)
   set(variants release)
   if(name IN_LIST with_sanitizers)
     list(APPEND variants asan tsan)

@@ -1,0 +1,75 @@
+#!/usr/bin/env python3
+"""System calls on the files of a store that fail; strace(1) makes them."""
+import contextlib
+import os
+import subprocess
+
+import harness
+from harness import PLUMERIA, run
+
+
+def failing(call, path, when="1+"):
+    """Options of strace. `when` is counted for each thread."""
+    return ["-f", "-P", str(path), "-e", f"trace={call}",
+            "-e", f"inject={call}:error=EIO:when={when}"]
+
+
+class FailingCalls(harness.Case):
+    @contextlib.contextmanager
+    def fails_in(self, process, call, path):
+        options = [*failing(call, path), "-p", str(process.popen.pid)]
+        with subprocess.Popen(["strace", *options], stderr=subprocess.PIPE, text=True) as strace:
+            try:
+                self.assertIn("attached", strace.stderr.readline())
+                yield
+            finally:
+                strace.terminate()
+            self.assertIn("INJECTED", strace.communicate(timeout=20)[1])
+
+    def command(self, call, path, *arguments):
+        """It fails, and does not call that damage."""
+        done = run("strace", *failing(call, path), PLUMERIA, *arguments, check=False)
+        self.assertIn("INJECTED", done.stderr)
+        self.assertEqual(done.returncode, 1, done.stderr)
+
+    def after_a_crash(self, mount, store):
+        mount.kill()
+        mount.detach()
+        return self.world.mount(store, "again")
+
+    def test_a_log_whose_holes_cannot_be_found_is_not_filled_with_zeros(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        with self.fails_in(mount, "lseek", store / "segments/regions/0000000100000000"):
+            for i in range(200):
+                with open(mount / str(i), "wb", buffering=0) as file:
+                    file.write(b"x" * 3000)
+                    os.fsync(file.fileno())
+        self.assertEqual(len(os.listdir(self.after_a_crash(mount, store).path)), 200)
+
+    def test_a_list_of_snapshots_that_may_be_on_the_disk_or_not(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        run(PLUMERIA, "snapshot", "create", mount.path, "one")
+        with self.fails_in(mount, "fdatasync", store / "snapshots/list"):
+            done = run(PLUMERIA, "snapshot", "create", mount.path, "two", check=False)
+        self.assertEqual(done.returncode, 1)
+        again = self.after_a_crash(mount, store)
+        self.assertNotIn("two", run(PLUMERIA, "snapshot", "list", again.path).stdout)
+        run(PLUMERIA, "fsck", again.path, "--snapshot", "one")
+
+    def test_a_folder_that_cannot_be_listed_is_not_empty(self):
+        store = self.world.mkfs()
+        run(PLUMERIA, "snapshot", "create", store, "one")
+        for folder in ("registers", "segments/regions", "snapshots/0000000000000001/segments"):
+            with self.subTest(folder):
+                self.command("getdents64", store / folder, "fsck", store)
+
+    def test_mkfs_leaves_nothing(self):
+        store = self.world.folder / "store"
+        self.command("pread64", store / "leases", "mkfs", store)
+        run(PLUMERIA, "mkfs", store)
+
+
+if __name__ == "__main__":
+    harness.main()
