@@ -223,8 +223,8 @@ class HostilePeerTest : public testing::Test {
   std::string folder_, address_;
   os::RealExecutor executor_;
   os::RealRandom random_;
-  std::unique_ptr<os::HostStore> store_;
   os::ThreadPool pool_{executor_, 2};
+  std::unique_ptr<os::HostStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   std::optional<serve::Server> server_;
   std::optional<os::AsioTransport> hostile_;

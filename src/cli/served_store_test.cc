@@ -61,8 +61,8 @@ class ServedHarness final : public disk::ContractHarness {
   std::string folder_;
   os::RealExecutor executor_;
   os::RealRandom random_;
-  std::unique_ptr<os::HostStore> store_;
   os::ThreadPool pool_{executor_, 3};
+  std::unique_ptr<os::HostStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   os::AsioTransport client_transport_{executor_, random_, {.retry_min = 1ms, .retry_max = 2ms}};
   net::PeerId client_{};

@@ -27,7 +27,7 @@ constexpr std::uint64_t keep_ahead_max = 1u << 20;
 std::uint64_t space_of_regions(const std::string& store) {
   std::uint64_t bytes = 0;
   DIR* directory = ::opendir(segment_folder(store, regions_folder).c_str());
-  if (directory == nullptr) return 0;
+  if (directory == nullptr) return kept_reserve_max;
   while (const dirent* entry = ::readdir(directory)) {
     struct stat status {};
     if (::fstatat(dirfd(directory), entry->d_name, &status, 0) != 0) continue;

@@ -51,8 +51,8 @@ class HostHarness final : public disk::ContractHarness {
  private:
   TemporaryDirectory directory_;
   RealExecutor executor_;
-  std::unique_ptr<HostStore> store_;
   ThreadPool pool_{executor_, 3};
+  std::unique_ptr<HostStore> store_;
 };
 
 }  // namespace

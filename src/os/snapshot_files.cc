@@ -402,8 +402,9 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
     const auto names = names_in(folder_);
     if (!names) return is_damage(names.error()) ? Status() : fail(names.error());
     for (const std::string& name : *names) {
-      if (length_of(absl::StrCat(folder_, "/", name, "/index")).value_or(0) == 0) continue;
-      return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
+      const auto kept = length_of(absl::StrCat(folder_, "/", name, "/index"));
+      if (!kept && kept.error().code == Errc::io) return fail(kept.error());
+      if (kept.value_or(0) > 0) return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
     }
     return {};
   }
