@@ -522,7 +522,7 @@ Task<Status> Kernel::write_back_page(InodeNumber number, std::uint64_t index) {
     const fs::Access access = co_await turn(number, RequestKind::write_page, &kept);
     ++inode.writes_sent;
     trace("sends page", number, start);
-    auto reply = co_await operations_->write_mapped(number, start, bytes, nullptr, access);
+    auto reply = co_await operations_->write_mapped(number, start, bytes, access);
     trace(access == fs::Access::normal ? "page written" : "page written under revoke", number,
           start);
     turn_over(kept);

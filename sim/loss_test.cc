@@ -112,6 +112,58 @@ TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 9000)), filled(9000, 'b'));
 }
 
+Task<Status> read_to_wait(mount::Mount* mount, InodeNumber inode) {
+  CO_TRY(const Bytes bytes,
+         co_await mount->operations().read(inode, 100'000, 10, fs::Access::normal));
+  co_return Status();
+}
+
+// Mount 0 has stored into a page, and is cut off while a read of the same file waits for the disk.
+Descriptor store_and_wait_for_the_disk(Cluster& cluster, std::optional<Status>* read) {
+  Kernel& kernel = cluster.kernel(0);
+  CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(200'000, 'a'))));
+  const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
+  CHECK(cluster.run(0, kernel.store(file, 100, filled(10, 'x'))));
+  cluster.network().cut_both("mount0", "server");
+  cluster.spawn(0, note_end(read_to_wait(&cluster.mount(0), kernel.inode_of(file)), read));
+  return file;
+}
+
+TEST(LossTest, AMappedPageGoesBeforeTheLeaseAlsoWhileItsFileWaitsForTheDisk) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  std::optional<Status> read;
+  const Descriptor file = store_and_wait_for_the_disk(cluster, &read);
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(9000, 'b'))));
+  ASSERT_FALSE(read);
+  EXPECT_EQ(kernel.what_is_cached(kernel.inode_of(file)), "");
+
+  cluster.network().heal();
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, limit));
+  EXPECT_EQ(cluster.run(0, kernel.fsync(file)).error().code, Errc::io);
+  EXPECT_EQ(cluster.run(1, read_file(&cluster.kernel(1), "file", 9000)), filled(9000, 'b'));
+}
+
+TEST(LossTest, AMappedPageThatWentEarlyIsWrittenIfTheLeaseGoesOn) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  std::optional<Status> read;
+  const Descriptor file = store_and_wait_for_the_disk(cluster, &read);
+  Kernel& kernel = cluster.kernel(0);
+  const auto has_forgotten = [&] { return kernel.what_is_cached(kernel.inode_of(file)).empty(); };
+  ASSERT_TRUE(cluster.simulation().run_until(has_forgotten, limit));
+  ASSERT_FALSE(read);
+
+  cluster.network().heal();
+  EXPECT_EQ(cluster.run(0, kernel.load(file, 100, 10)), filled(10, 'x'));
+  EXPECT_TRUE(cluster.run(0, kernel.fsync(file)));
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  cluster.crash_mount(0);
+  const Bytes content = cluster.run(1, read_file(&cluster.kernel(1), "file", 110)).value();
+  EXPECT_EQ(Bytes(content.begin() + 100, content.end()), filled(10, 'x'));
+}
+
 TEST(LossTest, CleanFilesGoOnAfterALostLease) {
   Cluster cluster(two_mounts());
   cluster.start();

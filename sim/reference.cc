@@ -370,13 +370,12 @@ Task<Result<fs::WriteReply>> ReferenceFileSystem::write(InodeNumber inode, std::
 Task<Result<fs::WriteReply>> ReferenceFileSystem::write_mapped(InodeNumber inode,
                                                                std::uint64_t offset,
                                                                SharedBytes data,
-                                                               const fs::Unprivileged* by,
                                                                fs::Access access) {
   const Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = std::max<std::uint64_t>(node->data.size(), offset);
   data = data.slice(0, std::min<std::uint64_t>(data.size(), end - offset));
-  auto written = co_await write(inode, offset, std::move(data), false, by, false, access);
+  auto written = co_await write(inode, offset, std::move(data), false, nullptr, false, access);
   co_return written;
 }
 

@@ -58,8 +58,7 @@ class ReferenceFileSystem final : public fs::Operations {
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
-                                            SharedBytes data, const fs::Unprivileged* by,
-                                            fs::Access access) override;
+                                            SharedBytes data, fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                          std::uint32_t mode, const fs::Unprivileged* by,
                          fs::Access access) override;

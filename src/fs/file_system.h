@@ -85,7 +85,7 @@ class FileSystem : public Operations {
                                  bool append, const Unprivileged* by, bool durable,
                                  Access access) override;
   Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                        const Unprivileged* by, Access access) override;
+                                        Access access) override;
   Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                          std::uint32_t mode, const Unprivileged* by, Access access) override;
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,

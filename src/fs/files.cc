@@ -344,9 +344,8 @@ Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offs
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                  SharedBytes data, const Unprivileged* by,
-                                                  Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), by, false, access);
+                                                  SharedBytes data, Access access) {
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, false, access);
 }
 
 Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,

@@ -202,9 +202,9 @@ class Operations {
                                          Access access) = 0;
   // The same for bytes of a shared mapping. Stores into a mapping make no file longer: what lies
   // beyond the end is dropped (the kernel may believe in a longer file, and sends whole pages).
+  // As on Linux's own file systems, they clear no set-id bits.
   virtual Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                SharedBytes data, const Unprivileged* by,
-                                                Access access) = 0;
+                                                SharedBytes data, Access access) = 0;
   // Space of a regular file. `mode` as fallocate(2): 0 or FALLOC_FL_KEEP_SIZE makes room,
   // PUNCH_HOLE (with KEEP_SIZE) makes a hole, ZERO_RANGE zeroes; others Errc::not_supported.
   // `by` as for write().

@@ -248,15 +248,15 @@ SharedBytes DataRequests::with_settling_write(fs::InodeNumber inode, std::uint64
 
 Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_write_in in,
                                                       SharedBytes bytes, fs::Access access) {
-  const bool kill_suid = (in.write_flags & write_kill_suidgid) != 0;
-  const Sender sender(request);
-  const Sender* by = kill_suid ? &sender : nullptr;
   if (kind_of(in) == DataKind::writepage) {
     bytes = with_settling_write(request.inode, in.offset, std::move(bytes));
-    auto done = co_await operations_.write_mapped(request.inode, in.offset, bytes, by, access);
+    auto done = co_await operations_.write_mapped(request.inode, in.offset, bytes, access);
     if (done) done->written = in.size;
     co_return done;
   }
+  const bool kill_suid = (in.write_flags & write_kill_suidgid) != 0;
+  const Sender sender(request);
+  const Sender* by = kill_suid ? &sender : nullptr;
   // The kernel syncs what it has written through its pages, but nothing that it has sent directly.
   const bool durable = direct_handles_.contains(in.fh) && (in.flags & O_DSYNC) != 0;
   auto done =

@@ -16,6 +16,20 @@ using fs::Covered;
 using fs::FileSystem;
 using fs::InodeNumber;
 
+namespace {
+
+template <class R>
+Task<R> one_after_the_other(Task<void> first, Task<R> second) {
+  co_await first;
+  co_return co_await second;
+}
+
+}  // namespace
+
+Front::Front(Executor& executor)
+    : changed_(executor),
+      mapped_writes_(executor, [this](InodeNumber inode) { (void)refuse(inode); }) {}
+
 void Front::serve_from(FileSystem* file_system) {
   file_system_ = file_system;
   if (file_system != nullptr) refusal_.reset();
@@ -33,6 +47,7 @@ void Front::end() {
 }
 
 Task<void> Front::drained() {
+  co_await mapped_writes_.drained();
   while (running_ > 0) co_await changed_.next();
 }
 
@@ -59,6 +74,12 @@ Task<R> Front::run(Call call, Access access) {
   }
 }
 
+template <class R>
+Task<R> Front::after_late_writes(std::optional<InodeNumber> inode, Task<R> call) {
+  if (!mapped_writes_.any_late()) return call;
+  return one_after_the_other(mapped_writes_.wait_for_late(inode), std::move(call));
+}
+
 Task<Result<Front::LookupReply>> Front::lookup(InodeNumber parent, std::string name) {
   return run<Result<LookupReply>>([=](FileSystem& f) { return f.lookup(parent, name); });
 }
@@ -82,8 +103,9 @@ Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inod
 }
 Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes changes,
                                                  Caller caller, Access access) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }, access);
+  return after_late_writes(
+      inode, run<Result<Covered<Attributes>>>(
+                 [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }, access));
 }
 Task<Result<std::string>> Front::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
@@ -131,6 +153,8 @@ Task<Result<fs::HandleId>> Front::open(InodeNumber inode, std::uint32_t flags) {
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
 Task<Status> Front::release(fs::HandleId handle) {
+  // Without the handle the number of their file could be given to another.
+  if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
   if (file_system_ == nullptr && !ended_) {
     released_.insert(handle);
     co_return Status();
@@ -139,8 +163,9 @@ Task<Status> Front::release(fs::HandleId handle) {
 }
 Task<Result<Bytes>> Front::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                 Access access) {
-  return run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                            access);
+  return after_late_writes(
+      inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
+                                access));
 }
 std::vector<InodeNumber> Front::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
@@ -149,48 +174,54 @@ std::vector<InodeNumber> Front::take_refused() {
 
 Result<fs::WriteReply> Front::refuse(InodeNumber inode) {
   rarely<"mount: a mapped page of a lost lease is refused">();
-  refused_.insert(inode);
-  if (file_system_ != nullptr) file_system_->note_lost(inode);
+  if (file_system_ != nullptr) {
+    file_system_->note_lost(inode);
+  } else {
+    refused_.insert(inode);
+  }
   return fail(Errc::io, absl::StrCat("inode ", raw(inode),
                                      ": a page that was changed under a lease that is lost"));
 }
 
 // Never repeated under the next lease: what the page holds may be older than what others wrote.
 Task<Result<fs::WriteReply>> Front::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                 SharedBytes data, const fs::Unprivileged* by,
-                                                 Access access) {
+                                                 SharedBytes data, Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
-  FileSystem* const before = file_system_;
-  ++running_;
-  auto written = co_await before->write_mapped(inode, offset, std::move(data), by, access);
-  --running_;
-  if (running_ == 0) changed_.notify_all();
+  auto written =
+      co_await mapped_writes_.write(file_system_, inode, offset, std::move(data), access);
   if (!written && written.error().code == Errc::lost) co_return refuse(inode);
   co_return written;
 }
 Task<Result<fs::WriteReply>> Front::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                           bool append, const fs::Unprivileged* by, bool durable,
                                           Access access) {
-  return run<Result<fs::WriteReply>>(
-      [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
-      access);
+  return after_late_writes(
+      inode,
+      run<Result<fs::WriteReply>>(
+          [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
+          access));
 }
 Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                               std::uint32_t mode, const fs::Unprivileged* by, Access access) {
-  return run<Status>(
-      [=](FileSystem& f) { return f.fallocate(inode, offset, length, mode, by, access); }, access);
+  return after_late_writes(inode, run<Status>(
+                                      [=](FileSystem& f) {
+                                        return f.fallocate(inode, offset, length, mode, by, access);
+                                      },
+                                      access));
 }
 Task<Result<std::uint64_t>> Front::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                         Access access) {
-  return run<Result<std::uint64_t>>(
-      [=](FileSystem& f) { return f.seek(inode, offset, hole, access); }, access);
+  return after_late_writes(
+      inode, run<Result<std::uint64_t>>(
+                 [=](FileSystem& f) { return f.seek(inode, offset, hole, access); }, access));
 }
 Task<Status> Front::fsync(InodeNumber inode, bool data_only) {
-  return run<Status>([=](FileSystem& f) { return f.fsync(inode, data_only); });
+  return after_late_writes(inode,
+                           run<Status>([=](FileSystem& f) { return f.fsync(inode, data_only); }));
 }
 Task<Status> Front::sync_everything() {
-  return run<Status>([](FileSystem& f) { return f.sync_everything(); });
+  return after_late_writes({}, run<Status>([](FileSystem& f) { return f.sync_everything(); }));
 }
 Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> Front::readdir(InodeNumber inode,
                                                                       std::uint64_t cookie,

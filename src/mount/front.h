@@ -11,12 +11,13 @@
 #include "base/async.h"
 #include "fs/file_system.h"
 #include "fs/operations.h"
+#include "mount/mapped_writes.h"
 
 namespace plumeria::mount {
 
 class Front : public fs::Operations {
  public:
-  explicit Front(Executor& executor) : changed_(executor) {}
+  explicit Front(Executor& executor);
 
   // The file system that serves from now on; null: none, calls wait. Ended: they fail with
   // Errc::shut_down.
@@ -32,6 +33,7 @@ class Front : public fs::Operations {
   // lost changes, until accept_mapped(): when the kernel has forgotten every page of that time.
   void refuse_mapped() { refusing_mapped_ = true; }
   void accept_mapped() { refusing_mapped_ = false; }
+  MappedWrites& mapped_writes() { return mapped_writes_; }
   // The files that were refused since this was last asked.
   std::vector<fs::InodeNumber> take_refused();
   // The handles that were released while nothing served.
@@ -70,8 +72,7 @@ class Front : public fs::Operations {
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
-                                            SharedBytes data, const fs::Unprivileged* by,
-                                            fs::Access access) override;
+                                            SharedBytes data, fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                          std::uint32_t mode, const fs::Unprivileged* by,
                          fs::Access access) override;
@@ -101,6 +102,9 @@ class Front : public fs::Operations {
  private:
   template <class R, class Call>
   Task<R> run(Call call, fs::Access access = fs::Access::normal);
+  // After the late writes of mappings, of this file or of all.
+  template <class R>
+  Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
   Result<fs::WriteReply> refuse(fs::InodeNumber inode);
 
   fs::FileSystem* file_system_ = nullptr;
@@ -111,6 +115,7 @@ class Front : public fs::Operations {
   bool refusing_mapped_ = false;
   std::set<fs::InodeNumber> refused_;
   Event changed_;
+  MappedWrites mapped_writes_;
 };
 
 }  // namespace plumeria::mount

@@ -193,6 +193,7 @@ Task<void> Mount::State::give_up(LockName name, Mode keep) {
         !planted(Fault::kernel_invalidation_left_out)) {
       co_await kernel.drop(inode, what);
     }
+    co_await front.mapped_writes().wait_for_late(inode);
   }
   if (knows_file_system()) co_await session->file_system->give_up(name, keep);
 }
@@ -209,14 +210,19 @@ bool Mount::State::may_take(LockName name) {
 Task<void> Mount::State::suspended(TimePoint deadline) {
   log_warning(
       absl::StrCat(options.label, ": the lease cannot be renewed; waiting for the lock server"));
+  front.mapped_writes().set_hurried(true);
   (void)co_await kernel.drop_everything(deadline);
 }
 
-void Mount::State::resumed() { log_info(absl::StrCat(options.label, ": the lease is renewed")); }
+void Mount::State::resumed() {
+  log_info(absl::StrCat(options.label, ": the lease is renewed"));
+  front.mapped_writes().set_hurried(false);
+}
 
 void Mount::State::lost(std::string_view reason) {
   log_error(absl::StrCat(options.label, ": the lease is lost (", std::string(reason),
                          "); what was not yet durable is lost"));
+  front.mapped_writes().set_hurried(false);
   if (!knows_file_system()) return;
   ++losses;
   front.serve_from(nullptr);

@@ -459,9 +459,8 @@ Task<Result<fs::WriteReply>> FakeFs::write(InodeNumber inode, std::uint64_t offs
 }
 
 Task<Result<fs::WriteReply>> FakeFs::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                  SharedBytes data, const fs::Unprivileged* by,
-                                                  fs::Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), by, access);
+                                                  SharedBytes data, fs::Access access) {
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, access);
 }
 
 Task<Result<fs::WriteReply>> FakeFs::write_as(WriteKind kind, InodeNumber inode,

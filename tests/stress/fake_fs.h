@@ -88,8 +88,7 @@ class FakeFs final : public fs::Operations, private Giver {
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
-                                            SharedBytes data, const fs::Unprivileged* by,
-                                            fs::Access access) override;
+                                            SharedBytes data, fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber, std::uint64_t, std::uint64_t, std::uint32_t,
                          const fs::Unprivileged*, fs::Access) override {
     co_return fail(Errc::not_supported);
