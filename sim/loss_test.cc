@@ -2,6 +2,7 @@
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 
@@ -75,21 +76,88 @@ TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
-TEST(LossTest, AFileThatWasClosedTellsAtItsNextFsyncThatItsDataWereRefused) {
-  Cluster cluster(two_mounts());
-  cluster.start();
+// Mount 0 writes into "file", and the disk refuses that in the background. Returns the descriptor
+// that was written to, if it is to stay open.
+Descriptor have_data_refused(Cluster& cluster, bool stays_open) {
   Kernel& kernel = cluster.kernel(0);
-  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
-  Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
-  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
-  ASSERT_TRUE(cluster.run(0, kernel.close(file)));
+  CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
+  const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
+  CHECK(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
+  if (!stays_open) CHECK(cluster.run(0, kernel.close(file)));
   cluster.simulation().run_for(100ms);  // The log has nothing more to write.
   cluster.disk().fail_next(DiskOperation::write, Errc::io);
   cluster.simulation().run_for(3s);
-  file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
-  EXPECT_FALSE(cluster.run(0, kernel.fsync(file)));
-  EXPECT_TRUE(cluster.run(0, kernel.fsync(file)));
-  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  CHECK(cluster.mount(0).status().rejoins == 0);
+  return file;
+}
+
+Task<Status> sync_file(Kernel* kernel, std::string path, OpenFlags flags = to_write()) {
+  CO_TRY(const Descriptor file, co_await kernel->open(path, flags, 0));
+  const Status synced = co_await kernel->fsync(file);
+  CO_TRY_STATUS(co_await kernel->close(file));
+  co_return synced;
+}
+
+struct RefusedDataTest : testing::Test {
+  RefusedDataTest() { cluster.start(); }
+  bool syncs(std::string path = "file", OpenFlags flags = to_write()) {
+    return cluster.run(0, sync_file(&cluster.kernel(0), std::move(path), flags)).has_value();
+  }
+  Cluster cluster{two_mounts()};
+};
+
+TEST_F(RefusedDataTest, AFileThatWasClosedTellsAtItsNextFsync) {
+  have_data_refused(cluster, false);
+  EXPECT_FALSE(syncs());
+  EXPECT_TRUE(syncs());
+}
+
+TEST_F(RefusedDataTest, AlsoIfItsWriterClosedItLaterWithoutBeingTold) {
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(have_data_refused(cluster, true))));
+  EXPECT_FALSE(syncs());
+  EXPECT_TRUE(syncs());
+}
+
+TEST_F(RefusedDataTest, AlsoIfAReaderWasTold) {
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, kernel.mknod("file", S_IFREG | 0644, 0)));
+  const Descriptor reader = cluster.run(0, kernel.open("file", OpenFlags{}, 0)).value();
+  have_data_refused(cluster, false);
+  kernel.shrink();
+  EXPECT_FALSE(cluster.run(0, kernel.pread(reader, 0, 100'000)));
+  ASSERT_TRUE(cluster.run(0, kernel.close(reader)));
+  EXPECT_FALSE(syncs());
+  EXPECT_TRUE(syncs());
+}
+
+TEST_F(RefusedDataTest, AWriterWhoWasToldIsNotToldAgain) {
+  const Descriptor file = have_data_refused(cluster, true);
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1, 'c'))));
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
+  EXPECT_TRUE(syncs());
+}
+
+TEST_F(RefusedDataTest, AFileThatIsWrittenAnewLacksNothing) {
+  have_data_refused(cluster, false);
+  OpenFlags anew = to_write();
+  anew.truncate = true;
+  EXPECT_TRUE(syncs("file", anew));
+}
+
+TEST_F(RefusedDataTest, AnotherFileWithTheSameNumberLacksNothing) {
+  have_data_refused(cluster, false);
+  Kernel& other = cluster.kernel(1);
+  const InodeNumber number = cluster.run(1, other.stat("file")).value().inode;
+  ASSERT_TRUE(cluster.run(1, other.unlink("file")));
+  cluster.simulation().run_for(3s);
+  std::string path;
+  for (int i = 0; i < 1000; ++i) {
+    path = absl::StrCat("new", i);
+    ASSERT_TRUE(cluster.run(1, other.mknod(path, S_IFREG | 0644, 0)));
+    if (cluster.run(1, other.stat(path)).value().inode == number) break;
+  }
+  ASSERT_EQ(cluster.run(0, cluster.kernel(0).stat(path)).value().inode, number);
+  EXPECT_TRUE(syncs(path));
 }
 
 TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {

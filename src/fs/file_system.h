@@ -44,6 +44,13 @@ struct Handle {
   bool writable = false;
 };
 
+// What the end of a lease, or a write that was refused, has taken from a file or a directory.
+struct Loss {
+  InodeNumber inode{};
+  std::uint64_t generation = 0;  // 0: not known
+  bool of_changes = true;        // else only of its file locks
+};
+
 class FileSystem : public Operations {
  public:
   FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log, cache::BlockCache& cache,
@@ -122,10 +129,10 @@ class FileSystem : public Operations {
 
   // For a new lease after a lost one.
   std::vector<Handle> handles() const;
-  std::vector<InodeNumber> lost_inodes() const;
-  void adopt(const std::vector<Handle>& handles, const std::vector<InodeNumber>& lost);
-  // Changes of this file were lost: Errc::io until its last handle is closed, if there is one, else
-  // at the next fsync.
+  std::vector<Loss> losses() const;
+  void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses);
+  // Changes of this file were lost: Errc::io until its last handle is closed, and at the next fsync
+  // or rename, unless a writer has been told before or has emptied the file.
   void note_lost(InodeNumber inode);
   // Everything that waits on this file system's account ends with Errc::lost.
   void lose();
@@ -255,7 +262,10 @@ class FileSystem : public Operations {
   // As load_named(), for a directory in which something is looked for or made: Errc::no_entry.
   Task<Result<BlockRef>> load_parent(InodeNumber inode);
   Task<void> protect_handles(std::vector<Handle> handles);
-  Status check_lost(InodeNumber inode) const;
+  void note(const Loss& loss);
+  std::uint64_t known_generation(InodeNumber inode) const;  // 0: none
+  Status check_lost(InodeNumber inode);
+  Status tell_of_loss(InodeNumber inode);  // as check_lost(), and once of one before the last open
   // While it lives, the lock of the inode is not given up: an operation runs under it without a
   // pin.
   class UnderRevoke {
@@ -324,7 +334,8 @@ class FileSystem : public Operations {
   std::map<InodeNumber, Unpinned> under_revoke_;   // operations that run without a pin
   absl::flat_hash_set<InodeNumber> writing_back_;  // while their locks are given up
   Event under_revoke_changed_;                     // one of these two
-  absl::flat_hash_set<InodeNumber> lost_unsaid_;   // lost changes of inodes without handles
+  // Lost changes that no writer has been told of, with the generation of their inode (0: any).
+  std::map<InodeNumber, std::uint64_t> lost_unsaid_;
   bool fetching_barrier_ = false;
   TimePoint careful_until_{};  // a snapshot is about to be made
   bool stopping_ = false, is_lost_ = false;

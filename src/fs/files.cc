@@ -46,15 +46,6 @@ bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
 
 }  // namespace
 
-Status FileSystem::check_lost(InodeNumber inode) const {
-  const auto entry = core_.files.find(inode);
-  if (entry != core_.files.end() && entry->second->lost) {
-    return fail(Errc::io, absl::StrCat("inode ", raw(inode),
-                                       " lost data: writing them failed, or the lease ended"));
-  }
-  return {};
-}
-
 HandleId FileSystem::add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags) {
   Handle handle;
   handle.id = HandleId{next_handle_++};
@@ -255,6 +246,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     if (!view.is_regular()) co_return fail(Errc::invalid);
     const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
     CO_TRY_STATUS(co_await truncate_data(core_, inode, *changes.size, true));
+    if (*changes.size == 0) lost_unsaid_.erase(inode);  // What it lacked would be gone now.
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
     changes.kill_capabilities = true;
     wake_.notify_all();
@@ -532,11 +524,7 @@ Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
-  CO_TRY_STATUS(check_lost(inode));
-  // Of a directory, or of a file that was opened again since: said once, as Linux does.
-  if (lost_unsaid_.erase(inode) > 0) {
-    co_return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost changes"));
-  }
+  CO_TRY_STATUS(tell_of_loss(inode));
   if (const FileState* file = core_.find_file(inode); file != nullptr && file->is_dirty()) {
     auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
     if (!pin) co_return fail(std::move(pin).error());

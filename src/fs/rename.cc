@@ -176,12 +176,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   const bool source_is_directory = InodeView(source->bytes()).is_directory();
   // Who writes a file anew and puts it in the place of the old one would replace it by less than he
   // wrote, and if he does not sync, this is the last time to tell him.
-  if (!source_is_directory) {
-    CO_TRY_STATUS(check_lost(source_number));
-    if (lost_unsaid_.erase(source_number) > 0) {
-      co_return fail(Errc::io, absl::StrCat("inode ", raw(source_number), " lost changes"));
-    }
-  }
+  if (!source_is_directory) CO_TRY_STATUS(tell_of_loss(source_number));
   BlockRef target;
   bool target_is_directory = false;
   if (peek.target) {

@@ -277,9 +277,9 @@ Task<void> Mount::State::rejoin() {
   co_await front.drained();
   co_await until_no_snapshot_calls();
   std::vector<fs::Handle> handles = session->file_system->handles();
-  const std::vector<fs::InodeNumber> lost_files = session->file_system->lost_inodes();
-  for (fs::InodeNumber inode : lost_files) {
-    log_error(absl::StrCat(options.label, ": inode ", raw(inode), " lost changes"));
+  const std::vector<fs::Loss> lost_files = session->file_system->losses();
+  for (const fs::Loss& lost : lost_files) {
+    log_error(absl::StrCat(options.label, ": inode ", raw(lost.inode), " lost changes"));
   }
   co_await session->file_system->wait_for_tasks();
   co_await session->clerk->settled();
