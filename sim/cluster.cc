@@ -100,6 +100,7 @@ struct Cluster::MountProcess {
   Kernel kernel;
   std::unique_ptr<mount::Mount> mount;
   bool up = false, ended = false;
+  bool is_unmounted = false;  // its kernel serves nothing any more
   std::optional<Error> start_error;
   TaskScope tasks;         // of the process itself
   TaskScope applications;  // that use the mount
@@ -293,6 +294,7 @@ Status Cluster::stop_mount(std::size_t mount) {
   CHECK(is_up(mount));
   MountProcess& process = *mounts_[mount].process;
   process.up = false;
+  process.is_unmounted = true;
   auto stopped = simulation_.try_run(*mounts_[mount].node, process.mount->stop());
   if (stopped && *stopped && process.server) {
     stopped = simulation_.try_run(*mounts_[mount].node, process.server->stop());
@@ -424,6 +426,7 @@ void Cluster::check_grant(std::size_t mount, lock::LockName name, lock::Mode mod
     if (name.lock_class != lock::LockClass::inode || mode != lock::Mode::exclusive || was_stopped) {
       continue;
     }
+    if (slot.process->is_unmounted) continue;
     const std::string cached = slot.process->kernel.what_is_cached(InodeNumber{name.number});
     if (!cached.empty()) {
       simulation_.violate(absl::StrCat("mount", mount, " is granted exclusive of ",
