@@ -5,11 +5,8 @@
 // discarded as a whole goes there as a file. So a snapshot costs nothing when it is made, and
 // nothing when one reads the present.
 //
-//   snapshots/list          slot file: which there are
-//   snapshots/ID/index      what is kept, a record for each range
-//   snapshots/ID/data       its bytes
-//   snapshots/ID/registers  as they were
-//   snapshots/ID/segments/  segment files that were discarded as a whole since
+//   snapshots/list  slot file: which there are
+//   snapshots/ID/   os/kept_snapshot.h
 //
 // What a snapshot does not keep was not changed before the next newer one, and is to be found
 // there, or at last in the present. So one that is deleted while there are older ones stays as a
@@ -22,79 +19,20 @@
 //             a time for each snapshot.
 #pragma once
 
-#include <absl/container/btree_map.h>
 #include <absl/container/btree_set.h>
 
 #include <cstdint>
 #include <functional>
-#include <map>
-#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "disk/disk.h"
-#include "os/kept_ranges.h"
-#include "os/segment_files.h"
+#include "os/kept_snapshot.h"
 #include "os/slot_file.h"
 
 namespace plumeria::os {
-
-using Registers = std::map<std::string, disk::Register, std::less<>>;
-
-struct KeptSnapshot {
-  disk::SnapshotId id{};
-  std::string name;
-  WallTime created{};
-  bool is_made = false;  // else a crash takes it back
-  bool is_rest = false;  // it was deleted
-  std::string folder;
-  std::uint64_t index_length = 0, data_length = 0;  // of what counts
-  Registers registers;
-  absl::btree_map<disk::Segment, KeptRanges> kept;
-  absl::btree_set<disk::Segment> whole;  // a file in segments/ has what `kept` has not
-
-  // Opened for each use: a store may have more snapshots than a process has descriptors.
-  std::string index_path() const { return folder + "/index"; }
-  std::string data_path() const { return folder + "/data"; }
-  std::string whole_path(disk::Segment segment) const;
-  std::vector<Range> gaps(disk::Segment segment, Range range) const;
-};
-using KeptSnapshotPointer = std::shared_ptr<KeptSnapshot>;
-
-// A range of the present that is to be kept. Beyond `stored` there is nothing; then `file` may be
-// null.
-struct ToKeep {
-  disk::Segment segment{};
-  Range range;
-  SegmentFilePointer file;
-  std::uint64_t stored = 0;
-};
-struct NowKept {
-  disk::Segment segment{};
-  Range range;
-  std::uint64_t place = 0;
-};
-
-// Copies all of it, durably. What fails is not kept. Blocks.
-Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all);
-// The files of a new snapshot, durably, but not in the list. Blocks.
-Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,
-                                                std::string name, WallTime created,
-                                                Registers registers);
-void remove_snapshot_files(const KeptSnapshot& snapshot);  // Blocks.
-// Bytes of the host's disk that its files take. Blocks.
-std::uint64_t space_of(const KeptSnapshot& snapshot);
-
-// What of a rest nobody needs.
-struct Unneeded {
-  KeptSnapshotPointer rest;
-  std::vector<Range> of_data;
-  std::vector<disk::Segment> whole;                             // files
-  std::vector<std::pair<disk::Segment, Range>> parts_of_whole;  // holes to be made in files
-};
-void give_back(const Unneeded& unneeded);  // Blocks.
 
 class SnapshotFiles {
  public:
