@@ -79,6 +79,20 @@ Result<std::vector<std::string>> names_in(const std::string& directory) {
   return names;
 }
 
+Result<std::uint64_t> space_in(const std::string& directory) {
+  TRY(const std::vector<std::string> names, names_in(directory));
+  std::uint64_t bytes = 0;
+  for (const std::string& name : names) {
+    const std::string path = directory + "/" + name;
+    struct stat found {};
+    if (::stat(path.c_str(), &found) != 0 && errno != ENOENT) {
+      return fail(host_error(errno, "stat", path));
+    }
+    if (S_ISREG(found.st_mode)) bytes += static_cast<std::uint64_t>(found.st_blocks) * 512;
+  }
+  return bytes;
+}
+
 Result<Bytes> read_file(const std::string& path, std::size_t limit) {
   TRY(const FileDescriptor file, open_file(path, O_RDONLY));
   struct stat status {};

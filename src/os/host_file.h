@@ -51,6 +51,8 @@ Status sync_directory(const std::string& path);
 Result<std::uint64_t> length_of(const std::string& path);  // bytes
 // Ascending, without "." and "..".
 Result<std::vector<std::string>> names_in(const std::string& directory);
+// Bytes of the host's disk that the regular files in it take. They may be removed meanwhile.
+Result<std::uint64_t> space_in(const std::string& directory);
 Status make_directory(const std::string& path);
 // Durable, and either the old or the new content after a power cut.
 Status replace_file(const std::string& directory, const std::string& name, ByteView content);

@@ -1,7 +1,6 @@
 // What HostStore does for snapshots.
 #include <absl/container/btree_set.h>
 #include <absl/strings/str_cat.h>
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -23,24 +22,12 @@ constexpr std::uint64_t kept_reserve_max = 512u << 20;
 // Who changes what follows the last change will go on: more is copied at once, up to this.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
 
-// Bytes that logs and metadata take: as much may have to be copied before they are written again.
-std::uint64_t space_of_regions(const std::string& store) {
-  std::uint64_t bytes = 0;
-  DIR* directory = ::opendir(segment_folder(store, regions_folder).c_str());
-  if (directory == nullptr) return kept_reserve_max;
-  while (const dirent* entry = ::readdir(directory)) {
-    struct stat status {};
-    if (::fstatat(dirfd(directory), entry->d_name, &status, 0) != 0) continue;
-    if (S_ISREG(status.st_mode)) bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
-  }
-  ::closedir(directory);
-  return bytes;
-}
-
 }  // namespace
 
+// What logs and metadata take may have to be copied before they are written again.
 std::uint64_t HostStore::State::snapshot_reserve() const {
-  return std::min(space_of_regions(path), kept_reserve_max);
+  const auto regions = space_in(segment_folder(path, regions_folder));
+  return std::min(regions.value_or(kept_reserve_max), kept_reserve_max);
 }
 
 Task<Status> HostStore::State::keep(Segment segment, Range range) {

@@ -222,17 +222,14 @@ Result<std::vector<NowKept>> copy_round(KeptSnapshot& snapshot, const std::vecto
   return kept;
 }
 
-void punch_if_possible(const std::string& path, Range range) {
+void punch_if_possible(const std::string& path, const std::vector<Range>& ranges) {
+  if (ranges.empty()) return;
   const auto file = open_file(path, O_RDWR);
   if (!file) return;
-  (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                     static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
-}
-
-std::uint64_t blocks_of(const std::string& path) {
-  struct stat found {};
-  if (::stat(path.c_str(), &found) != 0) return 0;
-  return static_cast<std::uint64_t>(found.st_blocks) * 512;
+  for (const Range& range : ranges) {
+    (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                       static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
+  }
 }
 
 }  // namespace
@@ -324,24 +321,17 @@ void remove_snapshot_files(const KeptSnapshot& snapshot) {
 }
 
 std::uint64_t space_of(const KeptSnapshot& snapshot) {
-  std::uint64_t bytes = 0;
-  for (const char* file : {"/index", "/data", "/registers"}) {
-    bytes += blocks_of(snapshot.folder + file);
-  }
-  const auto names = names_in(snapshot.folder + "/segments");
-  for (const std::string& name : names.value_or(std::vector<std::string>())) {
-    bytes += blocks_of(absl::StrCat(snapshot.folder, "/segments/", name));
-  }
-  return bytes;
+  return space_in(snapshot.folder).value_or(0) +
+         space_in(snapshot.folder + "/segments").value_or(0);
 }
 
 void give_back(const Unneeded& unneeded) {
-  for (const Range& range : unneeded.of_data) punch_if_possible(unneeded.rest->data_path(), range);
+  punch_if_possible(unneeded.rest->data_path(), unneeded.of_data);
   for (const Segment segment : unneeded.whole) {
     (void)!::unlink(unneeded.rest->whole_path(segment).c_str());
   }
-  for (const auto& [segment, range] : unneeded.parts_of_whole) {
-    punch_if_possible(unneeded.rest->whole_path(segment), range);
+  for (const auto& [segment, ranges] : unneeded.parts_of_whole) {
+    punch_if_possible(unneeded.rest->whole_path(segment), ranges);
   }
 }
 

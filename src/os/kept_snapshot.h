@@ -17,7 +17,6 @@
 #include <map>
 #include <memory>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "disk/disk.h"
@@ -84,8 +83,8 @@ std::uint64_t space_of(const KeptSnapshot& snapshot);
 struct Unneeded {
   KeptSnapshotPointer rest;
   std::vector<Range> of_data;
-  std::vector<disk::Segment> whole;                             // files
-  std::vector<std::pair<disk::Segment, Range>> parts_of_whole;  // holes to be made in files
+  std::vector<disk::Segment> whole;                            // files
+  std::map<disk::Segment, std::vector<Range>> parts_of_whole;  // holes to be made in files
 };
 void give_back(const Unneeded& unneeded);  // Blocks.
 

@@ -246,7 +246,7 @@ std::vector<Unneeded> SnapshotFiles::unneeded_parts() const {
       }
       for (Range part : parts) {
         part.end = std::min(part.end, disk::segment_limit);
-        unneeded.parts_of_whole.emplace_back(segment, part);
+        unneeded.parts_of_whole[segment].push_back(part);
       }
     }
     all.push_back(std::move(unneeded));
