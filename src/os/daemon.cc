@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <linux/close_range.h>
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/syslog_sink.h>
@@ -132,6 +133,15 @@ void take_priority(std::optional<int> nice) {
   log_info(absl::StrCat("runs at nice level ", now, ", not ", wanted, ": ", std::strerror(errno)));
 }
 
+// Left to itself glibc gives the memory of a few large messages back to the kernel as soon as they
+// are sent, and has it cleared and mapped again for the next: more than half of what a server
+// spent on a sequential read.
+void keep_memory_of_messages() {
+  constexpr int mapped_from = 8 << 20, kept_max = 16 << 20;  // bytes
+  (void)::mallopt(M_MMAP_THRESHOLD, mapped_from);
+  (void)::mallopt(M_TRIM_THRESHOLD, kept_max);
+}
+
 // Returns an empty text or what went wrong.
 std::string write_pid_file(const std::string& path) {
   if (path.empty()) return {};
@@ -208,6 +218,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   }
   open_log(options_);
   take_priority(options_.nice);
+  keep_memory_of_messages();
   if (wrong.empty()) wrong = write_pid_file(options_.pid_file);
   if (!wrong.empty()) {
     if (options_.foreground) complain(wrong);
