@@ -15,8 +15,10 @@
 #include "cli/snapshot_place.h"
 #include "cli/store.h"
 #include "disk/snapshot_view.h"
+#include "fuse/mount_table.h"
 #include "mount/snapshot.h"
 #include "os/asio_transport.h"
+#include "os/host_file.h"
 #include "os/this_process.h"
 
 namespace plumeria::cli {
@@ -212,6 +214,11 @@ Exit run_fsck(const FsckArguments& arguments) {
   }
   auto path = directory_path(arguments.store);
   if (!path) return complain(path.error());
+  if (fuse::find_mount(*path) && !os::length_of(*path + "/store")) {
+    complain(absl::StrCat(*path, " is a mount, not the directory of a store: name that, after ",
+                          "unmounting, or check it as it is used with --snapshot"));
+    return Exit::usage;
+  }
   Runtime runtime;
   return arguments.repair ? run_repair(runtime, arguments, *path)
                           : run_check(runtime, arguments, *path);

@@ -128,7 +128,7 @@ void store_text(std::string& text, const json& store) {
   line(text, "store",
        absl::StrCat(store["path"].get<std::string>(), " \"", store["label"].get<std::string>(),
                     "\", log ", size(store["log_size"]), " a mount, lease ",
-                    seconds(store["lease_ms"])));
+                    seconds(store["lease_ms"]), " by default"));
   for (const json& late : store["late_changes"]) {
     line(text, "fence",
          absl::StrCat("lease ", number(late["lease"]), " is over: tried ", number(late["tried"]),

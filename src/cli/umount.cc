@@ -62,6 +62,11 @@ Exit run_umount(const UmountArguments& arguments) {
         *path, " is unmounted; its daemon had died, and with it what was not yet ", "written"));
     return Exit::ok;
   }
+  if (!ended && ended.error().code == Errc::again) {
+    complain(absl::StrCat(*path, " is unmounted, but its daemon is still writing back, or waits ",
+                          "for its server to do so; leave it running: it ends by itself then"));
+    return Exit::failed;
+  }
   if (!ended) {
     complain(absl::StrCat(*path, " is unmounted, but its daemon did not say that everything is ",
                           "written: ", ended.error().message()));

@@ -2,8 +2,8 @@
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
-#include <malloc.h>
 #include <linux/close_range.h>
+#include <malloc.h>
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/syslog_sink.h>
 #include <spdlog/spdlog.h>

@@ -134,6 +134,7 @@ class Errors(harness.Case):
         self.fails(1, "full|nonempty", "mount", store, full)
         mount = self.world.mount(store, "full", "-o", "nonempty")
         self.assertEqual(os.listdir(full), [])
+        self.fails(2, "full|is a mount|--snapshot", "fsck", full)
         other = self.world.mkfs("other")
         self.fails(3, "full|mounted here already", "mount", other, full)
         # A daemon that hangs is not taken for one that is dead.
@@ -149,6 +150,17 @@ class Errors(harness.Case):
         done = run(PLUMERIA, "umount", full, timeout=10)
         self.assertIn("had died", done.stderr)
         self.assertEqual(os.listdir(full), ["precious"])
+
+    def test_an_unmount_whose_server_is_away(self):
+        server, a, b = self.world.served_pair()
+        (a / "f").write_bytes(b"kept")
+        server.signal(signal.SIGSTOP)
+        try:
+            self.fails(1, "still writing back|leave it running", "umount", a.path, "--timeout", 0.5)
+        finally:
+            server.signal(signal.SIGCONT)
+        self.assertEqual(a.wait(), 0)
+        self.assertEqual((b / "f").read_bytes(), b"kept")
 
     def test_stores_that_are_none(self):
         foreign = self.world.folder / "foreign"
