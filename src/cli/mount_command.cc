@@ -126,6 +126,7 @@ struct Mounted {
   Event changed;
   int signals = 0;
   bool ended = false;
+  bool writes_back = false;  // already before it has ended
   int signals_after_end = 0;
   TaskScope tasks;
 };
@@ -190,6 +191,9 @@ Task<void> unmount_when_asked(Mounted& mounted) {
     mounted.changed.notify_all();
   });
   while (mounted.signals < 2 && !mounted.ended) co_await mounted.changed.next();
+  if (mounted.ended) co_return;
+  mounted.writes_back = true;
+  co_await mounted.session->flush_mappings();
   if (mounted.ended) co_return;
   const Status aborted = mounted.session->abort();
   if (!aborted) log_error(aborted.error().message());
@@ -321,7 +325,7 @@ Exit run_mount(const MountArguments& arguments) {
   runtime.on_signal([&launch, &mounted](int signal) {
     log_info(absl::StrCat("signal ", signal));
     launch.end_if_starting(signal);
-    if (mounted.ended) give_up_at_second_signal(mounted);
+    if (mounted.ended || mounted.writes_back) give_up_at_second_signal(mounted);
     ++mounted.signals;
     mounted.changed.notify_all();
   });

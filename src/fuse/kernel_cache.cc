@@ -8,7 +8,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t own_threads_max = 8;
+constexpr std::size_t own_threads_max = 8, lease_threads_max = 64;
 
 }  // namespace
 
@@ -44,7 +44,8 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       sizes_(executor, device, *this),
       writers_(executor, device),
       notifier_(executor, device, threads_max),
-      own_notifier_(executor, device, own_threads_max) {}
+      own_notifier_(executor, device, own_threads_max),
+      lease_notifier_(executor, device, lease_threads_max) {}
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {
   const PageGate* pages = gate(inode);

@@ -56,6 +56,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop(fs::InodeNumber inode, mount::What what) override;
   void release(fs::InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
+  // Before the connection is aborted: the kernel sends what mappings have changed.
+  Task<void> flush_mappings();
 
   // The kernel said what protocol it speaks.
   void set_has_epoch(bool has_epoch) { has_epoch_ = has_epoch; }
@@ -187,6 +189,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
   Task<void> drop_one(fs::InodeNumber inode);
+  // Beside a drop that may wait for ever. `all`: at last also the pages of requests.
+  Task<void> drop_in_spite_of_requests(fs::InodeNumber inode, bool all);
   // Tells the kernel on this thread. Only for what cannot block: see docs/kernel.md.
   Task<void> tell_at_once(fs::InodeNumber inode, Bytes message);
   Task<bool> is_to_be_told_again(fs::InodeNumber inode, TimePoint patience, std::uint32_t times);
@@ -231,6 +235,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // their own, because an invalidation that holds a thread may wait for such a WRITE's reply.
   Notifier notifier_;
   Notifier own_notifier_;
+  Notifier lease_notifier_;  // drop_in_spite_of_requests(), whose threads may be kept for long
   TaskScope tasks_;
 };
 

@@ -19,7 +19,6 @@ constexpr std::uint32_t rounds_before_backing_off = 2;
 constexpr Duration unknown_inode_patience = 5s;
 constexpr Duration creation_patience = 1s;
 constexpr std::uint32_t late_cuts_max = 8;
-constexpr std::size_t batch_size = 256;
 
 }  // namespace
 
@@ -285,70 +284,6 @@ Task<void> KernelCache::drop_batch(std::vector<Bytes> messages) {
   auto watch = std::make_shared<Watch>(executor_);
   Watch::start(own_notifier_, watch, std::move(messages));
   co_await Watch::wait_until_done(watch);
-}
-
-Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
-  hold(inode);
-  mount::What everything;
-  everything.attributes = everything.pages = true;
-  everything.is_exclusive = true;  // or there are no pages, or nobody who changes them
-  told_.insert(inode);
-  co_await drop(inode, everything, false);
-  release(inode);
-}
-
-Task<bool> KernelCache::drop_everything(TimePoint deadline) {
-  second_lookup_.let_go_of_all();
-  if (stopped_) co_return true;
-  if (has_epoch_) device_.notify(new_epoch());
-  std::vector<fs::InodeNumber> all = lookups_.all();
-  all.push_back(fs::root_inode);
-  std::sort(all.begin(), all.end());
-  std::vector<Bytes> plain, around_requests;
-  auto waiting = std::make_shared<Watch>(executor_);
-  auto left = std::make_shared<std::size_t>(1);
-  struct Run {
-    static Task<void> one(Task<void> task, std::shared_ptr<std::size_t> count,
-                          std::shared_ptr<Watch> watch) {
-      co_await task;
-      if (--*count > 0) co_return;
-      watch->done = true;
-      watch->changed.notify_all();
-    }
-  };
-  auto run = [&](Task<void> task) {
-    ++*left;
-    tasks_.spawn(Run::one(std::move(task), left, waiting));
-  };
-  for (const fs::InodeNumber inode : all) {
-    PageGate* pages = gate(inode);
-    // A request that waits for a disk which does not answer holds up the drop of its file.
-    if (pages != nullptr && (pages->reading() || pages->dropping())) {
-      for (const Range range : pages->invalidate_around_requests()) {
-        around_requests.push_back(forget_range(inode, range));
-      }
-    }
-    // Its own revoke does it. One that has begun and waits for a pin may wait for longer than the
-    // lease lasts.
-    if (pages != nullptr && pages->dropping()) continue;
-    if (pages != nullptr || writers_.any(inode) || untaken_creations_.any(inode)) {
-      run(drop_one(inode));
-      continue;
-    }
-    plain.push_back(forget_inode(raw(inode), 0, 0));
-    if (plain.size() == batch_size) run(drop_batch(std::exchange(plain, {})));
-  }
-  if (!plain.empty()) run(drop_batch(std::move(plain)));
-  // By one thread, which a READ that comes meanwhile may keep for long.
-  if (!around_requests.empty()) run(drop_batch(std::move(around_requests)));
-  if (--*left == 0) co_return true;
-  const TimerId timer = executor_.at(deadline, [waiting] {
-    waiting->done = true;
-    waiting->changed.notify_all();
-  });
-  co_await Watch::wait_until_done(waiting);
-  executor_.cancel(timer);
-  co_return *left == 0;
 }
 
 }  // namespace plumeria::fuse

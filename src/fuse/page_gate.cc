@@ -220,10 +220,18 @@ std::vector<Range> PageGate::invalidate_around_requests() {
   disturbed_ = true;
   RangeSet pages;
   pages.add(Range());
-  for (const auto* requests : {&reads_, &writes_}) {
-    for (const DataRequest& request : *requests) pages.remove(pages_touched(request.range));
-  }
+  for (const Range& range : pages_of_requests()) pages.remove(range);
   return pages.ranges();
+}
+
+std::vector<Range> PageGate::pages_of_requests() const {
+  std::vector<Range> pages;
+  for (const auto* requests : {&writes_, &reads_}) {
+    for (const DataRequest& request : *requests) {
+      if (!request.range.empty()) pages.push_back(pages_touched(request.range));
+    }
+  }
+  return pages;
 }
 
 std::vector<std::uint64_t> PageGate::release() {

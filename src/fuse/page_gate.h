@@ -122,6 +122,9 @@ class PageGate {
   // For when READs may never be answered, and so would stop an invalidation: all pages but those
   // that requests have locked.
   std::vector<Range> invalidate_around_requests();
+  // The others, those first that are least likely to be locked: a WRITE locks its last page at
+  // most, and a READ past the kernel's cache none.
+  std::vector<Range> pages_of_requests() const;
   // Everything that is still kept: it starts over.
   std::vector<std::uint64_t> release();
 

@@ -40,6 +40,25 @@ def synchronize(fd):
     mappings[fd].flush()
 
 
+def pages_cached(fd):
+    """By mincore(2), which asks no file system."""
+    vector = ctypes.create_string_buffer(MAPPED // PAGE)
+    first = ctypes.c_char.from_buffer(mappings[fd])
+    ctypes.CDLL(None).mincore(ctypes.byref(first), ctypes.c_size_t(MAPPED), vector)
+    return sum(byte & 1 for byte in vector.raw)
+
+
+def read_directly(fd):
+    fcntl.fcntl(fd, fcntl.F_SETFL, os.O_DIRECT)
+    os.preadv(fd, [mmap.mmap(-1, PAGE)], 0)
+    fcntl.fcntl(fd, fcntl.F_SETFL, 0)
+
+
+def flush_and_write(fd):
+    os.close(os.dup(fd))
+    os.pwrite(fd, b"a" * PAGE, 0)
+
+
 def sync_all(fd):
     """What the kernel has of the whole mount (syncfs)."""
     ctypes.CDLL(None).syncfs(fd)
@@ -456,6 +475,32 @@ class Lease(harness.Case):
             server.signal(signal.SIGCONT)
         self.assertEqual(waiter.result(), content[20 * PAGE:21 * PAGE])
         self.assertEqual(reader.result(), content[40 * PAGE:41 * PAGE])
+
+    def test_mapped_pages_go_although_calls_on_their_file_wait_for_the_server(self):
+        """Each call has the kernel send the dirty pages first, and then waits. With many files
+        some such request comes between the suspension and the drop of its file."""
+        server, a, b = self.world.served_pair("--lease", LEASE)
+        looker, users = self.hands(), []
+        for number, call in enumerate((read_directly, flush_and_write) * 4):
+            path, hands = a / f"f{number}", self.hands()
+            write_synced(b / path.name, bytes(MAPPED))  # So a has to ask for space.
+            fd, looked_at = hands.do(open_and_map, path), looker.do(open_and_map, path)
+            hands.do(poke, fd, 0, b"a" * MAPPED)
+            self.assertEqual(looker.do(pages_cached, looked_at), MAPPED // PAGE)
+            users.append((hands, call, fd, looked_at))
+        server.signal(signal.SIGSTOP)
+        try:
+            for hands, call, fd, _ in users:
+                hands.begin(call, fd)
+            for _, call, _, looked_at in users:
+                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, PATIENCE,
+                                f"the pages go in spite of {call.__name__}")
+        finally:
+            server.signal(signal.SIGCONT)
+        for hands, _, fd, looked_at in users:
+            hands.result()
+            hands.do(synchronize, fd)
+            self.assertEqual(looker.do(peek, looked_at), b"a" * MAPPED)
 
     def test_a_server_away_for_longer_than_a_lease(self):
         """Frozen, stopped, or killed and started again."""

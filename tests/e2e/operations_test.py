@@ -3,6 +3,7 @@
 import ctypes
 import errno
 import json
+import mmap
 import os
 import re
 import select
@@ -318,7 +319,28 @@ class Setup(harness.Case):
                                                check=False).stderr))
 
 
+mappings = []  # in each process its own
+
+
+def store_and_keep_mapped(path, data):
+    mappings.append(mmap.mmap(os.open(path, os.O_RDWR), 0))
+    mappings[-1][:len(data)] = data
+
+
 class Stopping(harness.Case):
+    def test_sigterm_keeps_what_was_stored_into_a_mapping(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        synced(mount / "f", b"old")
+        hands = self.hands()
+        hands.do(store_and_keep_mapped, mount / "f", b"new")
+        mount.signal(signal.SIGTERM)
+        self.eventually(lambda: str(mount.path) not in harness.mount_table(), 3, "detached")
+        mount.signal(signal.SIGTERM)
+        self.assertEqual(mount.wait(), 0)
+        hands.kill()
+        self.assertEqual((self.world.mount(store, "m") / "f").read_bytes(), b"new")
+
     def test_sigterm_with_open_files(self):
         for signals in (1, 2):
             store = self.world.mkfs(f"store{signals}")

@@ -1,0 +1,119 @@
+// How the kernel is made to forget what no revoke takes: at the end of a lease, or of the
+// connection (docs/kernel.md, "Leases").
+#include <algorithm>
+
+#include "base/number.h"
+#include "fuse/kernel_cache.h"
+#include "fuse/watch.h"
+
+namespace plumeria::fuse {
+
+namespace {
+
+constexpr std::size_t batch_size = 256;
+
+// Drops that run side by side, and go on if nobody waits for them any more.
+class Drops {
+ public:
+  Drops(os::RealExecutor& executor, TaskScope& tasks)
+      : executor_(executor), tasks_(tasks), state_(std::make_shared<State>(executor)) {}
+
+  void add(Task<void> drop) {
+    ++state_->left;
+    tasks_.spawn(run(std::move(drop), state_));
+  }
+  // Whether all have ended by then.
+  Task<bool> wait_until(TimePoint deadline) {
+    const TimerId timer = executor_.at(deadline, [state = state_] { state->ended.notify_all(); });
+    while (state_->left > 0 && executor_.now() < deadline) co_await state_->ended.next();
+    executor_.cancel(timer);
+    co_return state_->left == 0;
+  }
+
+ private:
+  struct State {
+    explicit State(Executor& executor) : ended(executor) {}
+    Event ended;
+    std::size_t left = 0;
+  };
+  static Task<void> run(Task<void> drop, std::shared_ptr<State> state) {
+    co_await drop;
+    if (--state->left == 0) state->ended.notify_all();
+  }
+
+  os::RealExecutor& executor_;
+  TaskScope& tasks_;
+  std::shared_ptr<State> state_;
+};
+
+}  // namespace
+
+Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
+  hold(inode);
+  mount::What everything;
+  everything.attributes = everything.pages = true;
+  everything.is_exclusive = true;  // or there are no pages, or nobody who changes them
+  told_.insert(inode);
+  co_await drop(inode, everything, false);
+  release(inode);
+}
+
+Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode, bool all) {
+  std::vector<Range> ranges = gates_[inode].invalidate_around_requests();
+  if (all) std::ranges::copy(gates_[inode].pages_of_requests(), std::back_inserter(ranges));
+  std::vector<Bytes> messages;
+  for (const Range range : ranges) messages.push_back(forget_range(inode, range));
+  auto watch = std::make_shared<Watch>(executor_);
+  Watch::start(lease_notifier_, watch, std::move(messages));
+  co_await Watch::wait_until_done(watch);
+  if (!stopped_) disturb(inode);
+}
+
+Task<bool> KernelCache::drop_everything(TimePoint deadline) {
+  second_lookup_.let_go_of_all();
+  if (stopped_) co_return true;
+  if (has_epoch_) device_.notify(new_epoch());
+  const TimePoint half_time = executor_.now() + (deadline - executor_.now()) / 2;
+  std::vector<fs::InodeNumber> all = lookups_.all(), with_pages;
+  all.push_back(fs::root_inode);
+  std::sort(all.begin(), all.end());
+  std::vector<Bytes> plain;
+  Drops drops(executor_, tasks_);
+  bool is_any_revoked = false;
+  for (const fs::InodeNumber inode : all) {
+    const PageGate* pages = gate(inode);
+    if (pages == nullptr && !writers_.any(inode) && !untaken_creations_.any(inode)) {
+      plain.push_back(forget_inode(raw(inode), 0, 0));
+      if (plain.size() == batch_size) drops.add(drop_batch(std::exchange(plain, {})));
+      continue;
+    }
+    with_pages.push_back(inode);
+    // Its own revoke does it. One that has begun and waits for a pin may wait for longer than the
+    // lease lasts.
+    const bool is_revoked = pages != nullptr && pages->dropping();
+    is_any_revoked |= is_revoked;
+    // A request that waits for a disk which does not answer holds up the drop of its file.
+    if (is_revoked || (pages != nullptr && pages->reading())) {
+      drops.add(drop_in_spite_of_requests(inode, false));
+    }
+    if (!is_revoked) drops.add(drop_one(inode));
+  }
+  if (!plain.empty()) drops.add(drop_batch(std::move(plain)));
+  const bool have_ended = co_await drops.wait_until(half_time);
+  if (have_ended && !is_any_revoked) co_return true;
+  // So does one that has come since, and was to be answered before the pages go.
+  for (const fs::InodeNumber inode : with_pages) {
+    const PageGate* pages = gate(inode);
+    if (pages == nullptr || !pages->dropping() || stopped_) continue;
+    tasks_.spawn(drop_in_spite_of_requests(inode, true));
+  }
+  co_return co_await drops.wait_until(deadline);
+}
+
+Task<void> KernelCache::flush_mappings() {
+  for (const fs::InodeNumber inode : lookups_.all()) {
+    if (may_have_dirty_pages(inode)) co_await flush_pages(inode, Range());
+  }
+}
+
+}  // namespace plumeria::fuse
