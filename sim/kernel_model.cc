@@ -223,6 +223,8 @@ Task<fs::Access> Kernel::turn(InodeNumber number, RequestKind kind, std::shared_
     const auto request = std::make_shared<Kept>(world_.executor, kind);
     inode.kept.push_back(request);
     ++count_.kept;
+    // A drop may wait for a page that this holds up.
+    if (kind == RequestKind::truncate && inode.drops > 0) inode.answered.notify_all();
     while (!request->over && !request->under_revoke) co_await request->changed.next();
     if (!request->under_revoke) continue;
     ++count_.answered_under_revoke;
