@@ -146,6 +146,7 @@ class Kernel final : public mount::KernelCache {
   Task<void> drop(InodeNumber inode, mount::What what) override;
   void release(InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
+  void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
   std::uint64_t generation_told(InodeNumber inode) const override;
 
  private:

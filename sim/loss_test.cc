@@ -113,7 +113,9 @@ TEST_F(RefusedDataTest, AFileThatWasClosedTellsAtItsNextFsync) {
 }
 
 TEST_F(RefusedDataTest, AlsoIfItsWriterClosedItLaterWithoutBeingTold) {
-  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(have_data_refused(cluster, true))));
+  const Descriptor file = have_data_refused(cluster, true);
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).operations().readdir(fs::root_inode, 0, 10, true)));
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
   EXPECT_FALSE(syncs());
   EXPECT_TRUE(syncs());
 }

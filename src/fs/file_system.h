@@ -132,7 +132,7 @@ class FileSystem : public Operations {
   std::vector<Loss> losses() const;
   void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses);
   // Changes of this file were lost: Errc::io until its last handle is closed, and at the next fsync
-  // or rename, unless a writer has been told before or has emptied the file.
+  // or rename, unless a call has failed so while it was open for writing, or it was emptied.
   void note_lost(InodeNumber inode);
   // Everything that waits on this file system's account ends with Errc::lost.
   void lose();
@@ -264,7 +264,8 @@ class FileSystem : public Operations {
   Task<void> protect_handles(std::vector<Handle> handles);
   void note(const Loss& loss);
   std::uint64_t known_generation(InodeNumber inode) const;  // 0: none
-  Status check_lost(InodeNumber inode);
+  bool has_lost_data(InodeNumber inode) const;
+  Status check_lost(InodeNumber inode);    // The caller is to pass the error on.
   Status tell_of_loss(InodeNumber inode);  // as check_lost(), and once of one before the last open
   // While it lives, the lock of the inode is not given up: an operation runs under it without a
   // pin.

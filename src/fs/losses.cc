@@ -68,11 +68,15 @@ std::uint64_t FileSystem::known_generation(InodeNumber inode) const {
   return options_.generation_told ? options_.generation_told(inode) : 0;
 }
 
+bool FileSystem::has_lost_data(InodeNumber inode) const {
+  const auto file = core_.files.find(inode);
+  return file != core_.files.end() && file->second->lost;
+}
+
 // Whose call it is, is not known: a write(2) may fail at the GETATTR ahead of it.
 Status FileSystem::check_lost(InodeNumber inode) {
-  const FileState* file = core_.find_file(inode);
-  if (file == nullptr || !file->lost) return {};
-  if (file->writers > 0) lost_unsaid_.erase(inode);
+  if (!has_lost_data(inode)) return {};
+  if (core_.file(inode).writers > 0) lost_unsaid_.erase(inode);
   return fail(Errc::io, absl::StrCat("inode ", raw(inode),
                                      " lost data: writing them failed, or the lease ended"));
 }

@@ -540,7 +540,7 @@ Task<void> FileSystem::add_attributes(std::vector<DirectoryEntry>& entries,
   std::vector<std::size_t> indices;
   std::vector<InodeNumber> inodes;
   for (std::size_t i = 0; i < entries.size(); ++i) {
-    if (entries[i].cookie <= format::cookie_dotdot || !check_lost(entries[i].inode)) continue;
+    if (entries[i].cookie <= format::cookie_dotdot || has_lost_data(entries[i].inode)) continue;
     indices.push_back(i);
     inodes.push_back(entries[i].inode);
   }

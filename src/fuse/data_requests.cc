@@ -136,17 +136,21 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   replies_.status(request, done);
 }
 
+bool DataRequests::is_direct(const fuse_read_in& in) const {
+  return (in.flags & O_DIRECT) != 0 || direct_handles_.contains(in.fh);
+}
+
 // READs of more than a page are sent ahead of those who want them. Who waits for a page that such a
 // one could not fill asks for it alone.
 bool DataRequests::is_ahead(const fuse_read_in& in) const {
-  const bool direct = (in.flags & O_DIRECT) != 0 || direct_handles_.contains(in.fh);
-  return in.size > page_size && !direct;
+  return in.size > page_size && !is_direct(in);
 }
 
 Task<void> DataRequests::read(Request request, fuse_read_in in) {
   DataRequest data;
   data.unique = request.unique;
   data.kind = DataKind::read;
+  data.is_direct = is_direct(in);
   data.range = range_of(in.offset, in.size);
   for (;;) {
     const fs::Access access = co_await admitted(request.inode, data);

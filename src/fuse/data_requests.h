@@ -91,6 +91,7 @@ class DataRequests {
   Task<fs::Access> admitted(fs::InodeNumber inode, DataRequest data);
   // Whether the request is to be admitted again, because it did nothing.
   Task<bool> to_be_repeated(fs::InodeNumber inode, DataRequest data, fs::Access access, Errc code);
+  bool is_direct(const fuse_read_in& in) const;
   bool is_ahead(const fuse_read_in& in) const;
   // Of a READ to make sure of the size.
   struct SizeAttempts {

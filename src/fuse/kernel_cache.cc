@@ -275,6 +275,10 @@ void KernelCache::make_ignored(fs::InodeNumber inode) {
   device_.notify(forget_attributes(raw(inode)));
 }
 
+void KernelCache::attributes_changed(fs::InodeNumber inode) {
+  if (!stopped_) make_ignored(inode);
+}
+
 void KernelCache::thread_seen(std::uint32_t thread) {
   untaken_listings_.heard_from(thread);
   untaken_creations_.heard_from(thread);

@@ -56,6 +56,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop(fs::InodeNumber inode, mount::What what) override;
   void release(fs::InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
+  void attributes_changed(fs::InodeNumber inode) override;
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 
@@ -189,8 +190,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
   Task<void> drop_one(fs::InodeNumber inode);
-  // Beside a drop that may wait for ever. `all`: at last also the pages of requests.
-  Task<void> drop_in_spite_of_requests(fs::InodeNumber inode, bool all);
+  // Beside a drop that may wait for ever.
+  Task<void> drop_in_spite_of_requests(fs::InodeNumber inode, std::vector<Range> ranges);
   // Tells the kernel on this thread. Only for what cannot block: see docs/kernel.md.
   Task<void> tell_at_once(fs::InodeNumber inode, Bytes message);
   Task<bool> is_to_be_told_again(fs::InodeNumber inode, TimePoint patience, std::uint32_t times);

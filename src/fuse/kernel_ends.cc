@@ -58,9 +58,8 @@ Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
   release(inode);
 }
 
-Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode, bool all) {
-  std::vector<Range> ranges = gates_[inode].invalidate_around_requests();
-  if (all) std::ranges::copy(gates_[inode].pages_of_requests(), std::back_inserter(ranges));
+Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode,
+                                                  std::vector<Range> ranges) {
   std::vector<Bytes> messages;
   for (const Range range : ranges) messages.push_back(forget_range(inode, range));
   auto watch = std::make_shared<Watch>(executor_);
@@ -94,7 +93,7 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     is_any_revoked |= is_revoked;
     // A request that waits for a disk which does not answer holds up the drop of its file.
     if (is_revoked || (pages != nullptr && pages->reading())) {
-      drops.add(drop_in_spite_of_requests(inode, false));
+      drops.add(drop_in_spite_of_requests(inode, gates_[inode].invalidate_around_requests()));
     }
     if (!is_revoked) drops.add(drop_one(inode));
   }
@@ -102,10 +101,18 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   const bool have_ended = co_await drops.wait_until(half_time);
   if (have_ended && !is_any_revoked) co_return true;
   // So does one that has come since, and was to be answered before the pages go.
-  for (const fs::InodeNumber inode : with_pages) {
+  std::erase_if(with_pages, [this](fs::InodeNumber inode) {
     const PageGate* pages = gate(inode);
-    if (pages == nullptr || !pages->dropping() || stopped_) continue;
-    tasks_.spawn(drop_in_spite_of_requests(inode, true));
+    return pages == nullptr || !pages->dropping() || stopped_;
+  });
+  for (const fs::InodeNumber inode : with_pages) {
+    tasks_.spawn(drop_in_spite_of_requests(inode, gates_[inode].invalidate_around_requests()));
+  }
+  // Last, and each by itself: these may be locked.
+  for (const fs::InodeNumber inode : with_pages) {
+    for (const Range range : gates_[inode].cached_under_requests()) {
+      tasks_.spawn(drop_in_spite_of_requests(inode, std::vector(1, range)));
+    }
   }
   co_return co_await drops.wait_until(deadline);
 }

@@ -220,17 +220,19 @@ std::vector<Range> PageGate::invalidate_around_requests() {
   disturbed_ = true;
   RangeSet pages;
   pages.add(Range());
-  for (const Range& range : pages_of_requests()) pages.remove(range);
+  for (const auto* requests : {&reads_, &writes_}) {
+    for (const DataRequest& request : *requests) pages.remove(pages_touched(request.range));
+  }
   return pages.ranges();
 }
 
-std::vector<Range> PageGate::pages_of_requests() const {
+std::vector<Range> PageGate::cached_under_requests() const {
   std::vector<Range> pages;
-  for (const auto* requests : {&writes_, &reads_}) {
-    for (const DataRequest& request : *requests) {
-      if (!request.range.empty()) pages.push_back(pages_touched(request.range));
-    }
+  for (const DataRequest& write : writes_) pages.push_back(pages_touched(write.range));
+  for (const DataRequest& read : reads_) {
+    if (read.is_direct) pages.push_back(pages_touched(read.range));
   }
+  std::erase_if(pages, [](const Range& range) { return range.empty(); });
   return pages;
 }
 

@@ -68,8 +68,9 @@ struct DataRequest {
   std::uint64_t unique = 0;
   DataKind kind = DataKind::read;
   Range range;
-  bool waits = false;   // attributes: not to be answered under a lock that goes, but by pass_all()
-  bool is_due = false;  // the gate's: it would have been answered but for a WRITE
+  bool waits = false;  // attributes: not to be answered under a lock that goes, but by pass_all()
+  bool is_direct = false;  // read: through a handle that reads past the kernel's cache
+  bool is_due = false;     // the gate's: it would have been answered but for a WRITE
 };
 
 class PageGate {
@@ -122,9 +123,9 @@ class PageGate {
   // For when READs may never be answered, and so would stop an invalidation: all pages but those
   // that requests have locked.
   std::vector<Range> invalidate_around_requests();
-  // The others, those first that are least likely to be locked: a WRITE locks its last page at
-  // most, and a READ past the kernel's cache none.
-  std::vector<Range> pages_of_requests() const;
+  // Those of them that may be cached all the same: a WRITE locks its last page at most, and a
+  // direct READ none.
+  std::vector<Range> cached_under_requests() const;
   // Everything that is still kept: it starts over.
   std::vector<std::uint64_t> release();
 

@@ -34,7 +34,7 @@ TEST(PageGateTest, PagesThatRequestsHaveLockedCanBeLeftOut) {
   gate.arrives(request(2, DataKind::write, 20'000, 20'010));
   EXPECT_THAT(gate.invalidate_around_requests(),
               ElementsAre(Range{0, 4096}, Range{8192, 16384}, Range{20480, Range::no_end}));
-  EXPECT_THAT(gate.pages_of_requests(), ElementsAre(Range{16384, 20480}, Range{4096, 8192}));
+  EXPECT_THAT(gate.cached_under_requests(), ElementsAre(Range{16384, 20480}));
   EXPECT_TRUE(gate.reading());
   gate.replying(read);
   EXPECT_FALSE(gate.reading());

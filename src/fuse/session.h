@@ -50,9 +50,9 @@ class Session {
   // Asks the kernel to unmount; `lazily` also while files are open. The answer comes when the
   // kernel is done, which may need our replies.
   Task<Status> unmount(bool lazily);
-  // Ends the connection at once; whatever the applications wait for fails.
   // What mappings have changed reaches the file system; abort() would lose it.
   Task<void> flush_mappings() { return cache_.flush_mappings(); }
+  // Ends the connection at once; whatever the applications wait for fails.
   Status abort() { return device_->abort(); }
 
   std::uint32_t connection() const { return device_->connection(); }

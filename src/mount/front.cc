@@ -26,9 +26,12 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
 
 }  // namespace
 
-Front::Front(Executor& executor)
+Front::Front(Executor& executor, KernelCache& kernel)
     : changed_(executor),
-      mapped_writes_(executor, [this](InodeNumber inode) { (void)refuse(inode); }) {}
+      mapped_writes_(executor, [this, &kernel](InodeNumber inode, bool is_lost) {
+        if (is_lost) (void)refuse(inode);
+        kernel.attributes_changed(inode);
+      }) {}
 
 void Front::serve_from(FileSystem* file_system) {
   file_system_ = file_system;

@@ -11,13 +11,14 @@
 #include "base/async.h"
 #include "fs/file_system.h"
 #include "fs/operations.h"
+#include "mount/kernel_cache.h"
 #include "mount/mapped_writes.h"
 
 namespace plumeria::mount {
 
 class Front : public fs::Operations {
  public:
-  explicit Front(Executor& executor);
+  Front(Executor& executor, KernelCache& kernel);
 
   // The file system that serves from now on; null: none, calls wait. Ended: they fail with
   // Errc::shut_down.

@@ -36,6 +36,8 @@ class KernelCache {
   // Names, attributes and pages of everything that is not being dropped, as far as it can be done
   // before `deadline` (docs/protocol.md, "Leases"); what is left goes on by itself. True: all done.
   virtual Task<bool> drop_everything(TimePoint deadline) = 0;
+  // Of a file that is open, by something that the kernel was answered for earlier.
+  virtual void attributes_changed(fs::InodeNumber inode) = 0;
   // Of the inode that the kernel knows by this number; 0: it knows none, or there is no saying.
   virtual std::uint64_t generation_told(fs::InodeNumber) const { return 0; }
 };

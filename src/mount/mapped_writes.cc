@@ -48,8 +48,8 @@ Task<void> MappedWrites::carry_out(std::shared_ptr<Write> write, fs::Access acce
     if (!done) {
       log_error(absl::StrCat("pages of a mapping of inode ", raw(inode),
                              " could not be written and are lost: ", done.error().message()));
-      on_loss_(inode);
     }
+    late_end_(inode, !done);
     late_.erase({inode, write->number});
   }
   write->result = std::move(done);

@@ -23,9 +23,10 @@ namespace plumeria::mount {
 
 class MappedWrites {
  public:
-  // `on_loss`: a late write of this file has failed.
-  MappedWrites(Executor& executor, absl::AnyInvocable<void(fs::InodeNumber)> on_loss)
-      : on_loss_(std::move(on_loss)), changed_(executor) {}
+  // Is told the end of each late write.
+  using LateEnd = absl::AnyInvocable<void(fs::InodeNumber, bool is_lost)>;
+  MappedWrites(Executor& executor, LateEnd late_end)
+      : late_end_(std::move(late_end)), changed_(executor) {}
 
   // As Operations::write_mapped(). The file system has to live until drained().
   Task<Result<fs::WriteReply>> write(fs::FileSystem* file_system, fs::InodeNumber inode,
@@ -44,7 +45,7 @@ class MappedWrites {
   Task<void> carry_out(std::shared_ptr<Write> write, fs::Access access);
   Task<void> wait_for_late_before(std::uint64_t number, std::optional<fs::InodeNumber> inode);
 
-  absl::AnyInvocable<void(fs::InodeNumber)> on_loss_;
+  LateEnd late_end_;
   std::set<std::pair<fs::InodeNumber, std::uint64_t>> late_;  // with their numbers
   std::uint64_t next_number_ = 0;
   bool is_hurried_ = false;

@@ -54,7 +54,7 @@ struct Mount::State : clerk::RevokeHandler {
         lock_server(server),
         kernel(k),
         options(std::move(o)),
-        front(w.executor) {
+        front(w.executor, k) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
   }
@@ -66,8 +66,8 @@ struct Mount::State : clerk::RevokeHandler {
   KernelCache& kernel;
   MountOptions options;
   format::Superblock superblock;
-  Front front;
   std::unique_ptr<Session> session;
+  Front front;  // Its writes of mapped pages use the session until they are destroyed.
   std::uint64_t rejoins = 0, losses = 0;
   bool serving = false;    // calls go to the session's file system
   bool rejoining = false;  // until the kernel has forgotten what it had from the lost lease
