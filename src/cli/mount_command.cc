@@ -126,7 +126,8 @@ struct Mounted {
   Event changed;
   int signals = 0;
   bool ended = false;
-  bool writes_back = false;  // already before it has ended
+  bool writes_back = false;                       // already before it has ended
+  std::optional<std::uint64_t> losses_at_signal;  // MountStatus::untold_losses
   int signals_after_end = 0;
   TaskScope tasks;
 };
@@ -180,6 +181,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
 // After the first signal: unmounts, at once if nothing is open, else when the grace is over.
 Task<void> unmount_when_asked(Mounted& mounted) {
   while (mounted.signals == 0) co_await mounted.changed.next();
+  mounted.losses_at_signal = mounted.mount->status().untold_losses;
   const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
   if (unmounted) co_return;
   log_warning(absl::StrCat(mounted.point.directory, ": ", unmounted.error().message(),
@@ -212,7 +214,10 @@ void give_up_at_second_signal(Mounted& mounted) {
 Task<Status> stop(Mounted& mounted) {
   while (mounted.session->running() > 0) co_await sleep_for(mounted.runtime.world(), 1ms);
   CO_TRY_STATUS(co_await mounted.mount->stop());
-  co_return co_await mounted.source->stop();
+  const std::uint64_t losses = mounted.mount->status().untold_losses;
+  CO_TRY_STATUS(co_await mounted.source->stop());
+  if (losses <= mounted.losses_at_signal.value_or(losses)) co_return Status();
+  co_return fail(Errc::io, "changes were lost while the mount ended; its log names the files");
 }
 
 Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, Launch& launch) {

@@ -120,7 +120,7 @@ class FileSystem : public Operations {
   // writes back what `name` covers, forgets it if `keep` is none. Does not return before it is
   // done; if it cannot be, not before the lease is lost.
   Task<void> give_up(LockName name, Mode keep);
-  // A revoke has begun or ended.
+  // A revoke has begun or ended, or a lease goes on that had run out.
   void locks_changed() { locks_changed_.notify_all(); }
   bool has_writer(InodeNumber inode) const;
   bool allocates_from(std::uint64_t piece) const { return allocator_.takes_from(piece); }
@@ -142,6 +142,7 @@ class FileSystem : public Operations {
   std::uint64_t dirty_bytes() const { return core_.dirty_bytes; }
   std::size_t open_files() const { return handles_.size(); }
   std::size_t lost_files() const;
+  std::size_t untold_losses() const { return lost_unsaid_.size(); }
 
  private:
   enum class WriteKind { at_offset, append, mapped };
@@ -304,6 +305,7 @@ class FileSystem : public Operations {
     std::optional<UnderRevoke> under_revoke;
   };
   Task<Result<DataHold>> hold_data(InodeNumber inode, Mode mode, Access access);
+  Task<Status> wait_until_lease_lasts();
   bool may_run_unpinned(InodeNumber inode, Mode mode) const;
 
   FileSystemOptions options_;

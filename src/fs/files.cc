@@ -106,6 +106,7 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
+  CO_TRY_STATUS(co_await wait_until_lease_lasts());
   // The revoke may be over by the time this runs; then there is no lock to answer under.
   if (core_.clerk.held(inode_lock(inode)) == Mode::none) co_return co_await getattr(inode);
   const UnderRevoke under_revoke(*this, inode, Mode::shared);
@@ -135,6 +136,16 @@ Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
   if (pin && is_guessed()) co_await measure_space(core_, inode);
 }
 
+// Who works without a pin is not held up by the clerk when the deadline has passed, and others may
+// have changed everything.
+Task<Status> FileSystem::wait_until_lease_lasts() {
+  while (!core_.clerk.lasts() && !is_lost_) {
+    rarely<"fs: a request under a revoke waits for the lease">();
+    co_await locks_changed_.next();
+  }
+  co_return is_lost_ ? fail(Errc::lost) : Status();
+}
+
 // Operations without a pin exclude each other as pins do, and the write-back, which clears what it
 // has written.
 bool FileSystem::may_run_unpinned(InodeNumber inode, Mode mode) const {
@@ -149,7 +160,10 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
   const LockName lock = inode_lock(inode);
   DataHold hold;
   while (access == Access::under_revoke) {
+    CO_TRY_STATUS(co_await wait_until_lease_lasts());
     if (core_.clerk.giving_up(lock)) {
+      // It was let through because the kernel forgets everything, and this revoke has begun since.
+      if (!lock::covers(core_.clerk.held(lock), mode)) co_return fail(Errc::again);
       if (may_run_unpinned(inode, mode)) {
         rarely<"fs: a request is answered under a lock that is given up">();
         hold.under_revoke.emplace(*this, inode, mode);
@@ -319,7 +333,10 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
                                      Access access) {
   CO_TRY_STATUS(check_lost(inode));
   for (;;) {
-    const bool exclusive = has_writer(inode) && access == Access::normal;
+    // With a writer here pages need the exclusive lock. Readers can share one that is given up.
+    const bool goes = access == Access::under_revoke && core_.clerk.giving_up(inode_lock(inode)) &&
+                      core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
+    const bool exclusive = has_writer(inode) && !goes;
     auto hold = co_await hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
     if (!hold) co_return fail(std::move(hold).error());
     // A writer may have come while we waited for the shared lock.

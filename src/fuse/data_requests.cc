@@ -77,11 +77,13 @@ Task<fs::Access> DataRequests::admitted(fs::InodeNumber inode, DataRequest data)
 
 Task<bool> DataRequests::to_be_repeated(fs::InodeNumber inode, DataRequest data, fs::Access access,
                                         Errc code) {
-  if (code != Errc::again || access != fs::Access::normal) co_return false;
-  cache_.withdraw(inode, data);
+  if (code != Errc::again) co_return false;
+  cache_.withdraw(inode, data, access);
   // The revoke may have begun in the file system and not yet here. If it has, the request must be
   // there when the kept ones are answered, or it can miss each lock that it has asked for.
-  if (!cache_.keeps_back(inode)) co_await sleep_until(executor_, executor_.now() + repeat_interval);
+  if (!cache_.keeps_back(inode) || access == fs::Access::under_revoke) {
+    co_await sleep_until(executor_, executor_.now() + repeat_interval);
+  }
   co_return true;
 }
 

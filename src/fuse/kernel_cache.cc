@@ -8,7 +8,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t own_threads_max = 8, lease_threads_max = 64;
+constexpr std::size_t own_threads_max = 8, spare_threads_max = 64;
 
 }  // namespace
 
@@ -45,7 +45,8 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       writers_(executor, device),
       notifier_(executor, device, threads_max),
       own_notifier_(executor, device, own_threads_max),
-      lease_notifier_(executor, device, lease_threads_max) {}
+      lease_notifier_(executor, device, threads_max),
+      spare_notifier_(executor, device, spare_threads_max) {}
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {
   const PageGate* pages = gate(inode);
@@ -149,8 +150,10 @@ Task<fs::Access> KernelCache::turn(std::uint64_t unique) {
   co_return access;
 }
 
-void KernelCache::withdraw(fs::InodeNumber inode, const DataRequest& request) {
-  if (!stopped_) gates_[inode].withdrawn(request);
+void KernelCache::withdraw(fs::InodeNumber inode, const DataRequest& request, fs::Access access) {
+  if (stopped_) return;
+  gates_[inode].withdrawn(request);
+  no_longer_awaited(inode, access);
 }
 
 bool KernelCache::must_invalidate(fs::InodeNumber inode, const DataRequest& request,
@@ -202,6 +205,10 @@ void KernelCache::replying(fs::InodeNumber inode, const DataRequest& request, fs
   if (stopped_) return;
   gates_[inode].replying(request);
   forget_gate_if_idle(inode);
+  no_longer_awaited(inode, access);
+}
+
+void KernelCache::no_longer_awaited(fs::InodeNumber inode, fs::Access access) {
   if (access != fs::Access::under_revoke) return;
   const auto found = answering_.find(inode);
   CHECK(found != answering_.end() && found->second.unreplied > 0);

@@ -69,8 +69,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // it is not to run at once, wait for its turn: `co_await turn(inode, request)`.
   PageGate::Verdict arrives(fs::InodeNumber inode, const DataRequest& request);
   Task<fs::Access> turn(std::uint64_t unique);
-  // It ran normally, but found the lock being given up and did nothing; it arrives again.
-  void withdraw(fs::InodeNumber inode, const DataRequest& request);
+  // It ran, but found the lock being given up and did nothing; it arrives again.
+  void withdraw(fs::InodeNumber inode, const DataRequest& request, fs::Access access);
   bool keeps_back(fs::InodeNumber inode) { return !stopped_ && gates_[inode].keeps_back(); }
   // What a WRITE needs before its reply. Fast when nothing disturbed it.
   bool must_invalidate(fs::InodeNumber inode, const DataRequest& request, Range where_it_went);
@@ -169,6 +169,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   PageGate* gate(fs::InodeNumber inode);
   void forget_gate_if_idle(fs::InodeNumber inode);
   void answer(const std::vector<std::uint64_t>& uniques, fs::Access access);
+  void no_longer_awaited(fs::InodeNumber inode, fs::Access access);  // its reply
   bool executing_any(fs::InodeNumber inode) const;
   std::string description(fs::InodeNumber inode);  // for a log line
   Task<void> wait_for_replies(fs::InodeNumber inode);
@@ -181,11 +182,11 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop_names(fs::InodeNumber inode);
   Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
-  Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges);
-  Task<void> wait_for_late_cuts(fs::InodeNumber inode);
+  Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, Notifier* notifier);
+  Task<void> wait_for_late_cuts(fs::InodeNumber inode, Notifier* notifier);
   Task<void> drop_attributes(fs::InodeNumber inode);
   Task<void> forget_attributes_of(fs::InodeNumber inode);
-  Task<void> invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges);
+  Task<void> invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges, Notifier* notifier);
   Task<void> wait_until_creation_is_taken(fs::InodeNumber inode);
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
@@ -236,7 +237,10 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // their own, because an invalidation that holds a thread may wait for such a WRITE's reply.
   Notifier notifier_;
   Notifier own_notifier_;
-  Notifier lease_notifier_;  // drop_in_spite_of_requests(), whose threads may be kept for long
+  // At the end of a lease threads are kept for as long as the server is away, or until a revoke of
+  // the next lease is over, which must find one.
+  Notifier lease_notifier_;
+  Notifier spare_notifier_;  // drop_in_spite_of_requests()
   TaskScope tasks_;
 };
 

@@ -63,7 +63,7 @@ Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode,
   std::vector<Bytes> messages;
   for (const Range range : ranges) messages.push_back(forget_range(inode, range));
   auto watch = std::make_shared<Watch>(executor_);
-  Watch::start(lease_notifier_, watch, std::move(messages));
+  Watch::start(spare_notifier_, watch, std::move(messages));
   co_await Watch::wait_until_done(watch);
   if (!stopped_) disturb(inode);
 }

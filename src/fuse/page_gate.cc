@@ -139,13 +139,17 @@ void PageGate::withdrawn(const DataRequest& request) { leaves(request); }
 void PageGate::hold() { ++holds_; }
 
 std::vector<std::uint64_t> PageGate::begin_drop(bool reads, bool changes) {
-  CHECK(holds_ > 0);
-  ++drops_;
   may_read_ = reads;
   may_change_ = changes;
+  return begin_forgetting();
+}
+
+std::vector<std::uint64_t> PageGate::begin_forgetting() {
+  CHECK(holds_ > 0);
+  ++drops_;
   std::vector<std::uint64_t> first;
   for (const DataKind kind : {DataKind::attributes, DataKind::read, DataKind::writepage}) {
-    if (kind == DataKind::read && !reads) continue;
+    if (kind == DataKind::read && !may_read_) continue;
     const std::vector<std::uint64_t> some = take(kind);
     first.insert(first.end(), some.begin(), some.end());
   }
@@ -187,7 +191,7 @@ std::vector<std::uint64_t> PageGate::blocked() {
 }
 
 std::vector<std::uint64_t> PageGate::blocked_reads() {
-  if (!may_read_) return {};
+  if (!may_read()) return {};
   return take(DataKind::read);
 }
 
@@ -205,6 +209,11 @@ std::vector<Range> PageGate::next_round() {
 }
 
 void PageGate::end_drop() {
+  may_read_ = may_change_ = true;
+  end_forgetting();
+}
+
+void PageGate::end_forgetting() {
   CHECK(drops_ > 0);
   for (DataRequest& request : kept_) request.is_due = false;
   --drops_;

@@ -102,6 +102,9 @@ class PageGate {
   // into. `changes`: the lock that goes is held exclusively, so that what changes the file may be
   // answered under it as well.
   std::vector<std::uint64_t> begin_drop(bool reads, bool changes);
+  // A drop for the end of a lease. It allows all, except while a revoke's drop runs beside it.
+  std::vector<std::uint64_t> begin_forgetting();
+  void end_forgetting();
   // Between these two, everything is answered under the exclusive lock that goes, until so many
   // bytes were written: nothing else bounds them there. Returns what was kept.
   static constexpr std::uint64_t passing_bytes_max = 8u << 20;
@@ -182,8 +185,9 @@ class PageGate {
   std::uint32_t drops_ = 0;
   // Arrived and not yet replied, the kept ones included; and those but GETATTRs.
   std::uint32_t under_way_ = 0, data_under_way_ = 0;
-  bool dropping_everything_ = false, may_read_ = false, may_change_ = false;
-  std::uint64_t passing_bytes_ = 0;  // that may still be written
+  bool dropping_everything_ = false;
+  bool may_read_ = true, may_change_ = true;  // false only during a revoke's drop
+  std::uint64_t passing_bytes_ = 0;           // that may still be written
   bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply
 };

@@ -40,6 +40,19 @@ TEST(PageGateTest, PagesThatRequestsHaveLockedCanBeLeftOut) {
   EXPECT_FALSE(gate.reading());
 }
 
+TEST(PageGateTest, ForgettingAnswersReadsAgainWhenARevokeBesideItIsOver) {
+  PageGate gate;
+  gate.hold();
+  gate.begin_forgetting();
+  gate.hold();
+  gate.begin_drop(false, false);
+  EXPECT_EQ(gate.arrives(request(1, DataKind::read, 0, 4096)), PageGate::Verdict::keep);
+  EXPECT_TRUE(gate.blocked().empty());
+  gate.end_drop();
+  EXPECT_TRUE(gate.release().empty());
+  EXPECT_THAT(gate.blocked(), ElementsAre(1));
+}
+
 TEST(RangeSetTest, JoinsWhatTouches) {
   RangeSet set;
   set.add({0, 10});

@@ -24,6 +24,10 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
   co_return co_await second;
 }
 
+std::optional<InodeNumber> revoked(InodeNumber inode, Access access) {
+  return access == Access::under_revoke ? std::optional(inode) : std::nullopt;
+}
+
 }  // namespace
 
 Front::Front(Executor& executor, KernelCache& kernel)
@@ -54,15 +58,27 @@ Task<void> Front::drained() {
   while (running_ > 0) co_await changed_.next();
 }
 
+void Front::revoke_waits(InodeNumber inode, bool waits) {
+  if (waits) {
+    revokes_.insert(inode);
+  } else {
+    revokes_.erase(inode);
+  }
+  changed_.notify_all();
+}
+
 // Errc::lost comes from the clerk before anything was changed, so the call can be made again under
-// the next lease. Requests that answer a revoke belong to the lock of this lease and are not
-// repeated.
+// the next lease. Not so a request that a revoke waits for: whoever gives up a lock of the lost
+// lease is waited for before the next one begins. Requests that are answered "under a revoke" only
+// because the kernel forgets everything can wait.
 template <class R, class Call>
-Task<R> Front::run(Call call, Access access) {
+Task<R> Front::run(Call call, std::optional<InodeNumber> under_revoke_of) {
+  const auto is_awaited = [&] { return under_revoke_of && revokes_.contains(*under_revoke_of); };
   for (;;) {
-    // Whoever gives up a lock of the lost lease is waited for before the next one begins.
-    if (file_system_ == nullptr && access == Access::under_revoke) co_return fail(Errc::lost);
-    while (file_system_ == nullptr && !refusal_ && !ended_) co_await changed_.next();
+    while (file_system_ == nullptr && !refusal_ && !ended_) {
+      if (is_awaited()) co_return fail(Errc::lost);
+      co_await changed_.next();
+    }
     if (ended_) co_return fail(Errc::shut_down);
     if (file_system_ == nullptr) co_return fail(*refusal_);
     FileSystem* const before = file_system_;
@@ -70,10 +86,11 @@ Task<R> Front::run(Call call, Access access) {
     R result = co_await call(*before);
     --running_;
     if (running_ == 0) changed_.notify_all();
-    if (result || result.error().code != Errc::lost || access == Access::under_revoke) {
-      co_return result;
+    if (result || result.error().code != Errc::lost) co_return result;
+    while (file_system_ == before && !ended_) {
+      if (is_awaited()) co_return result;
+      co_await changed_.next();
     }
-    while (file_system_ == before && !ended_) co_await changed_.next();
   }
 }
 
@@ -97,7 +114,7 @@ Task<Result<clerk::Pin>> Front::keep(InodeNumber inode) {
 }
 Task<Result<Covered<Attributes>>> Front::getattr_under_revoke(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.getattr_under_revoke(inode); }, Access::under_revoke);
+      [=](FileSystem& f) { return f.getattr_under_revoke(inode); }, inode);
 }
 Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inode,
                                                                 lock::Mode mode) {
@@ -108,7 +125,8 @@ Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes 
                                                  Caller caller, Access access) {
   return after_late_writes(
       inode, run<Result<Covered<Attributes>>>(
-                 [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }, access));
+                 [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); },
+                 revoked(inode, access)));
 }
 Task<Result<std::string>> Front::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
@@ -168,7 +186,7 @@ Task<Result<Bytes>> Front::read(InodeNumber inode, std::uint64_t offset, std::ui
                                 Access access) {
   return after_late_writes(
       inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                                access));
+                                revoked(inode, access)));
 }
 std::vector<InodeNumber> Front::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
@@ -203,7 +221,7 @@ Task<Result<fs::WriteReply>> Front::write(InodeNumber inode, std::uint64_t offse
       inode,
       run<Result<fs::WriteReply>>(
           [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
-          access));
+          revoked(inode, access)));
 }
 Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                               std::uint32_t mode, const fs::Unprivileged* by, Access access) {
@@ -211,13 +229,14 @@ Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access);
                                       },
-                                      access));
+                                      revoked(inode, access)));
 }
 Task<Result<std::uint64_t>> Front::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                         Access access) {
   return after_late_writes(
-      inode, run<Result<std::uint64_t>>(
-                 [=](FileSystem& f) { return f.seek(inode, offset, hole, access); }, access));
+      inode,
+      run<Result<std::uint64_t>>([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
+                                 revoked(inode, access)));
 }
 Task<Status> Front::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode,
@@ -242,7 +261,8 @@ Task<Result<Covered<std::optional<Bytes>>>> Front::getxattr(InodeNumber inode, s
 Task<Result<std::optional<Bytes>>> Front::getxattr_unless_revoked(InodeNumber inode,
                                                                   std::string name, Access access) {
   return run<Result<std::optional<Bytes>>>(
-      [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); }, access);
+      [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
+      revoked(inode, access));
 }
 Task<Result<std::vector<std::string>>> Front::listxattr(InodeNumber inode) {
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });

@@ -29,6 +29,9 @@ class Front : public fs::Operations {
   // Waits until no call is in the file system that served last.
   Task<void> drained();
 
+  // Whether the giving up of this inode's lock waits for the kernel, and so for its requests.
+  void revoke_waits(fs::InodeNumber inode, bool waits);
+
   // Pages that mappings made dirty belong to the lease under which they were stored into. From
   // refuse_mapped() on, when a lease is lost, write_mapped() fails with Errc::io and the file has
   // lost changes, until accept_mapped(): when the kernel has forgotten every page of that time.
@@ -102,7 +105,7 @@ class Front : public fs::Operations {
 
  private:
   template <class R, class Call>
-  Task<R> run(Call call, fs::Access access = fs::Access::normal);
+  Task<R> run(Call call, std::optional<fs::InodeNumber> under_revoke_of = {});
   // After the late writes of mappings, of this file or of all.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
@@ -113,6 +116,7 @@ class Front : public fs::Operations {
   bool ended_ = false;
   std::optional<Error> refusal_;  // of all calls, while nothing serves
   std::set<fs::HandleId> released_;
+  std::set<fs::InodeNumber> revokes_;  // see revoke_waits()
   bool refusing_mapped_ = false;
   std::set<fs::InodeNumber> refused_;
   Event changed_;

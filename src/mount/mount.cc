@@ -191,7 +191,9 @@ Task<void> Mount::State::give_up(LockName name, Mode keep) {
     const What what = what_to_drop(inode, keep);
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
+      front.revoke_waits(inode, true);
       co_await kernel.drop(inode, what);
+      front.revoke_waits(inode, false);
     }
     co_await front.mapped_writes().wait_for_late(inode);
   }
@@ -216,6 +218,7 @@ Task<void> Mount::State::suspended(TimePoint deadline) {
 
 void Mount::State::resumed() {
   log_info(absl::StrCat(options.label, ": the lease is renewed"));
+  if (knows_file_system()) session->file_system->locks_changed();
   front.mapped_writes().set_hurried(false);
 }
 
@@ -451,6 +454,7 @@ MountStatus Mount::status() const {
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data;
   status.open_files = session.file_system->open_files();
   status.lost_files = session.file_system->lost_files();
+  status.untold_losses = session.file_system->untold_losses();
   return status;
 }
 

@@ -10,6 +10,8 @@ import os
 import random
 import signal
 import time
+from collections import Counter
+from concurrent import futures
 
 import harness
 
@@ -19,7 +21,8 @@ PATIENCE = LEASE + 6
 PAGE = 4096
 MAPPED = 16 * PAGE
 ROUNDS = 6 if harness.LONG else 2
-mappings = {}  # in each process its own
+mappings = {}  # in each process its own, as are these:
+threads, begun = futures.ThreadPoolExecutor(100), []
 
 
 def open_and_map(path):
@@ -57,6 +60,19 @@ def read_directly(fd):
 def flush_and_write(fd):
     os.close(os.dup(fd))
     os.pwrite(fd, b"a" * PAGE, 0)
+
+
+def size_of(fd):
+    return os.fstat(fd).st_size
+
+
+def begin_in_thread(function, *arguments):
+    begun.append(threads.submit(function, *arguments))
+
+
+def results_of_threads(seconds):
+    """Of those that end in time."""
+    return [one.exception() or one.result() for one in futures.wait(begun, seconds).done]
 
 
 def sync_all(fd):
@@ -501,6 +517,60 @@ class Lease(harness.Case):
             hands.result()
             hands.do(synchronize, fd)
             self.assertEqual(looker.do(peek, looked_at), b"a" * MAPPED)
+
+    def lose_lease_of_a(self, meanwhile):
+        """The server has been frozen, and a has run until now."""
+        self.a.signal(signal.SIGSTOP)
+        self.server.signal(signal.SIGCONT)
+        try:
+            self.eventually(lambda: self.server.status()["server"]["recovered"] > 0, PATIENCE,
+                            "the lease of a is over")
+            meanwhile()
+        finally:
+            self.a.signal(signal.SIGCONT)
+
+    def test_calls_that_come_while_a_read_waits_go_on_under_the_next_lease(self):
+        """The read holds up the drop of its file, under which these calls are answered."""
+        self.pair()
+        names = [f"f{number}" for number in range(24)]  # more than there are threads to invalidate
+        for name in names:
+            write_synced(self.b / name, b"o" * MAPPED)
+        hands = self.hands()
+        fds = [hands.do(os.open, self.a / name, os.O_RDWR) for name in names]
+        for fd in fds:
+            hands.do(os.posix_fadvise, fd, 0, 0, os.POSIX_FADV_RANDOM)
+            hands.do(os.pread, fd, 1, 0)
+        self.server.signal(signal.SIGSTOP)
+        try:
+            for fd in fds:
+                hands.do(begin_in_thread, os.pread, fd, 1, 8 * PAGE)
+            time.sleep(LEASE + 0.5)
+            for fd in fds:
+                hands.do(begin_in_thread, os.pread, fd, 1, 0)
+                hands.do(begin_in_thread, size_of, fd)
+            time.sleep(0.5)
+            answered = hands.do(results_of_threads, 0)
+        finally:
+            self.lose_lease_of_a(
+                lambda: [write_synced(self.b / name, b"n" * 2 * MAPPED) for name in names])
+        self.assertEqual(answered, [], "answered without a lease")
+        self.assertEqual(Counter(hands.do(results_of_threads, PATIENCE + 10)),
+                         {b"n": 2 * len(names), 2 * MAPPED: len(names)})
+
+    def test_a_mount_that_loses_changes_after_its_signal_says_so(self):
+        self.pair()
+        write_synced(self.a / "f", b"old")
+        hands = self.hands()
+        fd = hands.do(os.open, self.a / "f", os.O_RDWR)
+        hands.do(os.pwrite, fd, b"new", 0)
+        self.server.signal(signal.SIGSTOP)
+        try:
+            self.a.signal(signal.SIGTERM)
+            self.eventually(lambda: "detached" in self.a.messages(), 3, "detached")
+        finally:
+            self.lose_lease_of_a(lambda: None)
+        # On a slow machine the bytes may have left before.
+        self.assertNotEqual((self.a.wait(), (self.b / "f").read_bytes()), (0, b"old"))
 
     def test_a_server_away_for_longer_than_a_lease(self):
         """Frozen, stopped, or killed and started again."""
