@@ -127,7 +127,7 @@ struct Mounted {
   int signals = 0;
   bool ended = false;
   bool writes_back = false;                       // already before it has ended
-  std::optional<std::uint64_t> losses_at_signal;  // MountStatus::untold_losses
+  std::optional<std::uint64_t> losses_at_signal;  // MountStatus::losses_of_changes
   int signals_after_end = 0;
   TaskScope tasks;
 };
@@ -181,7 +181,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
 // After the first signal: unmounts, at once if nothing is open, else when the grace is over.
 Task<void> unmount_when_asked(Mounted& mounted) {
   while (mounted.signals == 0) co_await mounted.changed.next();
-  mounted.losses_at_signal = mounted.mount->status().untold_losses;
+  mounted.losses_at_signal = mounted.mount->status().losses_of_changes;
   const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
   if (unmounted) co_return;
   log_warning(absl::StrCat(mounted.point.directory, ": ", unmounted.error().message(),
@@ -214,7 +214,7 @@ void give_up_at_second_signal(Mounted& mounted) {
 Task<Status> stop(Mounted& mounted) {
   while (mounted.session->running() > 0) co_await sleep_for(mounted.runtime.world(), 1ms);
   CO_TRY_STATUS(co_await mounted.mount->stop());
-  const std::uint64_t losses = mounted.mount->status().untold_losses;
+  const std::uint64_t losses = mounted.mount->status().losses_of_changes;
   CO_TRY_STATUS(co_await mounted.source->stop());
   if (losses <= mounted.losses_at_signal.value_or(losses)) co_return Status();
   co_return fail(Errc::io, "changes were lost while the mount ended; its log names the files");

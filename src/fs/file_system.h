@@ -120,7 +120,7 @@ class FileSystem : public Operations {
   // writes back what `name` covers, forgets it if `keep` is none. Does not return before it is
   // done; if it cannot be, not before the lease is lost.
   Task<void> give_up(LockName name, Mode keep);
-  // A revoke has begun or ended, or a lease goes on that had run out.
+  // A revoke has begun or ended.
   void locks_changed() { locks_changed_.notify_all(); }
   bool has_writer(InodeNumber inode) const;
   bool allocates_from(std::uint64_t piece) const { return allocator_.takes_from(piece); }
@@ -142,7 +142,7 @@ class FileSystem : public Operations {
   std::uint64_t dirty_bytes() const { return core_.dirty_bytes; }
   std::size_t open_files() const { return handles_.size(); }
   std::size_t lost_files() const;
-  std::size_t untold_losses() const { return lost_unsaid_.size(); }
+  std::uint64_t losses_noted() const { return losses_noted_; }  // of changes, also adopted ones
 
  private:
   enum class WriteKind { at_offset, append, mapped };
@@ -339,6 +339,7 @@ class FileSystem : public Operations {
   Event under_revoke_changed_;                     // one of these two
   // Lost changes that no writer has been told of, with the generation of their inode (0: any).
   std::map<InodeNumber, std::uint64_t> lost_unsaid_;
+  std::uint64_t losses_noted_ = 0;
   bool fetching_barrier_ = false;
   TimePoint careful_until_{};  // a snapshot is about to be made
   bool stopping_ = false, is_lost_ = false;

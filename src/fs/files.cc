@@ -107,8 +107,14 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
   CO_TRY_STATUS(co_await wait_until_lease_lasts());
-  // The revoke may be over by the time this runs; then there is no lock to answer under.
-  if (core_.clerk.held(inode_lock(inode)) == Mode::none) co_return co_await getattr(inode);
+  // The revoke may be over by the time this runs. Another may begin, and wait for this.
+  if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
+    CO_TRY_STATUS(check_lost(inode));
+    CO_TRY(DataHold hold, co_await hold_data(inode, Mode::shared, Access::under_revoke));
+    auto reply = co_await attributes(inode);
+    if (reply && hold.pin) reply->pins.push_back(std::move(hold.pin));
+    co_return reply;
+  }
   const UnderRevoke under_revoke(*this, inode, Mode::shared);
   co_return co_await attributes(inode);
 }
@@ -137,11 +143,11 @@ Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
 }
 
 // Who works without a pin is not held up by the clerk when the deadline has passed, and others may
-// have changed everything.
+// have changed everything. A renewal can end that without the clerk telling anybody.
 Task<Status> FileSystem::wait_until_lease_lasts() {
   while (!core_.clerk.lasts() && !is_lost_) {
     rarely<"fs: a request under a revoke waits for the lease">();
-    co_await locks_changed_.next();
+    co_await sleep_for(core_.world, 10ms);
   }
   co_return is_lost_ ? fail(Errc::lost) : Status();
 }

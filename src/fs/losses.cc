@@ -56,7 +56,9 @@ void FileSystem::note_lost(InodeNumber inode) { note({inode, known_generation(in
 void FileSystem::note(const Loss& loss) {
   FileState* file = core_.find_file(loss.inode);
   if (file != nullptr && file->handles > 0) file->lost = true;
-  if (loss.of_changes) lost_unsaid_[loss.inode] = loss.generation;
+  if (!loss.of_changes) return;
+  lost_unsaid_[loss.inode] = loss.generation;
+  ++losses_noted_;
 }
 
 std::uint64_t FileSystem::known_generation(InodeNumber inode) const {

@@ -177,16 +177,17 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
 
   // `is_revoked`: the lock is held and goes; else the lease runs out.
   Task<void> drop(fs::InodeNumber inode, mount::What what, bool is_revoked);
+  Task<void> let_revoke_finish(fs::InodeNumber inode);
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
   Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
-  Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, Notifier* notifier);
-  Task<void> wait_for_late_cuts(fs::InodeNumber inode, Notifier* notifier);
+  Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
+  Task<void> wait_for_late_cuts(fs::InodeNumber inode, bool is_revoked);
   Task<void> drop_attributes(fs::InodeNumber inode);
   Task<void> forget_attributes_of(fs::InodeNumber inode);
-  Task<void> invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges, Notifier* notifier);
+  Task<void> invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
   Task<void> wait_until_creation_is_taken(fs::InodeNumber inode);
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);

@@ -75,27 +75,36 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_re
   const bool may_have_pages = what.pages && (what.is_exclusive || !writer);
   answer_under_revoke(inode, is_revoked ? gate.begin_drop(may_have_pages, what.is_exclusive)
                                         : gate.begin_forgetting());
-  Notifier* const notifier = is_revoked ? &notifier_ : &lease_notifier_;
   if (is_revoked && what.pages && what.is_exclusive) co_await shut_writers_out(inode);
   co_await wait_for_replies(inode);
   co_await sizes_.wait_until_set(inode);
   co_await sizes_.wait_until_cut(inode);
   co_await wait_for_replies(inode);
   if (gate.was_read_late()) co_await wait_for_readers(inode);
+  if (!is_revoked) co_await let_revoke_finish(inode);
   // Without a READ or WRITE since the last time, and without one who may write, there are no pages.
   const bool pages = may_have_pages && (gate.may_have_pages() || writer);
   std::vector<Range> ranges = gate.begin_invalidation(pages);
   if (!ranges.empty()) {
-    co_await drop_pages(inode, std::move(ranges), notifier);
+    co_await drop_pages(inode, std::move(ranges), is_revoked);
   } else if (what.attributes && told_.contains(inode)) {
     co_await drop_attributes(inode);
   }
-  co_await wait_for_late_cuts(inode, notifier);
+  co_await wait_for_late_cuts(inode, is_revoked);
+  if (!is_revoked) co_await let_revoke_finish(inode);
   if (what.attributes) sizes_.may_change_elsewhere(inode);
   if (is_revoked) {
     gate.end_drop();
   } else {
     gate.end_forgetting();
+  }
+}
+
+// The pages that answers have touched are the revoke's to invalidate: its lock goes when it finds
+// none left.
+Task<void> KernelCache::let_revoke_finish(fs::InodeNumber inode) {
+  while (gates_[inode].dropping_for_revoke() && !stopped_) {
+    co_await sleep_until(executor_, executor_.now() + Duration(1ms));
   }
 }
 
@@ -118,12 +127,13 @@ Task<void> KernelCache::shut_writers_out(fs::InodeNumber inode) {
 // What was answered while pages were given up may have set a size. A READ that holds a page up
 // which is to be cut off then is answered under the lock that set the size, or each waits for the
 // other: that READ for a size that is set under the next lock.
-Task<void> KernelCache::wait_for_late_cuts(fs::InodeNumber inode, Notifier* notifier) {
+Task<void> KernelCache::wait_for_late_cuts(fs::InodeNumber inode, bool is_revoked) {
   for (std::uint32_t times = 0; times < late_cuts_max && sizes_.setting(inode); ++times) {
     co_await sizes_.wait_until_cut(inode);
     co_await wait_for_replies(inode);
+    if (!is_revoked) co_await let_revoke_finish(inode);
     std::vector<Range> ranges = gates_[inode].next_round();
-    if (!ranges.empty()) co_await drop_pages(inode, std::move(ranges), notifier);
+    if (!ranges.empty()) co_await drop_pages(inode, std::move(ranges), is_revoked);
   }
 }
 
@@ -216,14 +226,14 @@ Task<bool> KernelCache::is_to_be_told_again(fs::InodeNumber inode, TimePoint pat
 }
 
 Task<void> KernelCache::drop_pages(fs::InodeNumber inode, std::vector<Range> ranges,
-                                   Notifier* notifier) {
+                                   bool is_revoked) {
   const TimePoint began = executor_.now();
   PageGate& pages = gates_[inode];  // It stays where it is, because drop() goes on.
   ++statistics_.drops;
   told_.erase(inode);
   for (std::uint32_t round = 0; !ranges.empty() && !stopped_; ++round) {
     ++statistics_.rounds;
-    co_await invalidate_round(inode, std::move(ranges), notifier);
+    co_await invalidate_round(inode, std::move(ranges), is_revoked);
     if (round == 0) {
       drain_();
       answer_under_revoke(inode, pages.seen_writes());
@@ -236,6 +246,7 @@ Task<void> KernelCache::drop_pages(fs::InodeNumber inode, std::vector<Range> ran
       co_await sleep_until(executor_, executor_.now() + Duration(50us) * (1u << doublings));
     }
     drain_();
+    if (!is_revoked) co_await let_revoke_finish(inode);
     ranges = pages.next_round();
   }
   const Duration took = executor_.now() - began;
@@ -248,14 +259,15 @@ Task<void> KernelCache::drop_pages(fs::InodeNumber inode, std::vector<Range> ran
 }
 
 Task<void> KernelCache::invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges,
-                                         Notifier* notifier) {
+                                         bool is_revoked) {
   PageGate& pages = gates_[inode];
   const TimePoint unknown_patience = executor_.now() + unknown_inode_patience;
   for (std::uint32_t times = 0;; ++times) {
     auto watch = std::make_shared<Watch>(executor_);
     std::vector<Bytes> messages;
     for (const Range& range : ranges) messages.push_back(forget_range(inode, range));
-    const auto job = Watch::start(*notifier, watch, std::move(messages));
+    const auto job =
+        Watch::start(is_revoked ? notifier_ : lease_notifier_, watch, std::move(messages));
     TimePoint patience = executor_.now() + 1s;
     while (!watch->done) {
       co_await Watch::wait(&executor_, watch);

@@ -141,6 +141,7 @@ void PageGate::hold() { ++holds_; }
 std::vector<std::uint64_t> PageGate::begin_drop(bool reads, bool changes) {
   may_read_ = reads;
   may_change_ = changes;
+  dropping_for_revoke_ = true;
   return begin_forgetting();
 }
 
@@ -209,7 +210,7 @@ std::vector<Range> PageGate::next_round() {
 }
 
 void PageGate::end_drop() {
-  may_read_ = may_change_ = true;
+  may_read_ = may_change_ = dropping_for_revoke_ = false;
   end_forgetting();
 }
 
@@ -248,6 +249,7 @@ std::vector<Range> PageGate::cached_under_requests() const {
 std::vector<std::uint64_t> PageGate::release() {
   CHECK(holds_ > 0);
   std::vector<std::uint64_t> all;
+  if (!dropping_for_revoke_) may_read_ = may_change_ = true;
   if (--holds_ > 0) return all;
   for (const DataRequest& request : kept_) {
     all.push_back(request.unique);

@@ -102,7 +102,8 @@ class PageGate {
   // into. `changes`: the lock that goes is held exclusively, so that what changes the file may be
   // answered under it as well.
   std::vector<std::uint64_t> begin_drop(bool reads, bool changes);
-  // A drop for the end of a lease. It allows all, except while a revoke's drop runs beside it.
+  // A drop for the end of a lease. It allows all, but what a revoke beside it does not; and while
+  // that one's drop runs, it must not begin or end an invalidation, nor ask for a round.
   std::vector<std::uint64_t> begin_forgetting();
   void end_forgetting();
   // Between these two, everything is answered under the exclusive lock that goes, until so many
@@ -160,6 +161,7 @@ class PageGate {
   // A write(2) has put bytes into pages, and they are not ordered yet.
   bool writing() const { return !writes_.empty(); }
   bool reading() const { return !reads_.empty(); }
+  bool dropping_for_revoke() const { return dropping_for_revoke_; }
   bool dropping() const { return drops_ > 0; }
   // Whether READs may be answered under a lock that is given up now.
   bool may_read() const { return drops_ > 0 && may_read_; }
@@ -185,8 +187,8 @@ class PageGate {
   std::uint32_t drops_ = 0;
   // Arrived and not yet replied, the kept ones included; and those but GETATTRs.
   std::uint32_t under_way_ = 0, data_under_way_ = 0;
-  bool dropping_everything_ = false;
-  bool may_read_ = true, may_change_ = true;  // false only during a revoke's drop
+  bool dropping_everything_ = false, dropping_for_revoke_ = false;
+  bool may_read_ = true, may_change_ = true;  // false only from a revoke's drop to its release
   std::uint64_t passing_bytes_ = 0;           // that may still be written
   bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply

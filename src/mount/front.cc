@@ -24,10 +24,6 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
   co_return co_await second;
 }
 
-std::optional<InodeNumber> revoked(InodeNumber inode, Access access) {
-  return access == Access::under_revoke ? std::optional(inode) : std::nullopt;
-}
-
 }  // namespace
 
 Front::Front(Executor& executor, KernelCache& kernel)
@@ -68,15 +64,17 @@ void Front::revoke_waits(InodeNumber inode, bool waits) {
 }
 
 // Errc::lost comes from the clerk before anything was changed, so the call can be made again under
-// the next lease. Not so a request that a revoke waits for: whoever gives up a lock of the lost
-// lease is waited for before the next one begins. Requests that are answered "under a revoke" only
-// because the kernel forgets everything can wait.
+// the next lease. But whoever gives up a lock of the lost lease is waited for before the next one
+// begins: a request in his way is sent back, and fails if it is answered under his revoke then.
 template <class R, class Call>
-Task<R> Front::run(Call call, std::optional<InodeNumber> under_revoke_of) {
-  const auto is_awaited = [&] { return under_revoke_of && revokes_.contains(*under_revoke_of); };
+Task<R> Front::run(Call call, std::optional<InTheWay> request) {
+  const auto is_awaited = [&] { return request && revokes_.contains(request->inode); };
+  const auto giving_way = [&] {
+    return fail(request->access == Access::normal ? Errc::again : Errc::lost);
+  };
   for (;;) {
     while (file_system_ == nullptr && !refusal_ && !ended_) {
-      if (is_awaited()) co_return fail(Errc::lost);
+      if (is_awaited()) co_return giving_way();
       co_await changed_.next();
     }
     if (ended_) co_return fail(Errc::shut_down);
@@ -88,7 +86,7 @@ Task<R> Front::run(Call call, std::optional<InodeNumber> under_revoke_of) {
     if (running_ == 0) changed_.notify_all();
     if (result || result.error().code != Errc::lost) co_return result;
     while (file_system_ == before && !ended_) {
-      if (is_awaited()) co_return result;
+      if (is_awaited()) co_return giving_way();
       co_await changed_.next();
     }
   }
@@ -114,7 +112,8 @@ Task<Result<clerk::Pin>> Front::keep(InodeNumber inode) {
 }
 Task<Result<Covered<Attributes>>> Front::getattr_under_revoke(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.getattr_under_revoke(inode); }, inode);
+      [=](FileSystem& f) { return f.getattr_under_revoke(inode); },
+      InTheWay{inode, Access::under_revoke});
 }
 Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inode,
                                                                 lock::Mode mode) {
@@ -123,10 +122,11 @@ Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inod
 }
 Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes changes,
                                                  Caller caller, Access access) {
+  const auto request = changes.size ? std::optional(InTheWay{inode, access}) : std::nullopt;
   return after_late_writes(
-      inode, run<Result<Covered<Attributes>>>(
-                 [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); },
-                 revoked(inode, access)));
+      inode,
+      run<Result<Covered<Attributes>>>(
+          [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }, request));
 }
 Task<Result<std::string>> Front::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
@@ -186,7 +186,7 @@ Task<Result<Bytes>> Front::read(InodeNumber inode, std::uint64_t offset, std::ui
                                 Access access) {
   return after_late_writes(
       inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                                revoked(inode, access)));
+                                InTheWay{inode, access}));
 }
 std::vector<InodeNumber> Front::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
@@ -221,7 +221,7 @@ Task<Result<fs::WriteReply>> Front::write(InodeNumber inode, std::uint64_t offse
       inode,
       run<Result<fs::WriteReply>>(
           [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
-          revoked(inode, access)));
+          InTheWay{inode, access}));
 }
 Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                               std::uint32_t mode, const fs::Unprivileged* by, Access access) {
@@ -229,14 +229,14 @@ Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access);
                                       },
-                                      revoked(inode, access)));
+                                      InTheWay{inode, access}));
 }
 Task<Result<std::uint64_t>> Front::seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                         Access access) {
   return after_late_writes(
       inode,
       run<Result<std::uint64_t>>([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
-                                 revoked(inode, access)));
+                                 InTheWay{inode, access}));
 }
 Task<Status> Front::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode,
@@ -262,7 +262,7 @@ Task<Result<std::optional<Bytes>>> Front::getxattr_unless_revoked(InodeNumber in
                                                                   std::string name, Access access) {
   return run<Result<std::optional<Bytes>>>(
       [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
-      revoked(inode, access));
+      InTheWay{inode, access});
 }
 Task<Result<std::vector<std::string>>> Front::listxattr(InodeNumber inode) {
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });

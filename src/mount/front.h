@@ -104,8 +104,13 @@ class Front : public fs::Operations {
   Task<Status> drop_file_locks(fs::InodeNumber inode, bool is_flock, std::uint64_t owner) override;
 
  private:
+  // Of a request that the kernel may wait for before it forgets the inode.
+  struct InTheWay {
+    fs::InodeNumber inode{};
+    fs::Access access = fs::Access::normal;
+  };
   template <class R, class Call>
-  Task<R> run(Call call, std::optional<fs::InodeNumber> under_revoke_of = {});
+  Task<R> run(Call call, std::optional<InTheWay> request = {});
   // After the late writes of mappings, of this file or of all.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);

@@ -69,7 +69,8 @@ struct Mount::State : clerk::RevokeHandler {
   std::unique_ptr<Session> session;
   Front front;  // Its writes of mapped pages use the session until they are destroyed.
   std::uint64_t rejoins = 0, losses = 0;
-  bool serving = false;    // calls go to the session's file system
+  std::uint64_t earlier_losses_of_changes = 0;  // of the sessions before this one
+  bool serving = false;                         // calls go to the session's file system
   bool rejoining = false;  // until the kernel has forgotten what it had from the lost lease
   bool stopping = false, leaving = false;
   std::optional<Error> disk_error;   // for which the lease was given up, until the next one serves
@@ -218,7 +219,6 @@ Task<void> Mount::State::suspended(TimePoint deadline) {
 
 void Mount::State::resumed() {
   log_info(absl::StrCat(options.label, ": the lease is renewed"));
-  if (knows_file_system()) session->file_system->locks_changed();
   front.mapped_writes().set_hurried(false);
 }
 
@@ -291,6 +291,7 @@ Task<void> Mount::State::rejoin() {
   const lock::LeaseNumber lost_lease = session->clerk->membership().lease;
   if (disk_error && forgot_all) abandon(lost_lease, *disk_error);
   co_await session->log->settled();
+  earlier_losses_of_changes += session->file_system->losses_noted();
   session.reset();
   disk.forget(lost_lease);
   std::string complaint;
@@ -442,6 +443,7 @@ MountStatus Mount::status() const {
   status.store_label = state_->superblock.label;
   status.cache_size = state_->options.cache_size;
   status.rejoins = state_->rejoins;
+  status.losses_of_changes = state_->earlier_losses_of_changes;
   status.rejoining = state_->rejoining;
   status.fenced_writes = state_->disk.fenced();
   if (!state_->knows_file_system()) return status;
@@ -454,7 +456,7 @@ MountStatus Mount::status() const {
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data;
   status.open_files = session.file_system->open_files();
   status.lost_files = session.file_system->lost_files();
-  status.untold_losses = session.file_system->untold_losses();
+  status.losses_of_changes += session.file_system->losses_noted();
   return status;
 }
 

@@ -44,9 +44,8 @@ struct MountStatus {
   wal::LogStatus log;
   std::uint64_t cache_size = 0, cache_used = 0, dirty_blocks = 0, dirty_data = 0;  // bytes; blocks
   std::uint64_t open_files = 0, lost_files = 0, rejoins = 0;
-  std::uint64_t untold_losses =
-      0;                   // files and directories that lost changes, and no call has failed
-  bool rejoining = false;  // a lease was lost, and what belongs to it is not all gone yet
+  std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses some
+  bool rejoining = false;           // a lease was lost, and what belongs to it is not all gone yet
   std::uint64_t fenced_writes = 0;  // that the disk refused because the lease was over
 };
 
