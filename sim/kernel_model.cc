@@ -61,7 +61,11 @@ void Kernel::take_attributes(const Attributes& attributes, bool is_covered) {
     inode.entries.clear();
     inode.listing.reset();
   }
-  if (attributes.size < inode.size) truncate_pages(inode, attributes.size);
+  if (attributes.size < inode.size) {
+    trace("cuts pages", attributes.inode, attributes.size);
+    truncate_pages(inode, attributes.size);
+    ++inode.pages_dropped;  // A WRITE that is under way drops its own then: PageGate::disturb().
+  }
   inode.size = attributes.size;
   inode.size_valid = is_covered;
   inode.attributes.reset();
