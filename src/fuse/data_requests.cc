@@ -331,6 +331,8 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       // The last lock may have gone without waiting for the barrier, or with a lease.
       if (cache_.writers().are_let_in(request.inode)) co_await catch_up(request.inode);
     }
+    if (!written && data.kind == DataKind::write)
+      co_await cache_.invalidate_failed(request.inode, data);
     cache_.replying(request.inode, data, access);
     if (!written) {
       replies_.failed(request, written.error());

@@ -197,6 +197,12 @@ Task<void> KernelCache::invalidate_own(fs::InodeNumber inode, DataRequest reques
   settled_.notify_all();
 }
 
+Task<void> KernelCache::invalidate_failed(fs::InodeNumber inode, DataRequest request) {
+  if (stopped_) co_return;
+  gates_[inode].failed(request);
+  co_await invalidate_own(inode, request, request.range);
+}
+
 Task<void> KernelCache::settled(fs::InodeNumber inode) {
   while (settling(inode)) co_await settled_.next();
 }

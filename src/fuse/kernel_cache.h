@@ -75,6 +75,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // What a WRITE needs before its reply. Fast when nothing disturbed it.
   bool must_invalidate(fs::InodeNumber inode, const DataRequest& request, Range where_it_went);
   Task<void> invalidate_own(fs::InodeNumber inode, DataRequest request, Range where_it_went);
+  Task<void> invalidate_failed(fs::InodeNumber inode, DataRequest request);
   // From a WRITE's end until its pages are invalidated, nobody may be told the size that it made:
   // he would look for its bytes in pages that do not have them yet.
   bool settling(fs::InodeNumber inode) const { return settling_.contains(inode); }

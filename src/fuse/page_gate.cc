@@ -329,6 +329,11 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
   return result;
 }
 
+void PageGate::failed(const DataRequest& request) {
+  cached_.add(pages_covered(request.range));
+  disturbed_ = true;
+}
+
 std::string PageGate::description() const {
   std::size_t reads = 0, writes = 0, truncates = 0;
   for (const DataRequest& request : kept_) {

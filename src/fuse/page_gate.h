@@ -146,6 +146,8 @@ class PageGate {
   };
   std::vector<OwnRange> invalidate_before_reply(const DataRequest& request, Range where_it_went);
 
+  // A WRITE has failed. Linux 7.3 leaves its bytes in the pages, so they are invalidated, too.
+  void failed(const DataRequest& request);
   // The kernel may be about to cut pages off: what a WRITE puts into them may be lost.
   void disturb() { disturbed_ = true; }
   // No write(2) has begun before now, so none has met an invalidation that is over.

@@ -519,7 +519,7 @@ class Lease(harness.Case):
             self.assertEqual(looker.do(peek, looked_at), b"a" * MAPPED)
 
     def lose_lease_of_a(self, meanwhile):
-        """The server has been frozen, and a has run until now."""
+        """The server may have been frozen; a has run until now."""
         self.a.signal(signal.SIGSTOP)
         self.server.signal(signal.SIGCONT)
         try:
@@ -556,6 +556,18 @@ class Lease(harness.Case):
         self.assertEqual(answered, [], "answered without a lease")
         self.assertEqual(Counter(hands.do(results_of_threads, PATIENCE + 10)),
                          {b"n": 2 * len(names), 2 * MAPPED: len(names)})
+
+    def test_a_write_that_fails_is_not_seen(self):
+        self.pair()
+        write_synced(self.a / "f", b"o" * MAPPED)
+        hands = self.hands()
+        fd = hands.do(os.open, self.a / "f", os.O_RDWR)
+        hands.do(os.pwrite, fd, b"o", 0)
+        hands.do(fcntl.flock, fd, fcntl.LOCK_EX)  # So the file fails after the lease.
+        self.lose_lease_of_a(lambda: None)
+        self.eventually(lambda: self.a.status()["mount"]["rejoins"] > 0, PATIENCE, "joined again")
+        self.assertErrno(errno.EIO, hands.do, os.pwrite, fd, b"n" * 2 * PAGE, PAGE)
+        self.assertErrno(errno.EIO, hands.do, os.pread, fd, PAGE, PAGE)
 
     def test_a_mount_that_loses_changes_after_its_signal_says_so(self):
         self.pair()
