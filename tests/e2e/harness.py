@@ -280,7 +280,9 @@ class Mount(Process):
                 raise AssertionError(f"mount ended with {self.popen.returncode}\n{self.messages()}")
             self.minor = mount_table().get(str(self.path))
             try:
-                return self.minor is not None and os.statvfs(self.path)
+                # The directory below answers, too, once a daemon that fails has unmounted.
+                return (self.minor is not None and os.statvfs(self.path) and
+                        str(self.path) in mount_table())
             except OSError:
                 return False
         wait_until(usable, 60, f"mount at {self.path}")

@@ -195,7 +195,7 @@ class Unmounting(harness.Case):
         # Nobody can write back, so the end is waited for in vain; but it is not mounted any more.
         done = run(PLUMERIA, "umount", "--timeout", "3", mount.path, check=False)
         self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertIn("is unmounted, but its daemon did not say", done.stderr)
+        self.assertIn("is unmounted, but its daemon is still writing back", done.stderr)
         self.assertNotIn(str(mount.path), harness.mount_table())
         mount.kill()
 
