@@ -47,7 +47,6 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       clean_(world.executor),
       wake_(world.executor),
       wake_trimmer_(world.executor),
-      lost_event_(world.executor),
       locks_changed_(world.executor),
       under_revoke_changed_(world.executor) {
   core_.allocator = &allocator_;
@@ -99,7 +98,6 @@ void FileSystem::lose() {
   clean_.notify_all();
   wake_.notify_all();
   wake_trimmer_.notify_all();
-  lost_event_.notify_all();
   locks_changed();
 }
 

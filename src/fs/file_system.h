@@ -329,7 +329,6 @@ class FileSystem : public Operations {
   Event clean_;  // dirty data were written back
   Event wake_;   // work for the background task
   Event wake_trimmer_;
-  Event lost_event_;
   Event locks_changed_;
   struct Unpinned {
     std::uint32_t shared = 0, exclusive = 0;
