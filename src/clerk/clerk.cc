@@ -322,6 +322,8 @@ bool Clerk::holds() const { return usable(); }
 
 bool Clerk::usable() const { return state_->usable(); }
 
+Task<Status> Clerk::wait_until_lease_lasts() { return state_->session.wait_until_it_lasts(); }
+
 bool Clerk::lasts() const {
   const Session& session = state_->session;
   return !session.is_over() && session.lease().lasts(state_->now());

@@ -239,6 +239,8 @@ class Clerk final : public PinOwner {
   bool usable() const;  // neither suspended nor lost
   // The deadline has not come: what is held is surely still ours.
   bool lasts() const;
+  // For who works without a pin, and so is not held up by a suspension. Errc::lost, shut_down.
+  Task<Status> wait_until_lease_lasts();
   ClerkStatus status() const;
 
  private:

@@ -115,6 +115,7 @@ void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wa
   const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
   ranges_.renewed();
+  changed_.notify_all();
   // Also without a suspension: the first answer may have been too old, and this one just behind it.
   const bool becomes_usable = !was_usable && keeper_.usable(now());
   if (!first && !resumed && !becomes_usable) return;
@@ -185,6 +186,12 @@ void Session::lose(std::string_view reason) {
   file_locks_.lose(why_over());
   ranges_.end(why_over());
   locks_.lose(why_over(), reason);
+  changed_.notify_all();
+}
+
+Task<Status> Session::wait_until_it_lasts() {
+  while (!is_over() && !keeper_.lasts(now())) co_await changed_.next();
+  co_return is_over() ? fail(why_over()) : Status();
 }
 
 void Session::send_leave() {

@@ -35,6 +35,7 @@ class Session {
   Task<Result<Membership>> join(Duration give_up_after);
   Task<Status> leave();
   void lose(std::string_view reason);
+  Task<Status> wait_until_it_lasts();
 
   // Lost or left; then no call is begun any more, and each fails with this.
   bool is_over() const { return left_ || locks_.core().is_lost(); }

@@ -305,7 +305,6 @@ class FileSystem : public Operations {
     std::optional<UnderRevoke> under_revoke;
   };
   Task<Result<DataHold>> hold_data(InodeNumber inode, Mode mode, Access access);
-  Task<Status> wait_until_lease_lasts();
   bool may_run_unpinned(InodeNumber inode, Mode mode) const;
 
   FileSystemOptions options_;

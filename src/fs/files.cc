@@ -106,7 +106,7 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
-  CO_TRY_STATUS(co_await wait_until_lease_lasts());
+  CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
   // The revoke may be over by the time this runs. Another may begin, and wait for this.
   if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
     CO_TRY_STATUS(check_lost(inode));
@@ -142,16 +142,6 @@ Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
   if (pin && is_guessed()) co_await measure_space(core_, inode);
 }
 
-// Who works without a pin is not held up by the clerk when the deadline has passed, and others may
-// have changed everything. A renewal can end that without the clerk telling anybody.
-Task<Status> FileSystem::wait_until_lease_lasts() {
-  while (!core_.clerk.lasts() && !is_lost_) {
-    rarely<"fs: a request under a revoke waits for the lease">();
-    co_await sleep_for(core_.world, 10ms);
-  }
-  co_return is_lost_ ? fail(Errc::lost) : Status();
-}
-
 // Operations without a pin exclude each other as pins do, and the write-back, which clears what it
 // has written.
 bool FileSystem::may_run_unpinned(InodeNumber inode, Mode mode) const {
@@ -166,7 +156,7 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
   const LockName lock = inode_lock(inode);
   DataHold hold;
   while (access == Access::under_revoke) {
-    CO_TRY_STATUS(co_await wait_until_lease_lasts());
+    CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
     if (core_.clerk.giving_up(lock)) {
       // It was let through because the kernel forgets everything, and this revoke has begun since.
       if (!lock::covers(core_.clerk.held(lock), mode)) co_return fail(Errc::again);
