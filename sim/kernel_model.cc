@@ -325,7 +325,15 @@ Task<void> Kernel::forget_pages(InodeNumber number, std::shared_ptr<std::uint64_
   --*left;
 }
 
+Task<void> Kernel::tell_what_is_held_up(Duration after) {
+  co_await sleep_for(world_, after);
+  for (const auto& [number, inode] : inodes_) {
+    if (inode->drops > 0 && held_up_) held_up_(number);
+  }
+}
+
 Task<bool> Kernel::drop_everything(TimePoint deadline) {
+  tasks_.spawn(tell_what_is_held_up((deadline - world_.clock.now()) / 2));
   const auto left = std::make_shared<std::uint64_t>(0);
   for (auto& [number, inode] : inodes_) {
     inode->entries.clear();

@@ -146,6 +146,7 @@ class Kernel final : public mount::KernelCache {
   Task<void> drop(InodeNumber inode, mount::What what) override;
   void release(InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
+  void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
   std::uint64_t generation_told(InodeNumber inode) const override;
 
@@ -262,6 +263,7 @@ class Kernel final : public mount::KernelCache {
   void turn_over(const std::shared_ptr<Kept>& kept);
   Task<void> answer_kept(InodeNumber inode, RequestKind kind);
   Task<void> drop_pages(InodeNumber inode);
+  Task<void> tell_what_is_held_up(Duration after);
   Task<void> forget_pages(InodeNumber inode, std::shared_ptr<std::uint64_t> left);
 
   Result<File> file_of(Descriptor descriptor) const;
@@ -282,6 +284,7 @@ class Kernel final : public mount::KernelCache {
   std::uint32_t last_descriptor_ = 2;
   std::uint64_t last_lock_request_ = 0;
   Mutex renaming_;  // s_vfs_rename_mutex
+  HeldUp held_up_;
   KernelCount count_;
   TaskScope& tasks_;
 };

@@ -234,6 +234,85 @@ TEST(LossTest, AMappedPageThatWentEarlyIsWrittenIfTheLeaseGoesOn) {
   EXPECT_EQ(Bytes(content.begin() + 100, content.end()), filled(10, 'x'));
 }
 
+// The kernel sends no dirty page while a truncation waits.
+struct TruncationTest : testing::Test {
+  static constexpr std::uint32_t new_size = 100'000;
+
+  TruncationTest() {
+    cluster.start();
+    CHECK(cluster.run(0, write_file(&kernel(), "file", 0, filled(200'000, 'a'))));
+    file = cluster.run(0, kernel().open("file", to_write(), 0)).value();
+  }
+  Kernel& kernel() { return cluster.kernel(0); }
+  void cut_off_and_truncate() {
+    cluster.network().cut_both("mount0", "server");
+    cluster.spawn(0, note_end(kernel().ftruncate(file, new_size), &truncated));
+  }
+  void truncate_late() {
+    CHECK(cluster.run(0, kernel().store(file, 100, filled(10, 'x'))));
+    cut_off_and_truncate();
+    const auto is_over = [&] { return truncated && cached().empty(); };
+    EXPECT_TRUE(cluster.simulation().run_until(is_over, limit));
+  }
+  std::string cached() { return kernel().what_is_cached(kernel().inode_of(file)); }
+  Bytes content_for_mount_1() {
+    return cluster.run(1, read_file(&cluster.kernel(1), "file", 300'000)).value();
+  }
+
+  Cluster cluster{two_mounts()};
+  Descriptor file{};
+  std::optional<Status> truncated;
+};
+
+TEST_F(TruncationTest, ItKeepsNoMappedPageBeyondTheLease) {
+  ASSERT_TRUE(cluster.run(0, kernel().store(file, 100, filled(10, 'x'))));
+  cut_off_and_truncate();
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(200'000, 'b'))));
+  EXPECT_EQ(cached(), "");
+
+  cluster.network().heal();
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, limit));
+  EXPECT_EQ(cluster.run(0, kernel().fsync(file)).error().code, Errc::io);
+  EXPECT_EQ(content_for_mount_1(), filled(200'000, 'b'));
+}
+
+TEST_F(TruncationTest, ALateOneIsSeenAtOnceAndDoneIfTheLeaseGoesOn) {
+  truncate_late();
+  ASSERT_TRUE(truncated && *truncated);
+  fs::Operations& operations = cluster.mount(0).operations();
+  EXPECT_EQ(cluster.run(0, operations.getattr_under_revoke(kernel().inode_of(file)))->value.size,
+            new_size);
+
+  cluster.network().heal();
+  Bytes expected = filled(new_size, 'a');
+  std::fill_n(expected.begin() + 100, 10, std::byte{'x'});
+  EXPECT_EQ(content_for_mount_1(), expected);
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  ASSERT_TRUE(cluster.run(0, kernel().pwrite(file, new_size, filled(1, 'y'))));
+  EXPECT_EQ(cluster.run(0, kernel().fstat(file))->size, new_size + 1);
+}
+
+TEST_F(TruncationTest, TheLockDoesNotGoBeforeALateOneIsDone) {
+  truncate_late();
+  std::optional<Status> written;
+  cluster.spawn(
+      1, note_end(write_file(&cluster.kernel(1), "file", 150'000, filled(1, 'b')), &written));
+  cluster.simulation().run_for(10ms);
+  cluster.network().heal();
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return written.has_value(); }, limit));
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  const Bytes content = content_for_mount_1();
+  ASSERT_EQ(content.size(), 150'001u);
+  EXPECT_EQ(content[100], std::byte{'x'});
+  EXPECT_EQ(content[new_size], std::byte{0});
+}
+
+TEST_F(TruncationTest, WithoutDirtyPagesItWaits) {
+  cut_off_and_truncate();
+  ASSERT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(200'000, 'b'))));
+  EXPECT_FALSE(truncated);
+}
+
 TEST(LossTest, CleanFilesGoOnAfterALostLease) {
   Cluster cluster(two_mounts());
   cluster.start();

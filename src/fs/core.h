@@ -73,8 +73,9 @@ struct FileState {
   bool data_written = false;           // data went to the segment ahead of the record
   std::uint64_t early_bytes = 0;       // how many
   TimePoint dirty_since{};
-  bool is_overdue = false;  // the background writer found its lock in use
-  bool was_read = false;    // since the last fdatasync
+  bool is_overdue = false;                     // the background writer found its lock in use
+  bool was_read = false;                       // since the last fdatasync
+  std::optional<std::uint64_t> promised_size;  // see FileSystem::promise_size()
 
   std::uint64_t generation =
       0;  // of the inode that was opened; another one means that it was reclaimed

@@ -123,6 +123,12 @@ class FileSystem : public Operations {
   // A revoke has begun or ended.
   void locks_changed() { locks_changed_.notify_all(); }
   bool has_writer(InodeNumber inode) const;
+  // For a truncation that is answered before it is done: the file's attributes show this size until
+  // end_promise(), and the caller keeps the lock from going and calls on the data from running.
+  // Returns them; nothing, and no promise, unless the file has a writer here, its exclusive lock is
+  // surely this mount's, and its inode is in the cache. Never waits.
+  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size);
+  void end_promise(InodeNumber inode);
   bool allocates_from(std::uint64_t piece) const { return allocator_.takes_from(piece); }
   bool may_reclaim(
       InodeNumber inode);  // nobody has it open here; else the duty to reclaim it is taken

@@ -269,6 +269,19 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   co_return reply;
 }
 
+std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size) {
+  if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
+  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
+  if (!block || !has_writer(inode)) return {};
+  FileState& file = core_.file(inode);
+  file.promised_size = size;
+  return attributes_of(block.bytes(), &file);
+}
+
+void FileSystem::end_promise(InodeNumber inode) {
+  if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
+}
+
 // Requires: the inode is held exclusively.
 Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
                                         wal::Reservation& room) {

@@ -145,6 +145,7 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
   attributes.size = view.is_directory() ? std::max<std::uint64_t>(view.size(), block_size)
                                         : size_of(inode_block, file);
   attributes.blocks = space_of(view, file, attributes.size) / 512;
+  if (file != nullptr && file->promised_size) attributes.size = *file->promised_size;
   if (view.xattr_block() != 0)
     attributes.blocks += (1 + std::uint64_t{view.more_xattr_blocks()}) * block_size / 512;
   attributes.is_lasting = file == nullptr || !is_space_guessed(view, *file);

@@ -56,6 +56,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop(fs::InodeNumber inode, mount::What what) override;
   void release(fs::InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
+  void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
@@ -202,6 +203,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   os::RealExecutor& executor_;
   const Device& device_;
   absl::AnyInvocable<void()> drain_;
+  HeldUp held_up_;
   bool has_epoch_ = false;
   bool stopped_ = false;
 

@@ -106,6 +106,9 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     return pages == nullptr || !pages->dropping() || stopped_;
   });
   for (const fs::InodeNumber inode : with_pages) {
+    if (held_up_) held_up_(inode);
+    // The drop answers one thing after the other, and dirty pages wait for a truncation.
+    if (executing_any(inode)) answer_under_revoke(inode, gates_[inode].blocked_truncations());
     tasks_.spawn(drop_in_spite_of_requests(inode, gates_[inode].invalidate_around_requests()));
   }
   // Last, and each by itself: these may be locked.

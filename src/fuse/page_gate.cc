@@ -186,7 +186,7 @@ std::vector<Range> PageGate::begin_invalidation(bool everything) {
 std::vector<std::uint64_t> PageGate::blocked() {
   CHECK(drops_ > 0);
   std::vector<std::uint64_t> answers = blocked_reads();
-  if (answers.empty() && may_change_) answers = take(DataKind::truncate);
+  if (answers.empty()) answers = blocked_truncations();
   if (answers.empty() && may_change_) answers = take(DataKind::write);
   return answers;
 }
@@ -194,6 +194,11 @@ std::vector<std::uint64_t> PageGate::blocked() {
 std::vector<std::uint64_t> PageGate::blocked_reads() {
   if (!may_read()) return {};
   return take(DataKind::read);
+}
+
+std::vector<std::uint64_t> PageGate::blocked_truncations() {
+  if (!may_change_) return {};
+  return take(DataKind::truncate);
 }
 
 std::vector<Range> PageGate::next_round() {

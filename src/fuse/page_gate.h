@@ -119,8 +119,9 @@ class PageGate {
   // The invalidation makes no progress: the kept requests to answer under the lock, first those
   // that hold up others. Empty if none of ours blocks it.
   std::vector<std::uint64_t> blocked();
-  // The same, but READs only.
+  // The same, but one kind only.
   std::vector<std::uint64_t> blocked_reads();
+  std::vector<std::uint64_t> blocked_truncations();
   // What is to be invalidated again, because requests were answered since the last call.
   std::vector<Range> next_round();
   void end_drop();

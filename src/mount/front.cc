@@ -27,11 +27,16 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
 }  // namespace
 
 Front::Front(Executor& executor, KernelCache& kernel)
-    : changed_(executor),
-      mapped_writes_(executor, [this, &kernel](InodeNumber inode, bool is_lost) {
+    : kernel_(kernel),
+      changed_(executor),
+      mapped_writes_(executor, [this](InodeNumber inode, bool is_lost) {
         if (is_lost) (void)refuse(inode);
-        kernel.attributes_changed(inode);
-      }) {}
+        kernel_.attributes_changed(inode);
+      }) {
+  kernel.on_held_up([this](InodeNumber inode) { mapped_writes_.hurry_truncations(inode); });
+}
+
+Front::~Front() { kernel_.on_held_up(nullptr); }
 
 void Front::serve_from(FileSystem* file_system) {
   file_system_ = file_system;
@@ -122,11 +127,17 @@ Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inod
 }
 Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes changes,
                                                  Caller caller, Access access) {
-  const auto request = changes.size ? std::optional(InTheWay{inode, access}) : std::nullopt;
-  return after_late_writes(
-      inode,
-      run<Result<Covered<Attributes>>>(
-          [=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }, request));
+  using Reply = Result<Covered<Attributes>>;
+  if (!changes.size) {
+    return after_late_writes(inode, run<Reply>([=](FileSystem& f) {
+                               return f.setattr(inode, changes, caller, access);
+                             }));
+  }
+  return run<Reply>(
+      [=, this](FileSystem& f) {
+        return mapped_writes_.truncate(&f, inode, changes, caller, access);
+      },
+      InTheWay{inode, access});
 }
 Task<Result<std::string>> Front::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });

@@ -18,7 +18,8 @@ namespace plumeria::mount {
 
 class Front : public fs::Operations {
  public:
-  Front(Executor& executor, KernelCache& kernel);
+  Front(Executor& executor, KernelCache& kernel);  // which outlives it
+  ~Front() override;
 
   // The file system that serves from now on; null: none, calls wait. Ended: they fail with
   // Errc::shut_down.
@@ -116,6 +117,7 @@ class Front : public fs::Operations {
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
   Result<fs::WriteReply> refuse(fs::InodeNumber inode);
 
+  KernelCache& kernel_;
   fs::FileSystem* file_system_ = nullptr;
   std::uint64_t running_ = 0;
   bool ended_ = false;

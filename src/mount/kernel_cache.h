@@ -12,6 +12,8 @@
 // Several inodes may be in this at once. Threads: the executor's.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
+
 #include "base/task.h"
 #include "base/time.h"
 #include "fs/operations.h"
@@ -36,6 +38,9 @@ class KernelCache {
   // Names, attributes and pages of everything that is not being dropped, as far as it can be done
   // before `deadline` (docs/protocol.md, "Leases"); what is left goes on by itself. True: all done.
   virtual Task<bool> drop_everything(TimePoint deadline) = 0;
+  // `handler` is told each file whose pages have not gone after half of that time.
+  using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
+  virtual void on_held_up(HeldUp handler) = 0;
   // Of a file that is open, by something that the kernel was answered for earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
   // Of the inode that the kernel knows by this number; 0: it knows none, or there is no saying.

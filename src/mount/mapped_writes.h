@@ -6,11 +6,16 @@
 // happened yet has to wait for it (docs/kernel.md, "Leases"). The kernel's limit of dirty pages
 // bounds the memory of late writes.
 //
+// Nor does the kernel send such a page while a truncation of its file is not answered. That becomes
+// late in the same way, but only if the file's pages are held up: else it had better wait, and be
+// repeated if the lease is lost.
+//
 // Threads: the executor's.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -26,13 +31,19 @@ class MappedWrites {
   // Is told the end of each late write.
   using LateEnd = absl::AnyInvocable<void(fs::InodeNumber, bool is_lost)>;
   MappedWrites(Executor& executor, LateEnd late_end)
-      : late_end_(std::move(late_end)), changed_(executor) {}
+      : executor_(executor), late_end_(std::move(late_end)) {}
 
   // As Operations::write_mapped(). The file system has to live until drained().
   Task<Result<fs::WriteReply>> write(fs::FileSystem* file_system, fs::InodeNumber inode,
                                      std::uint64_t offset, SharedBytes data, fs::Access access);
+  // As Operations::setattr() of a size.
+  Task<Result<fs::Covered<fs::Attributes>>> truncate(fs::FileSystem* file_system,
+                                                     fs::InodeNumber inode, fs::Changes changes,
+                                                     fs::Caller caller, fs::Access access);
   // While this is set no write() waits, also none that has begun.
   void set_hurried(bool is_hurried);
+  // From now until then, the same for truncate() of this file.
+  void hurry_truncations(fs::InodeNumber inode);
 
   bool any_late() const { return !late_.empty(); }
   // For the writes that are late now: of one file, or of all.
@@ -41,15 +52,27 @@ class MappedWrites {
   Task<void> drained();
 
  private:
-  struct Write;
-  Task<void> carry_out(std::shared_ptr<Write> write, fs::Access access);
+  template <class Reply>
+  struct Change;
+  using Key = std::pair<fs::InodeNumber, std::uint64_t>;  // Changes are numbered as they come.
+
+  template <class Reply, class Call>
+  std::shared_ptr<Change<Reply>> begin(fs::FileSystem* file_system, fs::InodeNumber inode,
+                                       fs::Access access, Call call);
+  template <class Reply>
+  Task<void> carry_out(std::shared_ptr<Change<Reply>> change, fs::Access access);
+  // One of those that came before `number`, of one file the last.
+  std::optional<Key> late_before(std::uint64_t number, std::optional<fs::InodeNumber> inode) const;
   Task<void> wait_for_late_before(std::uint64_t number, std::optional<fs::InodeNumber> inode);
 
+  Executor& executor_;
   LateEnd late_end_;
-  std::set<std::pair<fs::InodeNumber, std::uint64_t>> late_;  // with their numbers
+  // Each has an event of its own, for its end or a new hurry: there may be 100,000 of them.
+  std::map<Key, Event*> under_way_;
+  std::set<Key> late_;
   std::uint64_t next_number_ = 0;
   bool is_hurried_ = false;
-  Event changed_;
+  std::set<fs::InodeNumber> held_up_;  // see hurry_truncations()
   TaskScope tasks_;
 };
 

@@ -62,6 +62,10 @@ def flush_and_write(fd):
     os.pwrite(fd, b"a" * PAGE, 0)
 
 
+def cut_in_half(fd):
+    os.ftruncate(fd, MAPPED // 2)
+
+
 def size_of(fd):
     return os.fstat(fd).st_size
 
@@ -517,6 +521,36 @@ class Lease(harness.Case):
             hands.result()
             hands.do(synchronize, fd)
             self.assertEqual(looker.do(peek, looked_at), b"a" * MAPPED)
+
+    def test_mapped_pages_go_although_their_file_is_being_truncated(self):
+        """The kernel sends none meanwhile. One truncation waits for the disk, one for the lease,
+        and one behind a read."""
+        server, a, b = self.world.served_pair("--lease", 2 * LEASE)
+        looker, reader, users = self.hands(), self.hands(), {}
+        for name in ("disk", "lease", "read"):
+            hands = self.hands()
+            write_synced(b / name, bytes(100 * MAPPED))
+            fd, looked_at = hands.do(open_and_map, a / name), looker.do(open_and_map, a / name)
+            hands.do(poke, fd, 0, b"a" * MAPPED)
+            users[name] = hands, fd, looked_at
+        read = reader.do(os.open, a / "read", os.O_RDONLY)
+        server.signal(signal.SIGSTOP)
+        try:
+            users["disk"][0].begin(cut_in_half, users["disk"][1])
+            reader.begin(os.pread, read, 1, 99 * MAPPED)
+            users["read"][0].begin(cut_in_half, users["read"][1])
+            self.eventually(lambda: "cannot be renewed" in a.messages(), PATIENCE, "suspended")
+            users["lease"][0].begin(cut_in_half, users["lease"][1])
+            for name, (_, _, looked_at) in users.items():
+                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, PATIENCE,
+                                f"the pages of {name} go")
+        finally:
+            server.signal(signal.SIGCONT)
+        reader.result()
+        for name, (hands, fd, _) in users.items():
+            hands.result()
+            self.assertEqual(hands.do(size_of, fd), MAPPED // 2)
+            self.assertEqual((b / name).read_bytes(), b"a" * (MAPPED // 2))
 
     def lose_lease_of_a(self, meanwhile):
         """The server may have been frozen; a has run until now."""
