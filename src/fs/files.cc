@@ -22,8 +22,8 @@ namespace {
 using format::InodeEditor;
 using format::InodeView;
 
-// With more dirty bytes in one file the disk has refused some, and its writer waits for the next
-// try.
+// With so many dirty bytes in one file the disk has refused some, and it takes no more before the
+// next try has succeeded.
 constexpr std::uint64_t write_behind_max = 2 * io_size_max;
 
 bool opens_for_writing(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
@@ -419,6 +419,11 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     CO_TRY(const bool is_placed, co_await has_places(core_, inode, reply.offset, last));
     if (!is_placed) co_return fail(has_space.error());
   }
+  if (const FileState* file = core_.find_file(inode);
+      file != nullptr && kind != WriteKind::mapped && file->dirty.bytes() >= write_behind_max &&
+      wants_early_write(block->bytes(), *file)) {
+    CO_TRY_STATUS(co_await write_early(core_, inode));
+  }
   reply.written = data.size();
   // Most files have no attributes, so this is decided here.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
@@ -433,8 +438,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   if (durable) {
     CO_TRY_STATUS(co_await commit_written(inode));
   } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
-    if (under_revoke || stopping_ || file.dirty.bytes() > write_behind_max) {
-      CO_TRY_STATUS(co_await write_early(core_, inode));
+    // The file has the bytes: an error now would make the writer repeat them.
+    if (under_revoke || stopping_) {
+      (void)co_await write_early(core_, inode);
     } else {
       tasks_.spawn(write_behind(inode, std::move(hold->pin)));
     }
@@ -482,6 +488,8 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   const bool reserves = (mode & punch) == 0;
   Status has_space;
   if (reserves) {
+    // The disk is asked now: if the space were not there after the hole is made, the data are gone.
+    if ((mode & zero) != 0) space_ = 0;
     Task<Status> taking = access == Access::normal ? wait_for_space(length) : take_space(length);
     has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;

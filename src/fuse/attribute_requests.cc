@@ -192,13 +192,18 @@ void DataRequests::reply_attributes(const Request& request, const DataRequest& d
   reply_attributes(request, found->value, valid);
 }
 
-// The kernel sends the same empty SETATTR for chown(2) without owner and group as ahead of a write.
-Task<bool> DataRequests::comes_from_chown(std::uint32_t thread) {
+Task<bool> DataRequests::caller_is(std::optional<bool> (*look)(std::uint32_t),
+                                   std::uint32_t thread) {
   for (std::uint32_t times = 0; times < looks_at_caller_max; ++times) {
-    if (const std::optional<bool> seen = is_in_chown(thread)) co_return *seen;
+    if (const std::optional<bool> seen = look(thread)) co_return *seen;
     co_await back_off(times);
   }
   co_return false;
+}
+
+// For a write(2) that is under way: its lock may have gone since it began.
+bool DataRequests::may_have_lost_track_of_size(fs::InodeNumber inode) {
+  return cache_.writers().has_barrier(inode) || !cache_.writers().are_let_in(inode);
 }
 
 Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
@@ -214,8 +219,15 @@ Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
     co_await tell_size(request);
     co_return;
   }
+  // The kernel sends the same empty SETATTR for chown(2) without owner and group as ahead of a
+  // write.
   if (in.valid == 0 && request.caller.uid != 0) {
-    changes.is_chown = co_await comes_from_chown(request.thread);
+    changes.is_chown = co_await caller_is(is_in_chown, request.thread);
+  }
+  // And the same as for ftruncate(2), to the end that it knows, to undo a direct write that failed.
+  bool undoes_write = false;
+  if (changes.size && (in.valid & FATTR_FH) != 0 && failed_direct_handles_.contains(in.fh)) {
+    undoes_write = co_await caller_is(is_in_direct_write, request.thread);
   }
   DataRequest data;
   data.unique = request.unique;
@@ -230,7 +242,10 @@ Task<void> DataRequests::setattr(Request request, fuse_setattr_in in) {
       const Range all{0, Range::no_end};
       co_await cache_.flush_pages(request.inode, all);
     }
-    auto done = co_await operations_.setattr(request.inode, changes, request.caller, access);
+    auto call = undoes_write && may_have_lost_track_of_size(request.inode)
+                    ? attributes_to_take(request.inode, access)
+                    : operations_.setattr(request.inode, changes, request.caller, access);
+    auto done = co_await call;
     if (!changes.size) cache_.writers().unparked(request.inode);
     // The kernel clears what it has between the end that it knows and the one that it is told.
     if (done) co_await catch_up(request.inode);

@@ -127,8 +127,20 @@ void DataRequests::note_if_direct(const fuse_open_out& opened) {
   if ((opened.open_flags & FOPEN_DIRECT_IO) != 0) direct_handles_.insert(opened.fh);
 }
 
+// Before its locks go: the next one who has them would read the bytes that were never written.
+Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
+  co_await cache_.forget_pages(request.inode);
+  if (locks_.had_any(request.inode, in.lock_owner)) {
+    co_await locks_.flush(request, in);
+  } else {
+    replies_.done(request);
+  }
+}
+
 Task<void> DataRequests::release(Request request, fuse_release_in in) {
   direct_handles_.erase(in.fh);
+  failed_direct_handles_.erase(in.fh);
+  if (cache_.writers().take_suspicion(request.inode)) co_await cache_.forget_pages(request.inode);
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
     (void)co_await operations_.drop_file_locks(request.inode, true, in.lock_owner);
   }
@@ -331,11 +343,13 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       // The last lock may have gone without waiting for the barrier, or with a lease.
       if (cache_.writers().are_let_in(request.inode)) co_await catch_up(request.inode);
     }
-    if (!written && data.kind == DataKind::write)
-      co_await cache_.invalidate_failed(request.inode, data);
+    if (!written && !of_mapping) co_await cache_.invalidate_failed(request.inode, data);
     cache_.replying(request.inode, data, access);
     if (!written) {
+      if (data.kind == DataKind::direct_write) failed_direct_handles_.insert(in.fh);
       replies_.failed(request, written.error());
+      // Not before: the kernel lets go of no page that is being written.
+      if (of_mapping && access == fs::Access::normal) co_await cache_.forget_pages(request.inode);
     } else {
       if (!of_mapping)
         cache_.sizes().written_by(request.inode, request.thread, in.offset + written->written);
@@ -362,9 +376,10 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
     return operations_.fallocate(request.inode, in.offset, in.length, in.mode, by, access);
   };
   auto done = co_await in_turn<Status>(request.inode, data, std::move(call));
-  if (done && (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
-    cache_.sizes().cuts_pages(request.inode, request.thread);
-  }
+  const bool zeroes = (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
+  if (zeroes && done) cache_.sizes().cuts_pages(request.inode, request.thread);
+  // After an error the kernel keeps its pages, but a part may have been done.
+  if (zeroes && !done) co_await cache_.flush_pages(request.inode, data.range);
   // The kernel lengthens the file by itself then.
   if (done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0) {
     cache_.sizes().written_by(request.inode, request.thread, in.offset + in.length);

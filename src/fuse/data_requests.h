@@ -32,6 +32,7 @@ class DataRequests {
   Task<void> getattr(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
   Task<void> open_file(Request request, std::uint32_t flags);
+  Task<void> flush(Request request, fuse_flush_in in);
   Task<void> release(Request request, fuse_release_in in);
   Task<void> read(Request request, fuse_read_in in);
   Task<void> write(Request request, fuse_write_in in, SharedBytes data);
@@ -102,7 +103,9 @@ class DataRequests {
   void count_attempt(fs::InodeNumber inode, SizeAttempts& attempts) const;
   bool may_try_again(fs::InodeNumber inode, const SizeAttempts& attempts) const;
   Task<void> back_off(std::uint32_t times);
-  Task<bool> comes_from_chown(std::uint32_t thread);
+  // What `look` says of a thread that has sent a request, as soon as it sleeps.
+  Task<bool> caller_is(std::optional<bool> (*look)(std::uint32_t), std::uint32_t thread);
+  bool may_have_lost_track_of_size(fs::InodeNumber inode);
   Task<Result<fs::WriteReply>> write_once(Request request, fuse_write_in in, SharedBytes bytes,
                                           fs::Access access);
   Task<void> flush_before_append(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
@@ -117,8 +120,9 @@ class DataRequests {
   Replies& replies_;
   LockRequests& locks_;
   bool direct_may_map_ = false, kernel_keeps_locks_ = false;
-  fs::Attributes root_;                     // as the kernel was told last
-  std::set<std::uint64_t> direct_handles_;  // opened past the kernel's cache
+  fs::Attributes root_;                            // as the kernel was told last
+  std::set<std::uint64_t> direct_handles_;         // opened past the kernel's cache
+  std::set<std::uint64_t> failed_direct_handles_;  // of which a direct WRITE has failed
   // WRITEs that are done, or being done, and whose bytes the kernel's pages may lack: by inode and
   // request, where they go and their bytes.
   std::map<std::pair<fs::InodeNumber, std::uint64_t>, std::pair<std::uint64_t, SharedBytes>>

@@ -89,6 +89,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void written(fs::InodeNumber inode, const DataRequest& request);
   // What the kernel has of the range, if it may have any, is written and forgotten.
   Task<void> flush_pages(fs::InodeNumber inode, Range range);
+  // All pages of a file, while others may be writing to it: they have bytes that the file has not.
+  // Returns at once if that is about to begin for somebody else.
+  Task<void> forget_pages(fs::InodeNumber inode);
   // Whether there may be pages that a mapping of this mount has made dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode) const;
   // Its reply goes out now.
@@ -227,6 +230,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event answered_;                                                // one of those made progress
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> settling_;  // see settling(); never iterated
   Event settled_;
+  std::set<fs::InodeNumber> to_forget_;  // see forget_pages()
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReads untaken_reads_;

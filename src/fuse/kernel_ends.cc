@@ -1,5 +1,6 @@
-// How the kernel is made to forget what no revoke takes: at the end of a lease, or of the
-// connection (docs/kernel.md, "Leases").
+// How the kernel is made to forget what no revoke takes: at the end of a lease or of the
+// connection, and after a write that has not happened (docs/kernel.md, "Leases", "Writes that
+// fail").
 #include <algorithm>
 
 #include "base/number.h"
@@ -56,6 +57,16 @@ Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
   told_.insert(inode);
   co_await drop(inode, everything, false);
   release(inode);
+}
+
+// A drop that is under way may have passed these pages already.
+Task<void> KernelCache::forget_pages(fs::InodeNumber inode) {
+  if (!to_forget_.insert(inode).second) co_return;
+  while (!stopped_ && gate(inode) != nullptr && gate(inode)->holding()) {
+    co_await sleep_until(executor_, executor_.now() + Duration(1ms));
+  }
+  to_forget_.erase(inode);
+  if (!stopped_) co_await drop_one(inode);
 }
 
 Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode,

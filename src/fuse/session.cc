@@ -158,6 +158,7 @@ void Session::handle(ByteView bytes) {
   request.caller.uid = header.uid;
   request.caller.gid = header.gid;
   request.thread = header.pid;
+  if (numbers_.shows_gap(header.opcode, header.unique)) cache_.writers().suspect_all();
   cache_.thread_seen(header.pid);
   cache_.sizes().heard_from(request.inode, header.pid);
   switch (header.opcode) {
@@ -303,7 +304,9 @@ void Session::handle_data(Request request, Arguments& arguments) {
     }
     case FUSE_FLUSH: {
       const auto in = arguments.get<fuse_flush_in>();
-      if (parts_->locks.had_any(request.inode, in.lock_owner)) {
+      if (cache_.writers().take_suspicion(request.inode)) {
+        tasks_.spawn(parts_->data.flush(request, in));
+      } else if (parts_->locks.had_any(request.inode, in.lock_owner)) {
         tasks_.spawn(parts_->locks.flush(request, in));
       } else {
         replies_.done(request);

@@ -18,6 +18,7 @@
 #include "fuse/device.h"
 #include "fuse/kernel_cache.h"
 #include "fuse/replies.h"
+#include "fuse/request_numbers.h"
 #include "os/real_world.h"
 
 namespace plumeria::fuse {
@@ -81,6 +82,7 @@ class Session {
   std::unique_ptr<Device> device_;
   KernelCache cache_;
   Replies replies_;
+  RequestNumbers numbers_;
   std::unique_ptr<Parts> parts_;
   Callback ended_;
   bool setxattr_is_extended_ = false;  // what INIT agreed on

@@ -64,6 +64,11 @@ std::optional<bool> is_in_chown(std::uint32_t thread) {
   return call == SYS_fchown || call == SYS_fchownat;
 }
 
+std::optional<bool> is_in_direct_write(std::uint32_t thread) {
+  if (ProcFile(thread, "syscall").read().starts_with('r')) return {};
+  return is_in(ProcFile(thread, "stack").read(), "fuse_direct_IO");
+}
+
 // For threads that have their reply. Those that wait for one are looked at directly.
 static thread_local Onlookers onlookers;
 

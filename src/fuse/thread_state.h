@@ -38,6 +38,8 @@ std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 // Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
 // seen. Nothing: it is not asleep yet.
 std::optional<bool> is_in_chown(std::uint32_t thread);
+// The same of a write past the kernel's cache that it may split into several requests at once.
+std::optional<bool> is_in_direct_write(std::uint32_t thread);
 
 // Where a thread is that was sent a part of a directory's listing.
 enum class Lister {

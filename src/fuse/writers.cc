@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/number.h"
 
@@ -38,6 +39,15 @@ void Writers::closed(fs::InodeNumber inode, std::uint32_t flags) {
 bool Writers::may_map(fs::InodeNumber inode) const {
   const auto file = files_.find(inode);
   return file != files_.end() && file->second.mappable > 0;
+}
+
+void Writers::suspect_all() {
+  for (auto& [inode, file] : files_) file.is_suspect |= file.mappable > 0;
+}
+
+bool Writers::take_suspicion(fs::InodeNumber inode) {
+  const auto file = files_.find(inode);
+  return file != files_.end() && std::exchange(file->second.is_suspect, false);
 }
 
 void Writers::let_in(fs::InodeNumber inode) {

@@ -47,6 +47,12 @@ class Writers {
   // The barrier's SETATTR is answered.
   void passed(fs::InodeNumber inode);
 
+  // A request was taken back. If it was a WRITE, of a file that is mapped for writing, its bytes
+  // are still in the kernel's pages; and its caller is about to close that file.
+  void suspect_all();
+  // Whether that may have happened to this file since this was asked last.
+  bool take_suspicion(fs::InodeNumber inode);
+
   // Around a request for which the kernel keeps writers out, and which cannot be answered under a
   // lock that goes: it may be parked until the next one.
   void may_park(fs::InodeNumber inode) { parked_.insert(inode); }
@@ -55,7 +61,7 @@ class Writers {
  private:
   struct File {
     std::uint32_t handles = 0, mappable = 0;
-    bool let_in = false;
+    bool let_in = false, is_suspect = false;
   };
   struct Barrier {
     Notifier::JobPointer job;
@@ -66,7 +72,7 @@ class Writers {
 
   os::RealExecutor& executor_;
   const Device& device_;
-  absl::flat_hash_map<fs::InodeNumber, File> files_;  // never iterated
+  absl::flat_hash_map<fs::InodeNumber, File> files_;
   std::map<fs::InodeNumber, std::shared_ptr<Barrier>> barriers_;
   std::multiset<fs::InodeNumber> parked_;
   Event changed_;

@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+"""A change of a file's data that fails, or whose caller is killed: afterwards its own mount shows
+what the other does, and nobody else's bytes are gone (docs/kernel.md, "Writes that fail")."""
+import ctypes
+import errno
+import mmap
+import os
+import pathlib
+import signal
+import time
+
+import harness
+from harness import run
+
+KIB, MIB = 1 << 10, 1 << 20
+FALLOC_FL_ZERO_RANGE = 16
+
+
+def write_synced(path, content):
+    with open(path, "wb", buffering=0) as file:
+        file.write(content)
+        os.fsync(file.fileno())
+
+
+def zero_range(fd, length):
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.fallocate(fd, FALLOC_FL_ZERO_RANGE, ctypes.c_long(0), ctypes.c_long(length)) != 0:
+        raise OSError(ctypes.get_errno(), "fallocate")
+
+
+def write_directly_in_vain(path):
+    fd, source = os.open(path, os.O_RDWR | os.O_DIRECT), mmap.mmap(-1, 16 * MIB)
+    while True:
+        try:
+            return os.pwrite(fd, source, MIB)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+
+
+def append_until_refused(fd, record):
+    """Returns how many were taken."""
+    for taken in range(100):
+        try:
+            os.write(fd, record)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            return taken
+    raise AssertionError("the disk never was full")
+
+
+class FailedWrites(harness.Case):
+    def pair(self, size):
+        self.host = self.world.folder / "host"
+        self.host.mkdir()
+        run("mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.host)
+        server = self.world.serve(self.world.mkfs("host/store", "--log-size", "4M"))
+        self.a, self.b = self.world.mount(server, "a"), self.world.mount(server, "b")
+
+    def fill_host(self, leave):
+        """Behind the back of the mounts, which believe for a second what they were told."""
+        free = os.statvfs(self.host)
+        run("fallocate", "--length", free.f_bavail * free.f_frsize - leave, self.host / "other")
+
+    def fill_for_files(self):
+        """Only the reserve is left, of which the mounts know."""
+        self.fill_host(leave=15 * MIB)
+        self.eventually(lambda: os.statvfs(self.a.path).f_bavail == 0, 5, "full")
+        time.sleep(1.1)
+
+    def agree(self, name):
+        return (self.a / name).read_bytes() == (self.b / name).read_bytes()
+
+    def test_a_direct_write_is_not_undone_at_the_cost_of_what_another_mount_appends(self):
+        self.pair("64M")
+        write_synced(self.a / "f", b"b")
+        self.fill_for_files()
+        writer = self.hands()
+        writer.begin(write_directly_in_vain, self.a / "f")
+        fd = self.open(self.b / "f", os.O_WRONLY | os.O_APPEND | os.O_SYNC)
+        for _ in range(50):
+            os.write(fd, b"b")  # It fits into the inode.
+            time.sleep(0.01)
+        self.assertFalse(writer.is_done())
+        writer.kill()
+        self.assertEqual((self.b / "f").read_bytes(), b"b" * 51)
+
+    def test_a_range_that_cannot_be_zeroed_stays(self):
+        self.pair("200M")
+        time.sleep(1.1)  # So that it asks for the free space next.
+        write_synced(self.a / "f", b"o" * 256 * KIB)
+        fd = self.open(self.a / "f")
+        self.fill_host(leave=200 * KIB)
+        self.assertErrno(errno.ENOSPC, zero_range, fd, 2 * MIB)
+        self.assertTrue((self.b / "f").read_bytes() == b"o" * 256 * KIB)
+        self.assertTrue(self.agree("f"))
+
+    def test_an_append_that_is_refused_is_not_in_the_file(self):
+        self.pair("200M")
+        time.sleep(1.1)  # So that it asks for the free space next.
+        record = b"r" * 512 * KIB
+        fd = self.open(self.a / "f", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        self.fill_host(leave=1500 * KIB)
+        taken = append_until_refused(fd, record)
+        os.unlink(self.host / "other")
+        os.fsync(fd)
+        self.assertEqual(os.stat(self.b / "f").st_size, taken * len(record))
+
+    def test_stores_into_a_mapping_that_cannot_be_written_go(self):
+        self.pair("64M")
+        write_synced(self.a / "f", b"o" * 128 * KIB)
+        os.truncate(self.a / "f", 256 * KIB)
+        self.fill_for_files()
+        with open(self.a / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+            mapping[128 * KIB:144 * KIB] = b"n" * 16 * KIB
+            self.assertErrno(errno.ENOSPC, mapping.flush)
+            self.eventually(lambda: mapping[128 * KIB] == 0, 5, "the page goes")
+        self.assertTrue(self.agree("f"))
+
+    def test_a_write_whose_caller_is_killed_before_it_is_read_leaves_nothing(self):
+        self.pair("64M")
+        write_synced(self.a / "f", b"o" * 16 * KIB)
+        writer = self.hands()
+        fd = writer.do(os.open, self.a / "f", os.O_RDWR)
+        place = pathlib.Path(f"/proc/{writer.do(os.getpid)}/stack")
+        with open(self.a / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+            writer.do(os.pwrite, fd, mapping[:], 0)  # So the next one asks nothing first.
+            self.a.signal(signal.SIGSTOP)
+            try:
+                writer.begin(os.pwrite, fd, b"n" * 16 * KIB, 0)
+                self.eventually(lambda: "fuse_file_write_iter" in place.read_text(), 5, "it waits")
+                os.kill(int(place.parent.name), signal.SIGKILL)
+                self.eventually(lambda: "fuse_flush" in place.read_text(), 5, "it closes")
+            finally:
+                self.a.signal(signal.SIGCONT)
+            writer.kill()
+            self.assertEqual(set(mapping[:]), set(b"o"))
+        self.assertTrue(self.agree("f"))
+
+
+if __name__ == "__main__":
+    harness.main()
