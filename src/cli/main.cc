@@ -39,7 +39,7 @@ std::vector<std::string> take_command_to_run(int& argc, char** argv) {
 
 int main(int argc, char** argv) {
   using namespace plumeria::cli;
-  plumeria::os::ignore_broken_pipes();
+  plumeria::os::ignore_signals_of_writes();
   CLI::App app("Plumeria: a POSIX file system that several machines mount at once", "plumeria");
   app.footer(footer + exit_codes());
   app.set_version_flag("--version", version(), "Print the versions and exit");

@@ -52,6 +52,9 @@ void EndingSignals::let_through() {
   ::pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
 }
 
-void ignore_broken_pipes() { std::signal(SIGPIPE, SIG_IGN); }
+void ignore_signals_of_writes() {
+  std::signal(SIGPIPE, SIG_IGN);
+  std::signal(SIGXFSZ, SIG_IGN);
+}
 
 }  // namespace plumeria::os

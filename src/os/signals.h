@@ -33,7 +33,8 @@ class EndingSignals {
   RealExecutor* executor_ = nullptr;
 };
 
-// From now on a write that nobody will read is an error, and does not end the process.
-void ignore_broken_pipes();
+// From now on a write that nobody will read, or beyond RLIMIT_FSIZE, is an error, and does not end
+// the process.
+void ignore_signals_of_writes();
 
 }  // namespace plumeria::os
