@@ -90,7 +90,7 @@ _plumeria() {
     compopt -o filenames
     IFS=$'\n'
     mapfile -t COMPREPLY < <(compgen -W \
-      "$(awk '$3 == "fuse.plumeria" { print $2 }' /proc/self/mounts)" -- "$current")
+      "$(awk '$3 == "fuse.plumeria" { gsub(/\\040/, " ", $2); print $2 }' /proc/self/mounts)" -- "$current")
   elif [[ $command == lock && ${COMP_WORDS[COMP_CWORD - 1]} == lock ]]; then
     mapfile -t COMPREPLY < <(compgen -W "exclusive shared" -- "$current")
   elif [[ $command == lock && " ${COMP_WORDS[*]:0:COMP_CWORD} " == *" -- "* ]]; then

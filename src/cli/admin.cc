@@ -49,13 +49,17 @@ std::string admin_address(std::string_view path) {
   return absl::StrFormat("unix:%s/%016x.sock", os::socket_folder(), checksum(as_bytes(path)));
 }
 
-std::string admin_address_of_mount(const std::string& path) {
-  const auto mount = fuse::find_mount(path);
-  return admin_address(absl::StrCat(path, " ", mount ? mount->device : ""));
+std::string admin_address_of_connection(std::uint32_t connection) {
+  return admin_address(absl::StrCat("connection ", connection));
 }
 
-bool is_answered(const std::string& address) {
-  return os::probe_socket(address.substr(unix_prefix.size())).has_value();
+std::string admin_address_of_mount(const std::string& path) {
+  const auto mount = fuse::find_mount(path);
+  return admin_address_of_connection(mount ? mount->connection : 0);
+}
+
+void take_over(const std::string& address) {
+  os::remove_socket(address.substr(unix_prefix.size()));
 }
 
 AdminServer::AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,

@@ -1,12 +1,13 @@
 // How `status` and `umount` reach a running daemon: questions and answers in JSON on the
-// transport's admin channel, over TCP (serve) or a Unix socket whose name follows from the path
-// that it is about.
+// transport's admin channel, over TCP (serve) or a Unix socket whose name follows from the store or
+// the mount that it is about.
 //
 //   {"ask": "status"}   answered at once with the daemon's own report
 //   {"ask": "locks"}    likewise, with a page of the locks of programs (cli/lock_report.h)
 //   {"ask": "end"}      answered twice: {"waiting": true} at once, and when the daemon has ended
-//   its
-//                       work {"error": "…"} or {}
+//                       its work {"error": "…"} or {}
+//   {"ask": "sync"}     of a mount: {"error": "…"} or {} when all is durable; {"ending": true}
+//                       instead if the kernel has let go of it
 //   {"ask": "snapshot create", "name": …}, {"ask": "snapshot delete", "name": …}, and
 //   {"ask": "snapshot list"}
 //                       of a mount that holds its store: answered with {"error": …, "code": …} or
@@ -35,10 +36,13 @@ namespace plumeria::cli {
 
 // Of a store: "unix:…/<hash of the path>.sock", in $PLUMERIA_RUN, else for root in /run/plumeria.
 std::string admin_address(std::string_view path);
-// Of what is mounted there now: one that was detached, and whose daemon lives on, has another.
+// Of a mount, by fuse::MountEntry::connection: wherever it is moved or bound to.
+std::string admin_address_of_connection(std::uint32_t connection);
+// Of what is mounted there now; if that is nothing of ours, one where nobody listens.
 std::string admin_address_of_mount(const std::string& path);
-// Whether a process listens at such an address.
-bool is_answered(const std::string& address);
+// Takes the address from whoever listens there: a daemon that still writes back after its mount
+// has gone, whose number the kernel has given to ours.
+void take_over(const std::string& address);
 
 class AdminServer {
  public:

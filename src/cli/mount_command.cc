@@ -37,7 +37,7 @@ namespace {
 // A signal to end while files are open detaches the mount; this long they can still be used.
 constexpr Duration grace_for_open_files = 5s;
 constexpr Duration patience_for_status = 2s;
-constexpr Duration patience_for_predecessor = 10s;
+constexpr Duration patience_for_sync = 24h;  // A server may be away.
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
@@ -132,13 +132,41 @@ struct Mounted {
   TaskScope tasks;
 };
 
-Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& tell) {
-  if (mounted.snapshot.empty()) {
-    CO_TRY(mounted.source, make_source(mounted.runtime, mounted.transport, mounted.target));
-  } else {
-    CO_TRY(mounted.source, make_snapshot_source(mounted.runtime, mounted.transport,
-                                                mounted.snapshot_place, mounted.snapshot));
+Task<nlohmann::json> answer_sync(Mounted& mounted) {
+  Status synced;
+  if (mounted.session->is_connected())
+    synced = co_await mounted.mount->operations().sync_everything();
+  nlohmann::json answer = nlohmann::json::object();
+  if (!mounted.session->is_connected()) {
+    answer["ending"] = true;
+  } else if (!synced) {
+    answer["error"] = synced.error().message();
   }
+  co_return answer;
+}
+
+// Whether it holds a store of this machine.
+Result<bool> open_source(Mounted& mounted) {
+  SnapshotPlace place = mounted.snapshot_place;
+  if (mounted.snapshot.empty()) {
+    auto source = make_source(mounted.runtime, mounted.transport, mounted.target);
+    if (source) {
+      mounted.source = std::move(*source);
+      return !mounted.target.is_address;
+    }
+    if (source.error().code != Errc::read_only) return fail(std::move(source).error());
+    if (!fuse::is_read_only(mounted.point.flags)) {
+      return fail(Errc::read_only, source.error().what + " (-o ro mounts it as it is)");
+    }
+    place = {SnapshotPlace::Kind::unused_store, mounted.target.text, ""};
+  }
+  TRY(mounted.source,
+      make_snapshot_source(mounted.runtime, mounted.transport, place, mounted.snapshot));
+  return false;
+}
+
+Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& tell) {
+  CO_TRY(const bool holds_store, open_source(mounted));
   CO_TRY_STATUS(co_await mounted.source->start(options.join_timeout, tell));
   fuse::SessionOptions session;
   session.mount_point = mounted.point;
@@ -154,15 +182,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
     mounted.ended = true;
     mounted.changed.notify_all();
   });
-  const std::string& directory = mounted.point.directory;
-  const std::string address = admin_address_of_mount(directory);
-  // After umount(8) the daemon of a mount before this one may still be writing back.
-  const TimePoint end = mounted.runtime.executor.now() + patience_for_predecessor;
-  while (is_answered(address) && mounted.runtime.executor.now() < end) {
-    co_await sleep_for(mounted.runtime.world(), 10ms);
-  }
-  AdminServer::listen_for(mounted.transport, directory, address);
-  if (mounted.target.is_address || !mounted.snapshot.empty()) co_return Status{};
+  const std::string address = admin_address_of_connection(mounted.session->connection());
+  take_over(address);
+  AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
+  mounted.admin.answer_with("sync", [&mounted](nlohmann::json) { return answer_sync(mounted); });
+  if (!holds_store) co_return Status{};
   // Whoever holds the store makes its snapshots, and shows them.
   mount::Mount* const mount = mounted.mount.get();
   mounted.admin.answer_with("snapshot create", [mount](nlohmann::json question) {
@@ -182,9 +206,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
 Task<void> unmount_when_asked(Mounted& mounted) {
   while (mounted.signals == 0) co_await mounted.changed.next();
   mounted.losses_at_signal = mounted.mount->status().losses_of_changes;
+  if (!mounted.session->is_connected()) co_return;  // Its number may be another mount's by now.
   const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
-  if (unmounted) co_return;
-  log_warning(absl::StrCat(mounted.point.directory, ": ", unmounted.error().message(),
+  if (!mounted.session->is_connected()) co_return;
+  log_warning(absl::StrCat(mounted.point.directory, ": ",
+                           unmounted ? "still in use" : unmounted.error().message(),
                            "; detached, it ends in 5 s or at the next signal"));
   const Status detached = co_await mounted.session->unmount(/*lazily=*/true);
   if (!detached) log_error(detached.error().message());
@@ -270,23 +296,31 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   return target;
 }
 
-// Its source ends with @NAME; but so may the path of a store.
-bool is_snapshot(const std::string& directory, const fuse::MountEntry& mount) {
-  if (!absl::StrContains(mount.source, '@')) return false;
-  const auto status = ask(admin_address_of_mount(directory), "status", patience_for_status);
-  return !status || status->contains("snapshot");
+// The source of a snapshot ends with @NAME; but so may the path of a store.
+bool is_unchangeable(const fuse::MountEntry& mount) {
+  const auto status =
+      ask(admin_address_of_connection(mount.connection), "status", patience_for_status);
+  return status ? status->contains("unchangeable") : absl::StrContains(mount.source, '@');
 }
 
 // mount(8) names the snapshot again that is mounted there.
 Status remount_at(const MountArguments& arguments, const std::string& snapshot) {
   TRY(const std::string directory, directory_path(arguments.directory));
   const auto present = fuse::find_mount(directory);
-  const bool is_past = present && is_snapshot(directory, *present);
+  const bool is_past = present && is_unchangeable(*present);
   if (present && !snapshot.empty() && !(is_past && present->source.ends_with("@" + snapshot))) {
     return fail(Errc::invalid, absl::StrCat(directory, " is not snapshot ", snapshot,
                                             ", and a remount changes only flags"));
   }
-  return fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past);
+  TRY_STATUS(fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past));
+  const auto now = fuse::find_mount(directory);
+  if (is_past || !now || !now->options.starts_with("ro")) return {};
+  // It is what one does before the power goes, and the kernel tells the daemon nothing.
+  const auto synced = ask(admin_address_of_mount(directory), "sync", patience_for_sync);
+  if (synced && !synced->contains("error")) return {};
+  const std::string why = synced ? synced->value("error", "") : synced.error().message();
+  return fail(Errc::io,
+              absl::StrCat(directory, " is read-only, but not all is written (", why, ")"));
 }
 
 Exit run_mount(const MountArguments& arguments) {

@@ -151,6 +151,7 @@ class RemoteSource final : public MountSource {
 };
 
 // A snapshot is started like a store after a power cut, in a view that keeps its own changes.
+// So is, with an empty name, a store that cannot be written.
 class SnapshotSource final : public MountSource {
  public:
   SnapshotSource(Runtime& runtime, const os::AsioTransport& transport,
@@ -167,8 +168,11 @@ class SnapshotSource final : public MountSource {
     if (remote_ != nullptr) {
       CO_TRY_STATUS(co_await meet(world_, transport_, *remote_, patience, tell));
     }
-    CO_TRY(snapshot_, co_await mount::find_snapshot(*below_, name_));
-    view_.emplace(*below_, snapshot_.id);
+    if (!name_.empty()) {
+      CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*below_, name_));
+      id_ = snapshot.id;
+    }
+    view_.emplace(*below_, id_);
     CO_TRY(const format::Superblock superblock, co_await read_superblock(*view_));
     serve::ServerOptions options = options_of_embedded(superblock);
     options.of_snapshot = true;
@@ -184,7 +188,8 @@ class SnapshotSource final : public MountSource {
   net::Transport& transport() override { return loopback_.client(); }
   net::PeerId lock_server() override { return lock_server_; }
   void report_to(nlohmann::json& to) override {
-    to["snapshot"] = {{"id", static_cast<std::uint64_t>(snapshot_.id)}, {"name", name_}};
+    to["unchangeable"] = true;
+    if (id_) to["snapshot"] = {{"id", static_cast<std::uint64_t>(*id_)}, {"name", name_}};
     if (remote_ != nullptr) to["disk"] = report(remote_->counters());
   }
 
@@ -194,7 +199,7 @@ class SnapshotSource final : public MountSource {
   const std::unique_ptr<disk::VirtualDisk> below_;
   disk::RemoteDisk* const remote_;  // `below_`, if it is one
   const std::string name_;
-  disk::Snapshot snapshot_;
+  std::optional<disk::SnapshotId> id_;
   std::optional<disk::SnapshotView> view_;
   net::Loopback loopback_;
   std::optional<serve::Server> server_;

@@ -51,7 +51,8 @@ struct SnapshotDisk {
 Result<SnapshotDisk> open_snapshot_disk(Runtime& runtime, os::AsioTransport& transport,
                                         const SnapshotPlace& place);
 
-// The same for a snapshot, as it was when it was made; what is changed is gone afterwards.
+// The same for a snapshot, as it was when it was made; what is changed is gone afterwards. With an
+// empty name: for a store that nobody uses, as it is.
 Result<std::unique_ptr<MountSource>> make_snapshot_source(Runtime& runtime,
                                                           os::AsioTransport& transport,
                                                           const SnapshotPlace& place,

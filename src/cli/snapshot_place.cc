@@ -27,6 +27,7 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
   if (status->contains("snapshot") || source.empty()) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
   }
+  if (status->contains("unchangeable")) return SnapshotPlace{Kind::unused_store, source, ""};
   if (!status->contains("store")) return server_at(source);
   return SnapshotPlace{Kind::mount_of_store, source, admin_address(source)};
 }

@@ -28,7 +28,8 @@ Exit run_umount(const UmountArguments& arguments) {
     complain(absl::StrCat(*path, ": no Plumeria file system is mounted here"));
     return Exit::failed;
   }
-  const std::string snapshot = fuse::find_snapshot_of(*mount);
+  const bool is_last = fuse::mounts_of(mount->connection).size() <= 1;  // that can be seen
+  const std::string snapshot = is_last ? fuse::find_snapshot_of(*mount) : "";
   if (!snapshot.empty() && !fuse::is_dead_mount(*path)) {
     complain(absl::StrCat(*path, ": the snapshot at ", snapshot,
                           " is read through this mount; unmount it first"));
@@ -37,16 +38,24 @@ Exit run_umount(const UmountArguments& arguments) {
   bool was_dead = false;
   const Duration patience =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
-  // The daemon is asked first, so that its end cannot be missed; if it does not answer there is
-  // nothing to wait for.
+  // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
+  // if it does not answer there is nothing to wait for.
   int error = -1;  // errno of the unmount, 0 for success
   const auto unmount = [&] { error = fuse::unmount(*path, arguments.lazy); };
-  const auto ended =
-      ask(admin_address_of_mount(*path), "end", patience, [&](const nlohmann::json& answer) {
-        if (!answer.contains("waiting")) return false;
-        unmount();
-        return error == 0 && !arguments.lazy;
-      });
+  const std::string address = admin_address_of_connection(mount->connection);
+  std::optional<nlohmann::json> synced;  // in place of the end, if it is mounted elsewhere, too
+  auto ended = ask(address, "end", patience, [&](const nlohmann::json& answer) {
+    if (!answer.contains("waiting")) return false;
+    AdminClient beside(address);
+    const bool answers = beside.ask({{"ask", "status"}}, patience).has_value();
+    unmount();
+    if (error != 0 || arguments.lazy) return false;
+    if (!answers) return true;
+    const auto told = beside.ask({{"ask", "sync"}}, patience);
+    if (told && !told->contains("ending")) synced = *told;
+    return !synced;
+  });
+  if (synced) ended = *synced;
   if (error == -1) {
     was_dead = fuse::is_dead_mount(*path);
     unmount();
@@ -75,6 +84,11 @@ Exit run_umount(const UmountArguments& arguments) {
   if (ended->contains("error")) {
     complain((*ended)["error"].get<std::string>());
     return Exit::failed;
+  }
+  if (synced && is_last) {
+    complain(absl::StrCat(*path,
+                          " is unmounted and all is written; its daemon goes on for a mount ",
+                          "in another namespace, or one that was detached with files open"));
   }
   return Exit::ok;
 }

@@ -30,7 +30,8 @@ Task<Result<Bytes>> SnapshotView::read_below(Address from, std::uint64_t length)
   const std::uint64_t hidden = changed == changed_.end() ? no_end : changed->second.hidden_from;
   if (from.offset >= hidden) co_return Bytes(length);
   const std::uint64_t shown = std::min(length, hidden - from.offset);
-  CO_TRY(Bytes bytes, co_await below_.read_snapshot(id_, from, shown));
+  auto reading = id_ ? below_.read_snapshot(*id_, from, shown) : below_.read(from, shown);
+  CO_TRY(Bytes bytes, co_await reading);
   bytes.resize(length);
   co_return bytes;
 }
@@ -155,7 +156,9 @@ Task<Result<std::optional<Extent>>> SnapshotView::next_extent(Segment segment, s
     }
   }
   for (std::uint64_t at = from; at < hidden;) {
-    CO_TRY(std::optional<Extent> extent, co_await below_.next_snapshot_extent(id_, segment, at));
+    auto looking =
+        id_ ? below_.next_snapshot_extent(*id_, segment, at) : below_.next_extent(segment, at);
+    CO_TRY(std::optional<Extent> extent, co_await looking);
     if (!extent || extent->offset >= hidden) break;
     const std::uint64_t end = std::min(extent->offset + extent->length, hidden);
     // Up to the next block that was written here, which counts instead.
@@ -184,8 +187,9 @@ Task<Result<std::uint64_t>> SnapshotView::allocated(Segment segment) {
 }
 
 Task<Result<std::vector<Segment>>> SnapshotView::list_segments(Segment first, std::size_t limit) {
-  CO_TRY(const std::vector<Segment> below,
-         co_await below_.list_snapshot_segments(id_, first, limit));
+  auto listing =
+      id_ ? below_.list_snapshot_segments(*id_, first, limit) : below_.list_segments(first, limit);
+  CO_TRY(const std::vector<Segment> below, co_await listing);
   std::vector<Segment> all;
   for (const Segment segment : below) {
     const auto changed = changed_.find(segment);
@@ -223,7 +227,8 @@ Task<Result<Register>> SnapshotView::read_register(std::string_view name) {
 Task<Result<Register>> SnapshotView::find_register(std::string name) {
   const auto found = registers_.find(name);
   if (found != registers_.end()) co_return found->second;
-  CO_TRY(Register content, co_await below_.read_snapshot_register(id_, name));
+  auto reading = id_ ? below_.read_snapshot_register(*id_, name) : below_.read_register(name);
+  CO_TRY(Register content, co_await reading);
   co_return registers_.try_emplace(std::move(name), std::move(content)).first->second;
 }
 

@@ -24,7 +24,8 @@ namespace plumeria::disk {
 
 class SnapshotView final : public VirtualDisk {
  public:
-  SnapshotView(VirtualDisk& below, SnapshotId id) : below_(below), id_(id) {}
+  // Without `id` it shows the disk itself, which must not change meanwhile.
+  SnapshotView(VirtualDisk& below, std::optional<SnapshotId> id) : below_(below), id_(id) {}
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
@@ -63,7 +64,7 @@ class SnapshotView final : public VirtualDisk {
   Task<Status> zero_part(Address from, std::uint64_t length);
 
   VirtualDisk& below_;
-  const SnapshotId id_;
+  const std::optional<SnapshotId> id_;
   std::map<Segment, Changed> changed_;
   std::map<std::string, Register, std::less<>> registers_;  // that were read or written
   std::set<LeaseNumber> fenced_;

@@ -32,44 +32,6 @@ Error system_error(std::string what, int error) {
   return Error{code, absl::StrCat(what, ": ", strerror(error))};
 }
 
-// The number of the connection is that of the mounted file system's device. It is read from
-// /proc/self/mountinfo, because stat(2) of the mount point would ask us, who do not answer yet.
-std::uint32_t connection_of(const std::string& directory) {
-  FILE* file = ::fopen("/proc/self/mountinfo", "re");
-  if (file == nullptr) return 0;
-  std::uint32_t found = 0;
-  char* line = nullptr;
-  std::size_t capacity = 0;
-  while (::getline(&line, &capacity, file) > 0) {
-    unsigned major_number = 0, minor_number = 0;
-    char mounted_on[4096];
-    if (::sscanf(line, "%*d %*d %u:%u %*s %4095s", &major_number, &minor_number, mounted_on) != 3) {
-      continue;
-    }
-    if (directory == mounted_on)
-      found = (major_number << 20) | minor_number;  // as the kernel counts
-  }
-  ::free(line);
-  ::fclose(file);
-  return found;
-}
-
-// As /proc writes it: blanks and backslashes as octal numbers.
-std::string escaped(const std::string& path) {
-  std::string out;
-  for (const char c : path) {
-    if (c == ' ' || c == '\t' || c == '\n' || c == '\\') {
-      char octal[5];
-      ::snprintf(octal, sizeof octal, "\\%03o",
-                 static_cast<unsigned>(static_cast<unsigned char>(c)));
-      out += octal;
-    } else {
-      out += c;
-    }
-  }
-  return out;
-}
-
 // A file handle as the kernel makes it of a FUSE inode (fs/fuse/inode.c, fuse_encode_fh).
 struct FuseHandle {
   file_handle head;
@@ -114,17 +76,23 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
     const int error = errno;
     ::close(fd);
     ::close(parent);
+    if (error == EPERM) {
+      return fail(Errc::not_permitted,
+                  absl::StrCat("mounting at ", where.directory, " (only root may mount)"));
+    }
     return fail(system_error(absl::StrCat("cannot mount at ", where.directory), error));
   }
+  // Not by stat(2) of the mount point: that would ask us, who do not answer yet.
+  const std::optional<MountEntry> mounted = find_mount(resolved);
   return std::unique_ptr<Device>(
-      new Device(fd, parent, resolved, connection_of(escaped(resolved))));
+      new Device(fd, parent, resolved, mounted ? mounted->connection : 0));
 }
 
 // Others may have unmounted it, and mounted something else there, which may have got our number.
 Device::~Device() {
-  if (mounted_ && connection_of(escaped(directory_)) == connection_ &&
-      (!has_ended_ || is_dead_mount(directory_))) {
-    ::umount2(directory_.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
+  const std::optional<MountEntry> there = find_mount(directory_);
+  if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
+    fuse::unmount(directory_, /*lazily=*/true);
   }
   ::close(fd_);
   ::close(parent_);
@@ -174,24 +142,39 @@ int Device::notify(ByteView message) const {
   }
 }
 
-int Device::open_inode(std::uint64_t inode, std::uint64_t generation) const {
-  // Opened only now, because it keeps the mount busy. Something else may be mounted over it.
-  const std::string name = directory_.substr(directory_.rfind('/') + 1);
-  const int root = ::openat(parent_, name.empty() ? "." : name.c_str(),
-                            O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+// Something else may be mounted over it.
+int Device::open_if_root(int folder, const std::string& name) const {
+  const int root = ::openat(folder, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
   if (root < 0) return -1;
   struct statx status {};
-  int file = -1;
   if (::statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &status) == 0 &&
       ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection_) {
-    FuseHandle handle{};
-    handle.head.handle_bytes = sizeof handle - sizeof handle.head;
-    handle.head.handle_type = fuse_handle_type;
-    handle.inode_high = static_cast<std::uint32_t>(inode >> 32);
-    handle.inode_low = static_cast<std::uint32_t>(inode);
-    handle.generation = static_cast<std::uint32_t>(generation);
-    file = ::open_by_handle_at(root, &handle.head, O_PATH | O_CLOEXEC);
+    return root;
   }
+  ::close(root);
+  return -1;
+}
+
+int Device::open_root() const {
+  const std::string name = directory_.substr(directory_.rfind('/') + 1);
+  int root = open_if_root(parent_, name.empty() ? "." : name);
+  if (root >= 0) return root;
+  for (const MountEntry& elsewhere : mounts_of(connection_)) {
+    if (root < 0 && elsewhere.is_whole) root = open_if_root(AT_FDCWD, elsewhere.directory);
+  }
+  return root;
+}
+
+int Device::open_inode(std::uint64_t inode, std::uint64_t generation) const {
+  const int root = open_root();  // only now, because it keeps the mount busy
+  if (root < 0) return -1;
+  FuseHandle handle{};
+  handle.head.handle_bytes = sizeof handle - sizeof handle.head;
+  handle.head.handle_type = fuse_handle_type;
+  handle.inode_high = static_cast<std::uint32_t>(inode >> 32);
+  handle.inode_low = static_cast<std::uint32_t>(inode);
+  handle.generation = static_cast<std::uint32_t>(generation);
+  const int file = ::open_by_handle_at(root, &handle.head, O_PATH | O_CLOEXEC);
   ::close(root);
   return file;
 }
@@ -262,11 +245,15 @@ Status abort_connection(int handle) {
   return {};
 }
 
-Status Device::unmount(bool lazily) {
-  if (::umount2(directory_.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) != 0) {
-    return fail(system_error(absl::StrCat("cannot unmount ", directory_), errno));
+Status Device::unmount(bool lazily) const {
+  for (const MountEntry& one : mounts_of(connection_)) {
+    // It may have gone with one before it, by propagation.
+    const std::optional<MountEntry> there = find_mount(one.directory);
+    if (!there || there->connection != connection_) continue;
+    if (const int error = fuse::unmount(one.directory, lazily); error != 0) {
+      return fail(system_error(absl::StrCat("cannot unmount ", one.directory), error));
+    }
   }
-  mounted_ = false;
   return {};
 }
 

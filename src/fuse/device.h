@@ -67,11 +67,15 @@ class Device {
   std::uint32_t connection() const { return connection_; }
   // Ends the connection at once. Needs fusectl; it is mounted if it is not.
   Status abort();
-  // umount(2), which can block on requests to us: never on the executor's thread.
-  Status unmount(bool lazily);
+  // umount(2) of whatever mounts_of() finds of this connection, which must not have ended. It can
+  // block on requests to us: never on the executor's thread.
+  Status unmount(bool lazily) const;
 
  private:
-  int open_inode(std::uint64_t inode, std::uint64_t generation) const;  // a path; -1: cannot
+  // -1: cannot.
+  int open_if_root(int folder, const std::string& name) const;
+  int open_root() const;  // where it was mounted, or has been moved or bound to
+  int open_inode(std::uint64_t inode, std::uint64_t generation) const;  // a path
   Device(int fd, int parent, std::string directory, std::uint32_t connection)
       : fd_(fd), parent_(parent), directory_(std::move(directory)), connection_(connection) {}
 
@@ -79,7 +83,7 @@ class Device {
   int parent_;  // the directory that the mount point is in
   std::string directory_;
   std::uint32_t connection_;
-  bool mounted_ = true, has_ended_ = false;
+  bool has_ended_ = false;
 };
 
 // The handle of a connection in /sys/fs/fuse/connections. It stays that of this connection, also

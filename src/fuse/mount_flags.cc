@@ -51,7 +51,9 @@ bool apply_flag(std::string_view option, unsigned long& flags) {
   return false;
 }
 
-Status remount(const std::string& directory, std::string_view options, bool is_snapshot) {
+bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
+
+Status remount(const std::string& directory, std::string_view options, bool is_unchangeable) {
   const auto present = find_mount(directory);
   if (!present) {
     return fail(Errc::no_entry,
@@ -62,8 +64,10 @@ Status remount(const std::string& directory, std::string_view options, bool is_s
   for (const std::string& option : std::vector<std::string>(absl::StrSplit(all, ','))) {
     apply_flag(option, flags);
   }
-  if ((flags & MS_RDONLY) == 0 && is_snapshot) {
-    return fail(Errc::read_only, absl::StrCat(directory, ": a snapshot stays as it is"));
+  if (!is_read_only(flags) && is_unchangeable) {
+    return fail(
+        Errc::read_only,
+        absl::StrCat(directory, ": a snapshot, or a store that was read-only, stays as it is"));
   }
   if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};
   const int error = errno;

@@ -2,7 +2,6 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
-#include <absl/strings/str_format.h>
 #include <absl/strings/str_split.h>
 #include <sys/mount.h>
 #include <sys/vfs.h>
@@ -11,30 +10,23 @@
 
 #include <cerrno>
 #include <csignal>
+#include <cstdio>
 #include <fstream>
 #include <vector>
 
 namespace plumeria::fuse {
 namespace {
 
-// Blanks and backslashes as octal numbers.
-std::string escaped_as_in_proc(const std::string& path) {
-  std::string out;
-  for (const char c : path) {
-    if (c == ' ' || c == '\t' || c == '\n' || c == '\\') {
-      absl::StrAppendFormat(&out, "\\%03o", static_cast<unsigned char>(c));
-    } else {
-      out += c;
-    }
-  }
-  return out;
-}
-
 struct MountLine {
-  std::string point;  // escaped
   bool is_ours = false;
   MountEntry entry;
 };
+
+// Blanks and backslashes are written as octal numbers.
+std::string unescaped(const std::string& field) {
+  std::string text;
+  return absl::CUnescape(field, &text, nullptr) ? text : std::string();
+}
 
 // In the order of mounting.
 std::vector<MountLine> mount_table() {
@@ -43,12 +35,15 @@ std::vector<MountLine> mount_table() {
   for (std::string line; std::getline(table, line);) {
     // Number, parent, device, root, mount point, options, …, "-", type, source, ….
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
-    if (fields.size() < 10) continue;
-    std::string source;
-    if (!absl::CUnescape(fields[fields.size() - 2], &source)) source.clear();
-    all.push_back({fields[4],
-                   absl::StrContains(line, " - fuse.plumeria "),
-                   {fields[2], fields[5], std::move(source)}});
+    unsigned major = 0, minor = 0;
+    if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
+      continue;
+    all.push_back({absl::StrContains(line, " - fuse.plumeria "),
+                   {.directory = unescaped(fields[4]),
+                    .connection = (major << 20) | minor,
+                    .is_whole = fields[3] == "/",
+                    .options = fields[5],
+                    .source = unescaped(fields[fields.size() - 2])}});
   }
   return all;
 }
@@ -58,9 +53,24 @@ std::vector<MountLine> mount_table() {
 std::optional<MountEntry> find_mount(const std::string& path) {
   std::optional<MountEntry> found;
   for (MountLine& line : mount_table()) {
-    if (line.point != escaped_as_in_proc(path)) continue;
+    if (line.entry.directory != path) continue;
     found.reset();
     if (line.is_ours) found = std::move(line.entry);
+  }
+  return found;
+}
+
+std::vector<MountEntry> mounts_of(std::uint32_t connection) {
+  std::vector<MountEntry> found;
+  for (MountLine& line : mount_table()) {
+    if (line.is_ours && line.entry.connection == connection) {
+      found.insert(found.begin(), std::move(line.entry));
+      continue;
+    }
+    // What is mounted later at its place, or above that, hides it.
+    const std::string above = line.entry.directory + "/";
+    std::erase_if(found,
+                  [&](const MountEntry& one) { return (one.directory + "/").starts_with(above); });
   }
   return found;
 }
@@ -68,7 +78,9 @@ std::optional<MountEntry> find_mount(const std::string& path) {
 std::string find_snapshot_of(const MountEntry& mount) {
   if (!mount.source.starts_with('/')) return {};  // The server shows it.
   for (const MountLine& line : mount_table()) {
-    if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) return line.point;
+    if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) {
+      return line.entry.directory;
+    }
   }
   return {};
 }
@@ -103,7 +115,7 @@ bool is_dead_mount(const std::string& path) {
 }
 
 int unmount(const std::string& path, bool lazily) {
-  return ::umount2(path.c_str(), lazily ? MNT_DETACH : 0) == 0 ? 0 : errno;
+  return ::umount2(path.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) == 0 ? 0 : errno;
 }
 
 }  // namespace plumeria::fuse

@@ -5,19 +5,28 @@
 // Threads  Any; all calls block.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace plumeria::fuse {
 
-// The Plumeria file system that is mounted at this absolute path, the uppermost if there are
-// several, as /proc/self/mountinfo tells (proc(5)). Nothing: there is none.
+// A line of /proc/self/mountinfo (proc(5)).
 struct MountEntry {
-  std::string device;   // major:minor
-  std::string options;  // of the mount, separated by commas
+  std::string directory;
+  // The number of its device as the kernel counts, and its name in /sys/fs/fuse/connections. Bind
+  // mounts have the same; when the last one is gone the number is given to the next file system.
+  std::uint32_t connection = 0;
+  bool is_whole = false;  // not a bind mount of a part
+  std::string options;    // of the mount, separated by commas
   std::string source;
 };
+// The Plumeria file system that is mounted at this path, the uppermost if there are several.
+// Nothing: there is none, or something else covers it.
 std::optional<MountEntry> find_mount(const std::string& path);
+// Wherever this connection is mounted, moved or bound to and not covered; the newest first.
+std::vector<MountEntry> mounts_of(std::uint32_t connection);
 // Where a snapshot is mounted that is read through this mount, because it holds the store; else
 // empty.
 std::string find_snapshot_of(const MountEntry& mount);

@@ -106,6 +106,11 @@ Task<Status> Session::unmount(bool lazily) {
   co_return done;
 }
 
+bool Session::is_connected() {
+  drain();
+  return serving_;
+}
+
 void Session::end() {
   if (!serving_) return;
   serving_ = false;

@@ -51,6 +51,9 @@ class Session {
   // Asks the kernel to unmount; `lazily` also while files are open. The answer comes when the
   // kernel is done, which may need our replies.
   Task<Status> unmount(bool lazily);
+  // False once the last mount of it has gone, in whatever namespace, or it was aborted; `ended`
+  // follows then.
+  bool is_connected();
   // What mappings have changed reaches the file system; abort() would lose it.
   Task<void> flush_mappings() { return cache_.flush_mappings(); }
   // Ends the connection at once; whatever the applications wait for fails.

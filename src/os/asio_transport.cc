@@ -46,6 +46,11 @@ std::string describe_endpoint(const Endpoint& endpoint) {
   return absl::StrCat(tcp.address().is_v6() ? "[" + host + "]" : host, ":", tcp.port());
 }
 
+ino_t inode_at(const std::string& path) {
+  struct stat status {};
+  return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
+}
+
 // Whether only processes of this machine get there.
 bool is_of_this_machine(const Endpoint& endpoint) {
   if (endpoint.protocol().family() == AF_UNIX) return true;
@@ -76,6 +81,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     Acceptor acceptor;
     std::string address;
     std::string unix_path;
+    ino_t unix_inode = 0;  // Another process may take the name over.
   };
 
   State(RealExecutor& e, Random& r, Options o)
@@ -136,7 +142,8 @@ void AsioTransport::State::shut_down() {
   asio::error_code ignored;
   for (const auto& listener : listeners) {
     // First, because afterwards the name may be somebody else's.
-    if (!listener->unix_path.empty()) ::unlink(listener->unix_path.c_str());
+    const std::string& path = listener->unix_path;
+    if (!path.empty() && inode_at(path) == listener->unix_inode) ::unlink(path.c_str());
     listener->acceptor.close(ignored);
   }
   listeners.clear();
@@ -199,6 +206,7 @@ Result<std::string> AsioTransport::State::listen(std::string_view address) {
     if (!error) acceptor.listen(Acceptor::max_listen_connections, error);
     if (error) continue;
     if (listeners.empty()) look_for_patience();
+    listener->unix_inode = inode_at(place.unix_path);
     listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
                                                 : "unix:" + place.unix_path;
     listeners.push_back(listener);

@@ -78,7 +78,7 @@ std::string redirect(const std::string& log) {
 
 pid_t daemon_that_starts = 0;
 
-// Whoever interrupts the command means the daemon as well, which has a session of its own.
+// Whoever interrupts the command means the daemon as well, which may have a session of its own.
 void pass_on(int /*signal*/) { ::kill(daemon_that_starts, SIGTERM); }
 
 // What the daemon says while it starts: notes, each with this before it and a zero behind, and last
@@ -151,6 +151,12 @@ std::string write_pid_file(const std::string& path) {
   return written ? std::string() : absl::StrCat("pid file ", path, ": ", std::strerror(errno));
 }
 
+// A successor may have written his number into it.
+void remove_pid_file(const std::string& path) {
+  pid_t written = 0;
+  if (std::ifstream(path) >> written && written == ::getpid()) ::unlink(path.c_str());
+}
+
 std::string absolute(const std::string& path) {
   if (path.empty() || path[0] == '/' || path == "syslog") return path;
   char* here = ::getcwd(nullptr, 0);
@@ -212,7 +218,6 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     }
     ::close(ends[0]);
     to_command_ = ends[1];
-    ::setsid();
     wrong = redirect(options_.log);
     if (wrong.empty() && ::chdir("/") != 0) wrong = "cannot change to /";
   }
@@ -228,7 +233,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
 }
 
 Daemon::~Daemon() {
-  if (!options_.pid_file.empty()) ::unlink(options_.pid_file.c_str());
+  remove_pid_file(options_.pid_file);
   set_log_sink(nullptr);
 }
 
@@ -253,6 +258,9 @@ void Daemon::still_waits(std::string_view message) {
 void Daemon::ready(std::string_view message) {
   attempts_ = 0;
   is_ready_ = true;
+  // Not before: autofs lets only the process group of its own daemon (systemd) get at a mount point
+  // for which it waits.
+  if (to_command_ >= 0) ::setsid();
   if (!message.empty()) log_info(message);
   tell(EXIT_SUCCESS, message);
 }
@@ -267,7 +275,7 @@ void Daemon::end_if_starting(int signal) {
 
 void Daemon::die(const Error& error, int exit_code) {
   failed(error, exit_code);
-  if (!options_.pid_file.empty()) ::unlink(options_.pid_file.c_str());
+  remove_pid_file(options_.pid_file);
   std::_Exit(exit_code);
 }
 

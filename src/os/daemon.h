@@ -3,8 +3,8 @@
 //
 // Making one forks (unless in the foreground): the command's own process waits for ready() or
 // failed() and leaves; the constructor returns in the daemon only. To be made before any thread.
-// The daemon has a session of its own, works in / and reads nothing; its messages go to the log
-// file (or syslog), what it prints on standard error too (a failed CHECK).
+// The daemon works in /, reads nothing and, once ready, has a session of its own; its messages go
+// to the log file (or syslog), what it prints on standard error too (a failed CHECK).
 //
 // On a busy machine a mount that waits for a processor keeps waiting everybody who wants its locks,
 // and at last loses its lease; so it goes before ordinary processes, if it may (CAP_SYS_NICE).

@@ -41,6 +41,8 @@ std::string socket_folder() {
 
 void make_socket_folder() { ::mkdir(socket_folder().c_str(), ::geteuid() == 0 ? 0755 : 0700); }
 
+void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
+
 Status probe_socket(const std::string& path) {
   if (!listens(path)) return fail(Errc::unavailable, "no daemon of this machine");
   if (::access(path.c_str(), W_OK) != 0 && errno == EACCES) {

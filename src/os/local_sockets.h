@@ -13,6 +13,8 @@ namespace plumeria::os {
 std::string socket_folder();
 // If that fails, listening there does, and tells why.
 void make_socket_folder();
+// Its name; who listens there keeps the connections that he has.
+void remove_socket(const std::string& path);
 // Errc::unavailable: nobody listens at this socket; Errc::access: not for this user.
 Status probe_socket(const std::string& path);
 

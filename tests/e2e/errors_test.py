@@ -531,7 +531,17 @@ class Errors(harness.Case):
         mount = self.world.mount(store, "m")
         (mount / "f").write_text("x")
         mount.umount()
+        killed = self.world.mount(self.world.mkfs("disk/killed", "--log-size", "1M"), "k")
+        with open(killed / "f", "wb", buffering=0) as file:
+            file.write(b"only in the log")
+            os.fsync(file.fileno())
+        killed.kill()
         run("mount", "-o", "remount,ro", disk)
+        for name, content in (("store", "x"), ("killed", "only in the log")):
+            as_it_is = self.world.mount(disk / name, f"{name}.ro", "-o", "ro")
+            self.assertEqual((as_it_is / "f").read_text(), content)
+            self.fails(1, "stays as it is", "mount", disk / name, as_it_is.path, "-o", "remount,rw")
+            as_it_is.umount()
         for command in (["mkfs", disk / "other"], ["serve", store], ["mount", store, mount.path]):
             self.fails(1, f"{disk}|read-only", *command)
         self.assertIn("clean", run(PLUMERIA, "fsck", store).stdout)

@@ -109,10 +109,14 @@ class Helper(harness.Case):
         run("mount", "-t", "fuse.plumeria", self.store, self.point, "-r", "-o", f"log={self.log}")
         self.assertIn("ro", self.options())
         self.assertEqual((self.point / "f7").read_text(), "x" * 10000)
+        run("mount", "-o", "remount,rw", self.point)  # without a line in fstab
+        self.assertIn("rw", self.options())
         with open(self.point / "f7", "rb"):
             busy = run("umount", self.point, check=False)
             self.assertEqual(busy.returncode, 32)
             self.assertIn("files of it are open", busy.stderr)
+            run("umount", "-r", self.point)
+            self.assertIn("ro", self.options())
             run("umount", "-l", self.point)
             self.assertIsNone(self.options())
         notes = pathlib.Path("/run/mount/utab")
