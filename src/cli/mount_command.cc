@@ -134,8 +134,7 @@ struct Mounted {
 
 Task<nlohmann::json> answer_sync(Mounted& mounted) {
   Status synced;
-  if (mounted.session->is_connected())
-    synced = co_await mounted.mount->operations().sync_everything();
+  if (mounted.session->is_connected()) synced = co_await mounted.mount->make_durable();
   nlohmann::json answer = nlohmann::json::object();
   if (!mounted.session->is_connected()) {
     answer["ending"] = true;

@@ -29,7 +29,7 @@ Exit run_umount(const UmountArguments& arguments) {
     return Exit::failed;
   }
   const bool is_last = fuse::mounts_of(mount->connection).size() <= 1;  // that can be seen
-  const std::string snapshot = is_last ? fuse::find_snapshot_of(*mount) : "";
+  const std::string snapshot = fuse::find_snapshot_of(*mount);
   if (!snapshot.empty() && !fuse::is_dead_mount(*path)) {
     complain(absl::StrCat(*path, ": the snapshot at ", snapshot,
                           " is read through this mount; unmount it first"));

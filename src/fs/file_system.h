@@ -120,6 +120,8 @@ class FileSystem : public Operations {
   // writes back what `name` covers, forgets it if `keep` is none. Does not return before it is
   // done; if it cannot be, not before the lease is lost.
   Task<void> give_up(LockName name, Mode keep);
+  // As sync_everything(), but earlier losses are left to be told to whoever syncs those files.
+  Task<Status> commit_everything();
   // A revoke has begun or ended.
   void locks_changed() { locks_changed_.notify_all(); }
   bool has_writer(InodeNumber inode) const;
@@ -239,7 +241,6 @@ class FileSystem : public Operations {
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
   Task<void> write_behind(InodeNumber inode, Pin exclusive);
   Task<void> make_sure_of_space(InodeNumber inode);
-  Task<Status> commit_everything();
   Task<Status> commit_or_lose(InodeNumber inode);
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
   Task<Status> settle_data(InodeNumber inode);

@@ -350,7 +350,14 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
     if (!hold) co_return fail(std::move(hold).error());
     // A writer may have come while we waited for the shared lock.
     if (!exclusive && has_writer(inode) && access == Access::normal) continue;
-    co_return co_await read_data(core_, inode, offset, size);
+    auto bytes = co_await read_data(core_, inode, offset, size);
+    // A truncation that waits for this read may have been answered meanwhile.
+    const FileState* file = core_.find_file(inode);
+    if (bytes && file != nullptr && file->promised_size) {
+      const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
+      if (left < bytes->size()) bytes->resize(left);
+    }
+    co_return bytes;
   }
 }
 
@@ -373,14 +380,14 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   WriteReply reply;
   if (data.empty()) co_return reply;
   Status has_space;
-  // Under a revoke the disk is asked only if it may be full, and not while the lease runs out: the
-  // kernel's pages stay until it answers.
+  // The kernel's pages stay until this is answered: so the disk is not asked while the lease runs
+  // out, nor for a mapping whose lock goes.
   const bool under_revoke = access == Access::under_revoke;
   const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
-  if (under_revoke && pages <= space_) {
-    space_ -= pages;
-  } else if (!under_revoke ||
-             (kind != WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode)))) {
+  if (under_revoke && (!core_.clerk.usable() ||
+                       (kind == WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode))))) {
+    space_ -= std::min(space_, pages);
+  } else {
     Task<Status> taking = under_revoke ? take_space(pages) : wait_for_space(pages);
     has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());

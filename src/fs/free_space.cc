@@ -29,6 +29,7 @@ Task<Result<FileSystem::Fit>> FileSystem::fit(std::uint64_t bytes, Reserve reser
     space_ -= bytes;
     co_return Fit::surely;
   }
+  if (now - space_asked_ > 1s) space_ = 0;  // Also for those who come before the answer.
   space_asked_ = now;
   CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
   segment_max_ = usage.segment_max;

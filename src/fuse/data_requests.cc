@@ -129,7 +129,7 @@ void DataRequests::note_if_direct(const fuse_open_out& opened) {
 
 // Before its locks go: the next one who has them would read the bytes that were never written.
 Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
-  co_await cache_.forget_pages(request.inode);
+  co_await cache_.wait_until_pages_are_forgotten(request.inode);
   if (locks_.had_any(request.inode, in.lock_owner)) {
     co_await locks_.flush(request, in);
   } else {
@@ -140,7 +140,9 @@ Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
 Task<void> DataRequests::release(Request request, fuse_release_in in) {
   direct_handles_.erase(in.fh);
   failed_direct_handles_.erase(in.fh);
-  if (cache_.writers().take_suspicion(request.inode)) co_await cache_.forget_pages(request.inode);
+  if (cache_.forgets_pages_at_close(request.inode)) {
+    co_await cache_.wait_until_pages_are_forgotten(request.inode);
+  }
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
     (void)co_await operations_.drop_file_locks(request.inode, true, in.lock_owner);
   }
@@ -349,7 +351,7 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       if (data.kind == DataKind::direct_write) failed_direct_handles_.insert(in.fh);
       replies_.failed(request, written.error());
       // Not before: the kernel lets go of no page that is being written.
-      if (of_mapping && access == fs::Access::normal) co_await cache_.forget_pages(request.inode);
+      if (of_mapping && access == fs::Access::normal) cache_.forget_pages(request.inode);
     } else {
       if (!of_mapping)
         cache_.sizes().written_by(request.inode, request.thread, in.offset + written->written);

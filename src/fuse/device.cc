@@ -142,15 +142,17 @@ int Device::notify(ByteView message) const {
   }
 }
 
-// Something else may be mounted over it.
+// Something else may be mounted over it. Asks no file system for attributes.
+bool Device::is_ours(int folder, const std::string& name) const {
+  constexpr int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+  struct statx status {};
+  return ::statx(folder, name.c_str(), flags, STATX_TYPE, &status) == 0 &&
+         ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection_;
+}
+
 int Device::open_if_root(int folder, const std::string& name) const {
   const int root = ::openat(folder, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-  if (root < 0) return -1;
-  struct statx status {};
-  if (::statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &status) == 0 &&
-      ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection_) {
-    return root;
-  }
+  if (root < 0 || is_ours(root, "")) return root;
   ::close(root);
   return -1;
 }
@@ -247,9 +249,7 @@ Status abort_connection(int handle) {
 
 Status Device::unmount(bool lazily) const {
   for (const MountEntry& one : mounts_of(connection_)) {
-    // It may have gone with one before it, by propagation.
-    const std::optional<MountEntry> there = find_mount(one.directory);
-    if (!there || there->connection != connection_) continue;
+    if (!is_ours(AT_FDCWD, one.directory)) continue;  // covered, or gone by propagation
     if (const int error = fuse::unmount(one.directory, lazily); error != 0) {
       return fail(system_error(absl::StrCat("cannot unmount ", one.directory), error));
     }

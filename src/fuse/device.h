@@ -72,6 +72,7 @@ class Device {
   Status unmount(bool lazily) const;
 
  private:
+  bool is_ours(int folder, const std::string& name) const;
   // -1: cannot.
   int open_if_root(int folder, const std::string& name) const;
   int open_root() const;  // where it was mounted, or has been moved or bound to

@@ -89,9 +89,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void written(fs::InodeNumber inode, const DataRequest& request);
   // What the kernel has of the range, if it may have any, is written and forgotten.
   Task<void> flush_pages(fs::InodeNumber inode, Range range);
-  // All pages of a file, while others may be writing to it: they have bytes that the file has not.
-  // Returns at once if that is about to begin for somebody else.
-  Task<void> forget_pages(fs::InodeNumber inode);
+  // All pages of a file, in the background and while others may be writing to it: they have bytes
+  // that the file has not.
+  void forget_pages(fs::InodeNumber inode);
+  // For FLUSH and RELEASE: begins that if a killed writer may have left any. Whether it is under
+  // way.
+  bool forgets_pages_at_close(fs::InodeNumber inode);
+  Task<void> wait_until_pages_are_forgotten(fs::InodeNumber inode);
   // Whether there may be pages that a mapping of this mount has made dirty.
   bool may_have_dirty_pages(fs::InodeNumber inode) const;
   // Its reply goes out now.
@@ -190,13 +194,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop_owners();
   Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
   Task<void> wait_for_late_cuts(fs::InodeNumber inode, bool is_revoked);
-  Task<void> drop_attributes(fs::InodeNumber inode);
   Task<void> forget_attributes_of(fs::InodeNumber inode);
   Task<void> invalidate_round(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
   Task<void> wait_until_creation_is_taken(fs::InodeNumber inode);
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
   Task<void> drop_one(fs::InodeNumber inode);
+  Task<void> drop_while_wanted(fs::InodeNumber inode);
   // Beside a drop that may wait for ever.
   Task<void> drop_in_spite_of_requests(fs::InodeNumber inode, std::vector<Range> ranges);
   // Tells the kernel on this thread. Only for what cannot block: see docs/kernel.md.
@@ -230,7 +234,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event answered_;                                                // one of those made progress
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> settling_;  // see settling(); never iterated
   Event settled_;
-  std::set<fs::InodeNumber> to_forget_;  // see forget_pages()
+  std::map<fs::InodeNumber, bool> to_forget_;  // see forget_pages(); true: (once more) to begin
+  Event forgot_{executor_};
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReads untaken_reads_;

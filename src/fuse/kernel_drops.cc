@@ -88,7 +88,8 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_re
   if (!ranges.empty()) {
     co_await drop_pages(inode, std::move(ranges), is_revoked);
   } else if (what.attributes && told_.contains(inode)) {
-    co_await drop_attributes(inode);
+    if (is_revoked) told_.erase(inode);
+    co_await forget_attributes_of(inode);
   }
   co_await wait_for_late_cuts(inode, is_revoked);
   if (!is_revoked) co_await let_revoke_finish(inode);
@@ -175,11 +176,6 @@ Task<void> KernelCache::drop_owners() {
   device_.notify(new_epoch());
 }
 
-Task<void> KernelCache::drop_attributes(fs::InodeNumber inode) {
-  told_.erase(inode);
-  co_await forget_attributes_of(inode);
-}
-
 Task<void> KernelCache::forget_attributes_of(fs::InodeNumber inode) {
   // An inode that is being evicted with dirty pages makes even this wait, until we have taken them.
   const bool may_be_dirty = gates_[inode].may_have_pages() || writers_.any(inode);
@@ -230,7 +226,7 @@ Task<void> KernelCache::drop_pages(fs::InodeNumber inode, std::vector<Range> ran
   const TimePoint began = executor_.now();
   PageGate& pages = gates_[inode];  // It stays where it is, because drop() goes on.
   ++statistics_.drops;
-  told_.erase(inode);
+  if (is_revoked) told_.erase(inode);  // Else one that comes meanwhile would not wait for this.
   for (std::uint32_t round = 0; !ranges.empty() && !stopped_; ++round) {
     ++statistics_.rounds;
     co_await invalidate_round(inode, std::move(ranges), is_revoked);

@@ -59,14 +59,31 @@ Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
   release(inode);
 }
 
-// A drop that is under way may have passed these pages already.
-Task<void> KernelCache::forget_pages(fs::InodeNumber inode) {
-  if (!to_forget_.insert(inode).second) co_return;
-  while (!stopped_ && gate(inode) != nullptr && gate(inode)->holding()) {
-    co_await sleep_until(executor_, executor_.now() + Duration(1ms));
+void KernelCache::forget_pages(fs::InodeNumber inode) {
+  if (to_forget_.insert_or_assign(inode, true).second) tasks_.spawn(drop_while_wanted(inode));
+}
+
+Task<void> KernelCache::drop_while_wanted(fs::InodeNumber inode) {
+  while (to_forget_.at(inode) && !stopped_) {
+    // A drop that is under way may have passed these pages already.
+    if (const PageGate* pages = gate(inode); pages != nullptr && pages->holding()) {
+      co_await sleep_until(executor_, executor_.now() + Duration(1ms));
+      continue;
+    }
+    to_forget_.at(inode) = false;
+    co_await drop_one(inode);
   }
   to_forget_.erase(inode);
-  if (!stopped_) co_await drop_one(inode);
+  forgot_.notify_all();
+}
+
+bool KernelCache::forgets_pages_at_close(fs::InodeNumber inode) {
+  if (writers_.take_suspicion(inode)) forget_pages(inode);
+  return to_forget_.contains(inode);
+}
+
+Task<void> KernelCache::wait_until_pages_are_forgotten(fs::InodeNumber inode) {
+  while (to_forget_.contains(inode)) co_await forgot_.next();
 }
 
 Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode,

@@ -65,12 +65,7 @@ std::vector<MountEntry> mounts_of(std::uint32_t connection) {
   for (MountLine& line : mount_table()) {
     if (line.is_ours && line.entry.connection == connection) {
       found.insert(found.begin(), std::move(line.entry));
-      continue;
     }
-    // What is mounted later at its place, or above that, hides it.
-    const std::string above = line.entry.directory + "/";
-    std::erase_if(found,
-                  [&](const MountEntry& one) { return (one.directory + "/").starts_with(above); });
   }
   return found;
 }

@@ -25,7 +25,7 @@ struct MountEntry {
 // The Plumeria file system that is mounted at this path, the uppermost if there are several.
 // Nothing: there is none, or something else covers it.
 std::optional<MountEntry> find_mount(const std::string& path);
-// Wherever this connection is mounted, moved or bound to and not covered; the newest first.
+// Wherever this connection is mounted, moved or bound to, also if it is covered; the newest first.
 std::vector<MountEntry> mounts_of(std::uint32_t connection);
 // Where a snapshot is mounted that is read through this mount, because it holds the store; else
 // empty.

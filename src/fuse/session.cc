@@ -309,7 +309,7 @@ void Session::handle_data(Request request, Arguments& arguments) {
     }
     case FUSE_FLUSH: {
       const auto in = arguments.get<fuse_flush_in>();
-      if (cache_.writers().take_suspicion(request.inode)) {
+      if (cache_.forgets_pages_at_close(request.inode)) {
         tasks_.spawn(parts_->data.flush(request, in));
       } else if (parts_->locks.had_any(request.inode, in.lock_owner)) {
         tasks_.spawn(parts_->locks.flush(request, in));

@@ -253,6 +253,9 @@ Task<Status> Front::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode,
                            run<Status>([=](FileSystem& f) { return f.fsync(inode, data_only); }));
 }
+Task<Status> Front::commit_everything() {
+  return after_late_writes({}, run<Status>([](FileSystem& f) { return f.commit_everything(); }));
+}
 Task<Status> Front::sync_everything() {
   return after_late_writes({}, run<Status>([](FileSystem& f) { return f.sync_everything(); }));
 }

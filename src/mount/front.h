@@ -44,6 +44,8 @@ class Front : public fs::Operations {
   // The handles that were released while nothing served.
   std::set<fs::HandleId> take_released() { return std::exchange(released_, {}); }
 
+  Task<Status> commit_everything();  // as fs::FileSystem's
+
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;

@@ -61,6 +61,7 @@ Task<Result<fs::Covered<fs::Attributes>>> MappedWrites::truncate(fs::FileSystem*
     if (promised) {
       rarely<"mount: a truncation is answered before it is done">();
       late_.emplace(inode, truncation->number);
+      promises_[inode] = truncation->number;
       co_return Reply{*promised, {}};
     }
     co_await truncation->changed.next();
@@ -83,7 +84,11 @@ Task<void> MappedWrites::carry_out(std::shared_ptr<Change<Reply>> change, fs::Ac
                              " could not be made and is lost: ", done.error().message()));
     }
     late_.erase({inode, change->number});
-    if (!late_before(next_number_, inode)) change->file_system->end_promise(inode);
+    if (const auto last = promises_.find(inode);
+        last != promises_.end() && last->second == change->number) {
+      promises_.erase(last);
+      change->file_system->end_promise(inode);
+    }
     late_end_(inode, !done);
   }
   change->result = std::move(done);

@@ -70,6 +70,7 @@ class MappedWrites {
   // Each has an event of its own, for its end or a new hurry: there may be 100,000 of them.
   std::map<Key, Event*> under_way_;
   std::set<Key> late_;
+  std::map<fs::InodeNumber, std::uint64_t> promises_;  // the last late truncation of a file
   std::uint64_t next_number_ = 0;
   bool is_hurried_ = false;
   std::set<fs::InodeNumber> held_up_;  // see hurry_truncations()

@@ -428,6 +428,8 @@ Task<Status> Mount::delete_snapshot(std::string name) {
   co_return removed;
 }
 
+Task<Status> Mount::make_durable() { return state_->front.commit_everything(); }
+
 fs::Operations& Mount::operations() { return state_->front; }
 
 // Others may have the locks of one who leaves before it hears that it has left.

@@ -69,6 +69,9 @@ class Mount {
   Task<Result<SnapshotMade>> create_snapshot(std::string name);
   Task<Status> delete_snapshot(std::string name);  // Errc::no_entry
 
+  // All that has been changed here. Waits for a server that is away.
+  Task<Status> make_durable();
+
   fs::Operations& operations();
   MountStatus status() const;
   // For checkers: in which mode this mount may be using `name` at this moment; none if it does not

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A change of a file's data that fails, or whose caller is killed: afterwards its own mount shows
 what the other does, and nobody else's bytes are gone (docs/kernel.md, "Writes that fail")."""
+import contextlib
 import ctypes
 import errno
 import mmap
@@ -110,13 +111,17 @@ class FailedWrites(harness.Case):
     def test_stores_into_a_mapping_that_cannot_be_written_go(self):
         self.pair("64M")
         write_synced(self.a / "f", b"o" * 128 * KIB)
-        os.truncate(self.a / "f", 256 * KIB)
+        os.truncate(self.a / "f", 40 * MIB)
         self.fill_for_files()
         with open(self.a / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
-            mapping[128 * KIB:144 * KIB] = b"n" * 16 * KIB
-            self.assertErrno(errno.ENOSPC, mapping.flush)
+            mapping[128 * KIB:] = b"n" * (40 * MIB - 128 * KIB)  # more than the reserve
+            self.assertErrno(errno.ENOSPC, mapping.flush, 128 * KIB, 4 * KIB)
             self.eventually(lambda: mapping[128 * KIB] == 0, 5, "the page goes")
+            self.eventually(lambda: mapping[-1] == 0, 30, "all others go")
+            with contextlib.suppress(OSError):  # The first one may have told of all.
+                mapping.flush()
         self.assertTrue(self.agree("f"))
+        self.assertEqual(self.a.status()["mount"]["files"]["lost"], 0)
 
     def test_a_write_whose_caller_is_killed_before_it_is_read_leaves_nothing(self):
         self.pair("64M")

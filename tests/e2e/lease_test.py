@@ -529,7 +529,7 @@ class Lease(harness.Case):
         looker, reader, users = self.hands(), self.hands(), {}
         for name in ("disk", "lease", "read"):
             hands = self.hands()
-            write_synced(b / name, bytes(100 * MAPPED))
+            write_synced(b / name, b"o" * 100 * MAPPED)
             fd, looked_at = hands.do(open_and_map, a / name), looker.do(open_and_map, a / name)
             hands.do(poke, fd, 0, b"a" * MAPPED)
             users[name] = hands, fd, looked_at
@@ -546,7 +546,7 @@ class Lease(harness.Case):
                                 f"the pages of {name} go")
         finally:
             server.signal(signal.SIGCONT)
-        reader.result()
+        self.assertIn(reader.result(), (b"o", b""))
         for name, (hands, fd, _) in users.items():
             hands.result()
             self.assertEqual(hands.do(size_of, fd), MAPPED // 2)

@@ -56,8 +56,10 @@ class MountTable(harness.Case):
         server = self.world.serve(self.store)
         a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
         (b / "f").write_bytes(b"x" * 100_000)
-        run("mount", "--move", a.path, self.other)
-        fd = self.open(self.other / "f")
+        run("mount", "-t", "tmpfs", "younger", self.other)
+        os.mkdir(self.other / "a")
+        run("mount", "--move", a.path, self.other / "a")
+        fd = self.open(self.other / "a/f")
         os.truncate(b / "f", 20_000)
         self.assertEqual(os.fstat(fd).st_size, 20_000)
         believed = run("stat", "--dereference", "--cached=always", "--format=%s",
