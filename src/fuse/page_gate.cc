@@ -206,7 +206,8 @@ std::vector<Range> PageGate::next_round() {
   // A page that a kept READ wants is locked and empty: it is not stale, and to wait for it would
   // mean to answer that READ for nothing.
   for (const DataRequest& request : kept_) {
-    if (request.kind == DataKind::read) touched_.remove(pages_touched(request.range));
+    const bool locks_pages = request.kind == DataKind::read && !request.is_direct;
+    if (locks_pages) touched_.remove(pages_touched(request.range));
   }
   // The same of a page that a kept WRITE fills in part would be wrong: its neighbours may be stale.
   std::vector<Range> again = touched_.ranges();

@@ -260,6 +260,9 @@ TEST(PageGateTest, RepeatsWhatWasAnsweredWithoutPagesOfKeptReads) {
   gate.replying(answered);
   gate.arrives(request(2, DataKind::read, 4096, 8192));
   gate.arrives(request(3, DataKind::write, 8192, 8200));
+  DataRequest direct = request(4, DataKind::read, 0, 4096);  // It locks none.
+  direct.is_direct = true;
+  gate.arrives(direct);
   EXPECT_THAT(gate.next_round(), ElementsAre(Range{0, 4096}, Range{8192, 12288}));
   EXPECT_THAT(gate.next_round(), IsEmpty());
 }
