@@ -26,6 +26,7 @@
 #include "fuse/mount_flags.h"
 #include "fuse/mount_table.h"
 #include "fuse/session.h"
+#include "fuse/thread_state.h"
 #include "mount/mount.h"
 #include "os/asio_transport.h"
 #include "os/host_path.h"
@@ -173,6 +174,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.guardian.watch(mounted.session->connection());
+  const std::string lacking = fuse::lacking_capabilities();
+  if (!lacking.empty() && mounted.target.is_address && mounted.snapshot.empty()) {
+    tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
+                      "the size of a file; give the daemon these capabilities"));
+  }
   mounted.mount = std::make_unique<mount::Mount>(
       mounted.runtime.world(), mounted.source->disk(), mounted.source->transport(),
       mounted.source->lock_server(), mounted.session->kernel_cache(), std::move(options));
@@ -284,6 +290,7 @@ Status check_mount_point(const std::string& directory, bool over_files) {
 // What can be found wrong before anything starts.
 Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   fuse::MountPoint& point = wanted.point;
+  TRY_STATUS(fuse::check_proc());
   TRY(Target target, resolve(arguments.target));
   TRY(point.directory, directory_path(arguments.directory));
   if (!target.is_address && (absl::StartsWith(point.directory + "/", target.text + "/") ||

@@ -166,7 +166,7 @@ Task<void> DataRequests::read(Request request, fuse_read_in in) {
   DataRequest data;
   data.unique = request.unique;
   data.kind = DataKind::read;
-  data.is_direct = is_direct(in);
+  data.is_direct = request.reply_may_wait = is_direct(in);
   data.range = range_of(in.offset, in.size);
   for (;;) {
     const fs::Access access = co_await admitted(request.inode, data);
@@ -277,8 +277,9 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
   const bool kill_suid = (in.write_flags & write_kill_suidgid) != 0;
   const Sender sender(request);
   const Sender* by = kill_suid ? &sender : nullptr;
-  // The kernel syncs what it has written through its pages, but nothing that it has sent directly.
-  const bool durable = direct_handles_.contains(in.fh) && (in.flags & O_DSYNC) != 0;
+  // The kernel syncs what it has written through its pages; what it has sent directly, not always.
+  const bool durable = (in.flags & O_DSYNC) != 0 &&
+                       (kind_of(in) == DataKind::direct_write || direct_handles_.contains(in.fh));
   auto done =
       co_await operations_.write(request.inode, in.offset, bytes, appends(in), by, durable, access);
   if (done) {

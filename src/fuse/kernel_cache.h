@@ -190,6 +190,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
+  Task<void> drop_listing(fs::InodeNumber directory);
   Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
   Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
@@ -253,7 +254,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // At the end of a lease threads are kept for as long as the server is away, or until a revoke of
   // the next lease is over, which must find one.
   Notifier lease_notifier_;
-  Notifier spare_notifier_;  // drop_in_spite_of_requests()
+  Notifier spare_notifier_;  // for what may not be waited for
   TaskScope tasks_;
 };
 

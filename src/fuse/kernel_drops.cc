@@ -17,7 +17,7 @@ namespace {
 constexpr Duration reply_patience = 500us, reader_patience = 10ms;
 constexpr std::uint32_t rounds_before_backing_off = 2;
 constexpr Duration unknown_inode_patience = 5s;
-constexpr Duration creation_patience = 1s;
+constexpr Duration creation_patience = 1s, lister_patience = 200ms;
 constexpr std::uint32_t late_cuts_max = 8;
 
 }  // namespace
@@ -65,7 +65,6 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_re
   // The operation whose pin was the last is yet to send its reply.
   co_await yield_to(executor_);
   if (untaken_creations_.any(inode)) co_await wait_until_creation_is_taken(inode);
-  // Names are dropped without a thread of their own, which only a directory allows.
   if (what.names && lookups_.is_directory(inode)) co_await drop_names(inode);
   drain_();                        // It may pack gates.
   PageGate& gate = gates_[inode];  // It stays where it is from begin_drop() to end_drop().
@@ -138,8 +137,8 @@ Task<void> KernelCache::wait_for_late_cuts(fs::InodeNumber inode, bool is_revoke
   }
 }
 
-// INC_EPOCH and the invalidation of a directory wait for nobody, not even for a LOOKUP that we have
-// not answered; expiring single names does (docs/kernel.md, "Names").
+// INC_EPOCH and the invalidation of a directory wait for no LOOKUP that we have not answered;
+// expiring single names does (docs/kernel.md, "Names").
 Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
   const bool taken = co_await untaken_listings_.wait(inode);
   if (!taken) tasks_.spawn(drop_late_listings(inode));
@@ -157,7 +156,22 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
     device_.notify(new_epoch());
   }
   told_.erase(inode);
-  co_await tell_at_once(inode, forget_inode(raw(inode), 0, 0));
+  co_await tell_at_once(inode, forget_attributes(raw(inode)));
+  co_await drop_listing(inode);
+}
+
+// getdents(2) keeps a page of the listing locked while it copies into a buffer, for which it may
+// have to wait for us, or for ever. The pages before it are gone then, and nobody gets past it.
+Task<void> KernelCache::drop_listing(fs::InodeNumber directory) {
+  const auto watch = std::make_shared<Watch>(executor_);
+  std::vector<Bytes> messages;
+  messages.push_back(forget_inode(raw(directory), 0, 0));
+  const auto job = Watch::start(spare_notifier_, watch, std::move(messages));
+  const TimePoint patience = executor_.now() + lister_patience;
+  while (!watch->done && !stopped_) {
+    if (executor_.now() > patience && Notifier::sleeps_without_progress(*job)) break;
+    co_await Watch::wait(&executor_, watch);
+  }
 }
 
 // For a thread that does not get a processor for as long as the lock waits.

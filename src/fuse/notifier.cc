@@ -10,7 +10,9 @@
 #include <atomic>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "fuse/thread_state.h"
+#include "fuse/try_thread.h"
 #include "fuse/wire.h"
 
 namespace plumeria::fuse {
@@ -108,7 +110,10 @@ std::uint32_t Notifier::thread(const Job& job) {
 }
 
 Notifier::Notifier(os::RealExecutor& executor, const Device& device, std::size_t threads_max)
-    : executor_(executor), device_(device), threads_max_(threads_max) {
+    : executor_(executor),
+      device_(device),
+      threads_max_(threads_max),
+      try_again_(executor, [this] { add_worker_if_needed(); }) {
   CHECK(threads_max > 0);
 }
 
@@ -142,13 +147,24 @@ void Notifier::enqueue(const JobPointer& job) {
   {
     const std::lock_guard lock(mutex_);
     queue_.push_back(job);
-    if (idle_ < queue_.size() && workers_.size() < threads_max_) {
-      workers_.push_back(std::make_unique<Worker>());
-      Worker& worker = *workers_.back();
-      worker.thread = std::thread([this, &worker] { serve(worker); });
-    }
   }
+  add_worker_if_needed();
   wake_.notify_one();
+}
+
+void Notifier::add_worker_if_needed() {
+  const std::lock_guard lock(mutex_);
+  if (idle_ >= queue_.size() || workers_.size() == threads_max_) return;
+  auto worker = std::make_unique<Worker>();
+  auto thread = try_thread([this, one = worker.get()] { serve(*one); });
+  if (thread) {
+    worker->thread = std::move(*thread);
+    workers_.push_back(std::move(worker));
+  } else if (!std::exchange(lacked_thread_, true)) {
+    log_warning(thread.error().what + "; locks may be slow to go");
+  }
+  // One attempt may stand for several jobs that have come since.
+  if (lacked_thread_) try_again_.set(executor_.now() + 10ms);
 }
 
 void Notifier::serve(Worker& worker) {

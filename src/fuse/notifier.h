@@ -18,6 +18,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/alarm.h"
 #include "base/async.h"
 #include "base/bytes.h"
 #include "fuse/device.h"
@@ -67,11 +68,14 @@ class Notifier {
  private:
   struct Worker;
   void enqueue(const JobPointer& job);
+  void add_worker_if_needed();
   void serve(Worker& worker);
 
   os::RealExecutor& executor_;
   const Device& device_;
   const std::size_t threads_max_;
+  bool lacked_thread_ = false;  // ever
+  Alarm try_again_;
   std::mutex mutex_;
   std::condition_variable wake_;
   std::deque<JobPointer> queue_;

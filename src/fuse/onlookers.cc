@@ -2,9 +2,9 @@
 
 #include <condition_variable>
 #include <mutex>
-#include <thread>
 
 #include "base/time.h"
+#include "fuse/try_thread.h"
 
 namespace plumeria::fuse {
 
@@ -53,8 +53,11 @@ Onlookers::Onlooker* Onlookers::free_for(std::uint32_t thread) {
     if (!one->work) free = one.get();
   }
   if (free != nullptr || all_.size() == onlookers_max) return free;
-  all_.push_back(std::make_shared<Onlooker>());
-  std::thread(&Onlooker::serve, all_.back()).detach();
+  const auto one = std::make_shared<Onlooker>();
+  auto made = try_thread([one] { one->serve(); });
+  if (!made) return nullptr;
+  made->detach();
+  all_.push_back(one);
   return all_.back().get();
 }
 

@@ -33,6 +33,17 @@ static bool is_of_a_path(const Request& request, int error) {
   }
 }
 
+int Replies::transmit(const Request& request, std::span<const iovec> parts) {
+  if (!request.reply_may_wait) return device_.reply(parts);
+  std::vector<Bytes> whole(1);
+  for (const iovec& part : parts) {
+    const auto* const first = static_cast<const std::byte*>(part.iov_base);
+    whole[0].insert(whole[0].end(), first, first + part.iov_len);
+  }
+  aside_.start(std::move(whole), [] {});
+  return 0;
+}
+
 int Replies::send(const Request& request, const void* body, std::size_t size) {
   if (!is_of_a_path(request, 0)) cache_.second_lookup().answered(request.thread);
   fuse_out_header header{};
@@ -47,7 +58,7 @@ int Replies::send(const Request& request, const void* body, std::size_t size) {
     if (size > 0) std::memcpy(joined.data() + sizeof header, body, size);
     parts[0] = {joined.data(), header.len};
   }
-  const int error = device_.reply(std::span(parts).first(join ? 1 : 2));
+  const int error = transmit(request, std::span(parts).first(join ? 1 : 2));
   executor_.expect_work();
   if (error != 0 && error != ENOENT && error != ENODEV && error != ECONNABORTED) {
     log_error(absl::StrCat("the kernel refuses our reply to request ", request.opcode, ": ",
@@ -65,7 +76,7 @@ void Replies::failed(const Request& request, int error) {
   header.len = sizeof header;
   header.error = -error;
   const iovec part{&header, sizeof header};
-  device_.reply(std::span(&part, 1));
+  transmit(request, std::span(&part, 1));
   executor_.expect_work();
 }
 

@@ -20,7 +20,10 @@ bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode);
 class Replies {
  public:
   Replies(os::RealExecutor& executor, Device& device, KernelCache& cache)
-      : executor_(executor), device_(device), cache_(cache) {}
+      : executor_(executor),
+        device_(device),
+        cache_(cache),
+        aside_(executor, device, aside_threads_max) {}
 
   // 0, or the errno with which the kernel refused the reply (ENOENT: nobody waits for it).
   int send(const Request& request, const void* body, std::size_t size);
@@ -36,12 +39,16 @@ class Replies {
   std::uint64_t errors() const { return errors_; }
 
  private:
+  static constexpr std::size_t aside_threads_max = 4;
+  int transmit(const Request& request, std::span<const iovec> parts);
+
   os::RealExecutor& executor_;
   Device& device_;
   KernelCache& cache_;
   std::uint64_t errors_ = 0;
   TimePoint last_logged_{};
   std::uint64_t not_logged_ = 0;
+  Notifier aside_;  // see Request::reply_may_wait
 };
 
 }  // namespace plumeria::fuse

@@ -16,6 +16,9 @@ struct Request {
   fs::InodeNumber inode{};
   fs::Caller caller;
   std::uint32_t thread = 0;
+  // To send the reply may take until other requests are answered, so another thread does it, a
+  // little later (docs/kernel.md, "Direct I/O").
+  bool reply_may_wait = false;
 };
 
 // The bytes of a request behind its header, taken apart without reading past their end.

@@ -14,6 +14,7 @@
 #include "fuse/data_requests.h"
 #include "fuse/lock_requests.h"
 #include "fuse/name_requests.h"
+#include "fuse/try_thread.h"
 #include "fuse/xattr_requests.h"
 
 namespace plumeria::fuse {
@@ -98,10 +99,12 @@ Task<Status> Session::unmount(bool lazily) {
   // umount(2) waits for dirty pages, which we must take meanwhile.
   Promise<Status> promise(executor_);
   auto future = promise.future();
-  std::thread([this, promise, lazily] {
+  auto thread = try_thread([this, promise, lazily] {
     Status done = device_->unmount(lazily);
     executor_.post_from_any_thread([promise, done]() mutable { promise.set(std::move(done)); });
-  }).detach();
+  });
+  if (!thread) co_return fail(std::move(thread).error());
+  thread->detach();
   Status done = co_await future;
   co_return done;
 }

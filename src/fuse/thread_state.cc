@@ -1,7 +1,9 @@
 #include "fuse/thread_state.h"
 
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -35,6 +37,26 @@ std::string_view ProcFile::read() {
 char state_in(std::string_view stat) {
   const std::size_t at = stat.rfind(')');
   return at == std::string_view::npos || at + 2 >= stat.size() ? '\0' : stat[at + 2];
+}
+
+Status check_proc() {
+  std::array<char, 32> self{};
+  if (::readlink("/proc/self", self.data(), self.size() - 1) > 0 &&
+      std::atoi(self.data()) == ::getpid()) {
+    return {};
+  }
+  return fail(Errc::not_supported, "mounting without the /proc of this PID namespace");
+}
+
+std::string lacking_capabilities() {
+  __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
+  std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> sets{};
+  if (::syscall(SYS_capget, &header, sets.data()) != 0) return {};
+  const auto lacks = [&](int capability) { return (sets[0].effective & (1u << capability)) == 0; };
+  std::vector<std::string> names;
+  if (lacks(CAP_DAC_READ_SEARCH)) names.emplace_back("CAP_DAC_READ_SEARCH");
+  if (lacks(CAP_SYS_PTRACE)) names.emplace_back("CAP_SYS_PTRACE");
+  return absl::StrJoin(names, " and ");
 }
 
 std::vector<std::uint32_t> groups_of(std::uint32_t thread) {

@@ -6,10 +6,12 @@
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "base/result.h"
 #include "base/time.h"
 
 namespace plumeria::fuse {
@@ -32,13 +34,19 @@ class ProcFile {
 // Of the text of /proc/THREAD/stat: 'R' running or ready to run, 'D' and 'S' asleep, …; 0: unknown.
 char state_in(std::string_view stat);
 
+// Errc::not_supported unless /proc numbers threads as this process does.
+Status check_proc();
+// Those that this process has not, and needs to look at callers and to open files by their numbers;
+// empty if it has them.
+std::string lacking_capabilities();
+
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 
 // Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
 // seen. Nothing: it is not asleep yet.
 std::optional<bool> is_in_chown(std::uint32_t thread);
-// The same of a write past the kernel's cache that it may split into several requests at once.
+// The same of a write with O_DIRECT, or an asynchronous one past the kernel's cache.
 std::optional<bool> is_in_direct_write(std::uint32_t thread);
 
 // Where a thread is that was sent a part of a directory's listing.

@@ -1,6 +1,7 @@
 #include "os/this_process.h"
 
 #include <absl/strings/str_cat.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -31,6 +32,12 @@ int fork_depth() {
   static const bool is_counted = ::pthread_atfork(nullptr, nullptr, [] { ++depth; }) == 0;
   CHECK(is_counted);
   return depth;
+}
+
+void fill_standard_descriptors() {
+  for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; ++fd) {
+    if (::fcntl(fd, F_GETFD) < 0) CHECK(::open("/dev/null", O_RDWR) == fd);
+  }
 }
 
 bool is_terminal(std::FILE* stream) { return ::isatty(::fileno(stream)) == 1; }

@@ -19,6 +19,9 @@ std::string process_label(const std::string& what = {});
 // an ancestor's: its threads do not exist here, and its mutexes may be locked for ever.
 int fork_depth();
 
+// Opens /dev/null in place of those of the three that are closed. Else a file of a store could get
+// the number of standard error, and all messages with it.
+void fill_standard_descriptors();
 bool is_terminal(std::FILE* stream);
 
 // Allows this process as many open files as it may have.

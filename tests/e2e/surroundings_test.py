@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+"""A daemon that lacks something (descriptors, threads, /proc, capabilities), and programs whose
+buffers make the kernel wait."""
+import ctypes
+import fcntl
+import mmap
+import os
+import pathlib
+import platform
+import re
+import resource
+import struct
+
+import harness
+from harness import PLUMERIA, run
+
+PAGE, MIB = 4096, 1 << 20
+SYS_USERFAULTFD = {"x86_64": 323, "aarch64": 282}
+UFFD_API, UFFDIO_API, UFFDIO_REGISTER = 0xaa, 0xc018aa3f, 0xc020aa00
+libc = ctypes.CDLL(None, use_errno=True)
+
+
+def list_into_a_page_that_never_comes(directory):
+    """The kernel has the listing, and keeps a page of it locked while it copies."""
+    os.listdir(directory)
+    buffer = mmap.mmap(-1, PAGE, mmap.MAP_PRIVATE)
+    address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
+    faults = libc.syscall(SYS_USERFAULTFD[platform.machine()], 0)
+    fcntl.ioctl(faults, UFFDIO_API, struct.pack("3Q", UFFD_API, 0, 0))
+    fcntl.ioctl(faults, UFFDIO_REGISTER, struct.pack("4Q", address, PAGE, 1, 0))
+    libc.getdents64(os.open(directory, os.O_RDONLY), ctypes.c_void_p(address), PAGE)
+
+
+def written_by_first_thread(process):
+    text = pathlib.Path(f"/proc/{process.popen.pid}/task/{process.popen.pid}/io").read_text()
+    return int(re.search(r"(?m)^wchar: (\d+)$", text)[1])
+
+
+class Surroundings(harness.Case):
+    def setUp(self):
+        super().setUp()
+        self.point, self.log = self.world.folder / "m", self.world.folder / "log"
+        self.point.mkdir()
+
+    def mount_through(self, target, *wrapper, **options):
+        return run(*wrapper, PLUMERIA, "mount", target, self.point, "--log", self.log, **options)
+
+    def test_closed_standard_descriptors(self):
+        store = self.world.mkfs()
+        self.mount_through(store, "sh", "-c", 'exec "$@" >&- 2>&-', "sh", timeout=20)
+        (self.point / "f").write_text("x")
+        run(PLUMERIA, "umount", self.point)
+        self.assertIn("all is written", self.log.read_text())
+        self.world.fsck(store)
+
+    def test_the_proc_of_another_namespace_is_refused(self):
+        done = self.mount_through(self.world.mkfs(), "unshare", "--pid", "--fork", check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("/proc", done.stderr)
+
+    def test_capabilities_that_are_lacking_are_named(self):
+        server = self.world.serve(self.world.mkfs())
+        done = self.mount_through(server.address, "setpriv", "--bounding-set=-sys_ptrace",
+                                  "--inh-caps=-sys_ptrace")
+        run(PLUMERIA, "umount", self.point)
+        self.assertIn("without CAP_SYS_PTRACE", done.stderr)
+
+    def test_a_lock_waits_while_no_thread_can_be_made(self):
+        _, a, b = self.world.served_pair()
+        os.write(self.open(a / "f", os.O_CREAT | os.O_RDWR), b"data")
+        with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:
+            size = int(file.read().split()[0]) * PAGE
+        # No room for the stack of a thread.
+        before = resource.prlimit(a.popen.pid, resource.RLIMIT_AS)
+        resource.prlimit(a.popen.pid, resource.RLIMIT_AS, (size + 4 * MIB, before[1]))
+        reader = self.hands()
+        reader.begin((b / "f").read_bytes)
+        self.eventually(lambda: "cannot make a thread" in a.messages(), 10, "it says so")
+        resource.prlimit(a.popen.pid, resource.RLIMIT_AS, before)
+        self.assertEqual(reader.result(), b"data")
+
+    def test_a_lister_whose_buffer_does_not_come_holds_nobody_up(self):
+        _, a, b = self.world.served_pair()
+        os.mkdir(b / "d")
+        lister, others = self.hands(), self.hands()
+        place = pathlib.Path(f"/proc/{lister.do(os.getpid)}/stack")
+        lister.begin(list_into_a_page_that_never_comes, a / "d")
+        self.eventually(lambda: "handle_userfault" in place.read_text(), 10, "it waits")
+        others.begin(os.mkdir, b / "d/new")
+        others.result(5)
+        self.assertTrue(others.do(os.path.isdir, a / "d/new"))
+        lister.kill()
+        self.assertEqual(others.do(os.listdir, a / "d"), ["new"])
+
+    def test_the_reply_to_a_direct_read_is_not_sent_by_the_thread_that_answers(self):
+        """The deadlock that this prevents is not tried: no abort ends it."""
+        mount = self.world.mount(self.world.mkfs(), "a")
+        (mount / "f").write_bytes(b"x" * MIB)
+        fd, buffer = self.open(mount / "f", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, MIB)
+        before = written_by_first_thread(mount)
+        for _ in range(16):
+            self.assertEqual(os.preadv(fd, [buffer], 0), MIB)
+        self.assertLess(written_by_first_thread(mount) - before, 8 * MIB)
+        self.assertTrue(buffer[:] == b"x" * MIB)
+
+    def test_an_asynchronous_direct_write_with_o_sync_is_durable(self):
+        server = self.world.serve(self.world.mkfs("store", "--lease", 1.5))
+        a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
+        (b / "f").write_bytes(b"o" * 2 * PAGE)
+        run("fio", "--name=f", f"--filename={a / 'f'}", "--ioengine=libaio", "--direct=1",
+            "--sync=1", "--rw=write", "--bs=4k", "--size=4k", "--buffer_pattern=0x6e")
+        a.kill()
+        self.assertTrue((b / "f").read_bytes() == b"n" * PAGE + b"o" * PAGE)
+
+
+if __name__ == "__main__":
+    harness.main()
