@@ -234,7 +234,7 @@ TEST(LossTest, AMappedPageThatWentEarlyIsWrittenIfTheLeaseGoesOn) {
   EXPECT_EQ(Bytes(content.begin() + 100, content.end()), filled(10, 'x'));
 }
 
-// The kernel sends no dirty page while a truncation waits.
+// The kernel sends no dirty page while a truncation waits, here for a read that waits for the disk.
 struct TruncationTest : testing::Test {
   static constexpr std::uint32_t new_size = 100'000;
 
@@ -246,6 +246,8 @@ struct TruncationTest : testing::Test {
   Kernel& kernel() { return cluster.kernel(0); }
   void cut_off_and_truncate() {
     cluster.network().cut_both("mount0", "server");
+    cluster.spawn(0, note_end(read_to_wait(&cluster.mount(0), kernel().inode_of(file)), &read));
+    cluster.simulation().run_for(1ms);
     cluster.spawn(0, note_end(kernel().ftruncate(file, new_size), &truncated));
   }
   void truncate_late() {
@@ -261,7 +263,7 @@ struct TruncationTest : testing::Test {
 
   Cluster cluster{two_mounts()};
   Descriptor file{};
-  std::optional<Status> truncated;
+  std::optional<Status> read, truncated;
 };
 
 TEST_F(TruncationTest, ItKeepsNoMappedPageBeyondTheLease) {

@@ -108,7 +108,7 @@ TEST(WriteBackTest, AWriterOfALargeFileHearsOfADiskThatRefusesAndLosesNothing) {
   ASSERT_TRUE(write(0));
   ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
   cluster.simulation().run_for(50ms);
-  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 6);  // 1 + 2 + 3 steps
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space, 5);  // 1 + 2 + 2 steps
   ASSERT_TRUE(write(1));
   ASSERT_TRUE(write(2));
   const auto refused = write(3);
@@ -117,6 +117,7 @@ TEST(WriteBackTest, AWriterOfALargeFileHearsOfADiskThatRefusesAndLosesNothing) {
   ASSERT_TRUE(cluster.run(0, kernel.fsync(file)));
   cluster.power_cut();
   cluster.wait_until_all_up(100s);
+  EXPECT_EQ(cluster.run(0, cluster.kernel(0).stat("file"))->size, 3 * step);
   const Descriptor again = *cluster.run(0, cluster.kernel(0).open("file", OpenFlags{}, 0));
   for (const std::uint64_t i : {1, 2}) {
     const auto found = cluster.run(0, cluster.kernel(0).pread(again, i * step, step));
