@@ -21,11 +21,17 @@ constexpr Duration read_patience = 500ms, held_up_patience = 20ms, writer_patien
 
 bool is_writable(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
 
-// The kernel names the lock owner only when it writes directly.
+// The kernel names the lock owner only when it reads or writes directly.
 DataKind kind_of(const fuse_write_in& in) {
   if ((in.write_flags & FUSE_WRITE_CACHE) != 0) return DataKind::writepage;
   return (in.write_flags & FUSE_WRITE_LOCKOWNER) != 0 ? DataKind::direct_write : DataKind::write;
 }
+
+bool is_direct(const fuse_read_in& in) { return (in.read_flags & FUSE_READ_LOCKOWNER) != 0; }
+
+// READs of more than a page are sent ahead of those who want them. Who waits for a page that such a
+// one could not fill asks for it alone.
+bool is_ahead(const fuse_read_in& in) { return in.size > page_size && !is_direct(in); }
 
 bool appends(const fuse_write_in& in) {
   return (in.flags & O_APPEND) != 0 && kind_of(in) != DataKind::writepage;
@@ -115,16 +121,9 @@ Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
     cache_.let_writers_in(request.inode);
     co_await catch_up(request.inode);
   }
-  if (replies_.with(request, out) == 0) {
-    note_if_direct(out);
-    co_return;
-  }
+  if (replies_.with(request, out) == 0) co_return;
   cache_.writers().closed(request.inode, flags);
   (void)co_await operations_.release(*handle);
-}
-
-void DataRequests::note_if_direct(const fuse_open_out& opened) {
-  if ((opened.open_flags & FOPEN_DIRECT_IO) != 0) direct_handles_.insert(opened.fh);
 }
 
 // Before its locks go: the next one who has them would read the bytes that were never written.
@@ -138,7 +137,6 @@ Task<void> DataRequests::flush(Request request, fuse_flush_in in) {
 }
 
 Task<void> DataRequests::release(Request request, fuse_release_in in) {
-  direct_handles_.erase(in.fh);
   failed_direct_handles_.erase(in.fh);
   if (cache_.forgets_pages_at_close(request.inode)) {
     co_await cache_.wait_until_pages_are_forgotten(request.inode);
@@ -150,16 +148,6 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   co_await locks_.released(request.inode, in.fh);
   auto done = co_await operations_.release(fs::HandleId{in.fh});
   replies_.status(request, done);
-}
-
-bool DataRequests::is_direct(const fuse_read_in& in) const {
-  return (in.flags & O_DIRECT) != 0 || direct_handles_.contains(in.fh);
-}
-
-// READs of more than a page are sent ahead of those who want them. Who waits for a page that such a
-// one could not fill asks for it alone.
-bool DataRequests::is_ahead(const fuse_read_in& in) const {
-  return in.size > page_size && !is_direct(in);
 }
 
 Task<void> DataRequests::read(Request request, fuse_read_in in) {
@@ -278,8 +266,7 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
   const Sender sender(request);
   const Sender* by = kill_suid ? &sender : nullptr;
   // The kernel syncs what it has written through its pages; what it has sent directly, not always.
-  const bool durable = (in.flags & O_DSYNC) != 0 &&
-                       (kind_of(in) == DataKind::direct_write || direct_handles_.contains(in.fh));
+  const bool durable = kind_of(in) == DataKind::direct_write && (in.flags & O_DSYNC) != 0;
   auto done =
       co_await operations_.write(request.inode, in.offset, bytes, appends(in), by, durable, access);
   if (done) {

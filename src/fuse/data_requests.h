@@ -55,7 +55,6 @@ class DataRequests {
 
   // Of a handle, by the flags of open(2): the FOPEN_* flags for a reply.
   std::uint32_t open_flags_for(std::uint32_t flags) const;
-  void note_if_direct(const fuse_open_out& opened);
 
   // For a request that changes the kernel's cache by its reply alone: `call(access)` makes a Task
   // of its operation, and is made again when its turn comes again because the lock went. The reply
@@ -92,8 +91,6 @@ class DataRequests {
   Task<fs::Access> admitted(fs::InodeNumber inode, DataRequest data);
   // Whether the request is to be admitted again, because it did nothing.
   Task<bool> to_be_repeated(fs::InodeNumber inode, DataRequest data, fs::Access access, Errc code);
-  bool is_direct(const fuse_read_in& in) const;
-  bool is_ahead(const fuse_read_in& in) const;
   // Of a READ to make sure of the size.
   struct SizeAttempts {
     TimePoint began, ran;          // `ran`: when what is in the way was last seen to run
@@ -121,7 +118,6 @@ class DataRequests {
   LockRequests& locks_;
   bool direct_may_map_ = false, kernel_keeps_locks_ = false;
   fs::Attributes root_;                            // as the kernel was told last
-  std::set<std::uint64_t> direct_handles_;         // opened past the kernel's cache
   std::set<std::uint64_t> failed_direct_handles_;  // of which a direct WRITE has failed
   // WRITEs that are done, or being done, and whose bytes the kernel's pages may lack: by inode and
   // request, where they go and their bytes.

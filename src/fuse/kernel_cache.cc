@@ -46,7 +46,8 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       notifier_(executor, device, threads_max),
       own_notifier_(executor, device, own_threads_max),
       lease_notifier_(executor, device, threads_max),
-      spare_notifier_(executor, device, spare_threads_max) {}
+      spare_notifier_(executor, device, spare_threads_max),
+      listing_notifier_(executor, device, spare_threads_max) {}
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {
   const PageGate* pages = gate(inode);

@@ -29,6 +29,7 @@
 #include "fuse/second_lookup.h"
 #include "fuse/untaken_names.h"
 #include "fuse/untaken_reads.h"
+#include "fuse/watch.h"
 #include "fuse/writers.h"
 #include "mount/kernel_cache.h"
 
@@ -190,6 +191,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
+  // Returns when that is done, or stuck.
+  Task<std::shared_ptr<Watch>> invalidate_listings(std::vector<Bytes> messages);
+  Task<void> drop_listings(std::vector<fs::InodeNumber> directories);
   Task<void> drop_listing(fs::InodeNumber directory);
   Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
@@ -237,6 +241,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event settled_;
   std::map<fs::InodeNumber, bool> to_forget_;  // see forget_pages(); true: (once more) to begin
   Event forgot_{executor_};
+  std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReads untaken_reads_;
@@ -254,7 +259,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // At the end of a lease threads are kept for as long as the server is away, or until a revoke of
   // the next lease is over, which must find one.
   Notifier lease_notifier_;
-  Notifier spare_notifier_;  // for what may not be waited for
+  Notifier spare_notifier_;  // drop_in_spite_of_requests()
+  Notifier listing_notifier_;
   TaskScope tasks_;
 };
 

@@ -162,16 +162,27 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
 
 // getdents(2) keeps a page of the listing locked while it copies into a buffer, for which it may
 // have to wait for us, or for ever. The pages before it are gone then, and nobody gets past it.
-Task<void> KernelCache::drop_listing(fs::InodeNumber directory) {
+Task<std::shared_ptr<Watch>> KernelCache::invalidate_listings(std::vector<Bytes> messages) {
   const auto watch = std::make_shared<Watch>(executor_);
-  std::vector<Bytes> messages;
-  messages.push_back(forget_inode(raw(directory), 0, 0));
-  const auto job = Watch::start(spare_notifier_, watch, std::move(messages));
+  const auto job = Watch::start(listing_notifier_, watch, std::move(messages));
   const TimePoint patience = executor_.now() + lister_patience;
   while (!watch->done && !stopped_) {
     if (executor_.now() > patience && Notifier::sleeps_without_progress(*job)) break;
     co_await Watch::wait(&executor_, watch);
   }
+  co_return watch;
+}
+
+// No more threads are spent on such a caller than two. Without its first page a listing is read
+// anew; and if that is the locked one, nobody has got at any since.
+Task<void> KernelCache::drop_listing(fs::InodeNumber directory) {
+  std::erase_if(stuck_listings_, [](const auto& stuck) { return stuck.second->done; });
+  const std::size_t stuck = stuck_listings_.count(directory);
+  if (stuck >= 2) co_return;
+  std::vector<Bytes> messages;
+  messages.push_back(forget_range(directory, stuck == 0 ? Range() : Range{0, page_size}));
+  const std::shared_ptr<Watch> watch = co_await invalidate_listings(std::move(messages));
+  if (!watch->done) stuck_listings_.emplace(directory, watch);
 }
 
 // For a thread that does not get a processor for as long as the lock waits.

@@ -2,6 +2,7 @@
 // connection, and after a write that has not happened (docs/kernel.md, "Leases", "Writes that
 // fail").
 #include <algorithm>
+#include <span>
 
 #include "base/number.h"
 #include "fuse/kernel_cache.h"
@@ -96,12 +97,27 @@ Task<void> KernelCache::drop_in_spite_of_requests(fs::InodeNumber inode,
   if (!stopped_) disturb(inode);
 }
 
+// Many at a time; one by one only where some lister is in the way.
+Task<void> KernelCache::drop_listings(std::vector<fs::InodeNumber> directories) {
+  for (std::size_t first = 0; first < directories.size(); first += batch_size) {
+    const auto batch =
+        std::span(directories).subspan(first, std::min(batch_size, directories.size() - first));
+    std::vector<Bytes> messages;
+    for (const fs::InodeNumber one : batch) messages.push_back(forget_range(one, Range()));
+    if (stuck_listings_.empty()) {
+      const std::shared_ptr<Watch> watch = co_await invalidate_listings(std::move(messages));
+      if (watch->done) continue;
+    }
+    for (const fs::InodeNumber one : batch) co_await drop_listing(one);
+  }
+}
+
 Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   second_lookup_.let_go_of_all();
   if (stopped_) co_return true;
   if (has_epoch_) device_.notify(new_epoch());
   const TimePoint half_time = executor_.now() + (deadline - executor_.now()) / 2;
-  std::vector<fs::InodeNumber> all = lookups_.all(), with_pages;
+  std::vector<fs::InodeNumber> all = lookups_.all(), with_pages, directories;
   all.push_back(fs::root_inode);
   std::sort(all.begin(), all.end());
   std::vector<Bytes> plain;
@@ -109,8 +125,11 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   bool is_any_revoked = false;
   for (const fs::InodeNumber inode : all) {
     const PageGate* pages = gate(inode);
+    const bool is_directory = lookups_.is_directory(inode);
+    if (is_directory) directories.push_back(inode);
     if (pages == nullptr && !writers_.any(inode) && !untaken_creations_.any(inode)) {
-      plain.push_back(forget_inode(raw(inode), 0, 0));
+      plain.push_back(is_directory ? forget_attributes(raw(inode))
+                                   : forget_inode(raw(inode), 0, 0));
       if (plain.size() == batch_size) drops.add(drop_batch(std::exchange(plain, {})));
       continue;
     }
@@ -126,6 +145,7 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
     if (!is_revoked) drops.add(drop_one(inode));
   }
   if (!plain.empty()) drops.add(drop_batch(std::move(plain)));
+  drops.add(drop_listings(std::move(directories)));
   const bool have_ended = co_await drops.wait_until(half_time);
   if (have_ended && !is_any_revoked) co_return true;
   // So does one that has come since, and was to be answered before the pages go.

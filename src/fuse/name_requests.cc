@@ -230,7 +230,6 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   if (replies_.with(request, out) == 0) {
     if (validity.attributes) cache_.creation_sent(inode, request.thread);
     if (only_fills) cache_.new_files().made(inode);
-    data_.note_if_direct(out.open);
     co_return;
   }
   // Nobody waits for it any more, so nobody will release or forget it.

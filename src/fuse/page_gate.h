@@ -69,7 +69,7 @@ struct DataRequest {
   DataKind kind = DataKind::read;
   Range range;
   bool waits = false;  // attributes: not to be answered under a lock that goes, but by pass_all()
-  bool is_direct = false;  // read: through a handle that reads past the kernel's cache
+  bool is_direct = false;  // read: into the caller's buffer, past the kernel's cache
   bool is_due = false;     // the gate's: it would have been answered but for a WRITE
 };
 

@@ -25,7 +25,8 @@ class Replies {
         cache_(cache),
         aside_(executor, device, aside_threads_max) {}
 
-  // 0, or the errno with which the kernel refused the reply (ENOENT: nobody waits for it).
+  // 0, or the errno with which the kernel refused the reply (ENOENT: nobody waits for it). Always 0
+  // for one that may wait.
   int send(const Request& request, const void* body, std::size_t size);
   template <class Body>
   int with(const Request& request, const Body& body) {

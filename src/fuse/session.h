@@ -5,7 +5,7 @@
 //             is unmounted from outside or abort() ends it; then `ended` is called once. Destroy
 //             it only when no operation runs any more, or with the executor stopped.
 // Replies     One thread reads and answers. A reply is handed to the kernel before the pins that
-//             cover it are dropped.
+//             cover it are dropped; but for Request::reply_may_wait, of which it caches nothing.
 // Threads     The executor's. Ownership: borrows executor and operations.
 // Errors      Errc becomes an errno (fuse/errno.h); what EIO hides goes to the log.
 #pragma once

@@ -117,9 +117,9 @@ class FailedWrites(harness.Case):
             mapping[128 * KIB:] = b"n" * (40 * MIB - 128 * KIB)  # more than the reserve
             self.assertErrno(errno.ENOSPC, mapping.flush, 128 * KIB, 4 * KIB)
             self.eventually(lambda: mapping[128 * KIB] == 0, 5, "the page goes")
-            self.eventually(lambda: mapping[-1] == 0, 30, "all others go")
             with contextlib.suppress(OSError):  # The first one may have told of all.
                 mapping.flush()
+            self.eventually(lambda: mapping[-1] == 0, 30, "all others go")
         self.assertTrue(self.agree("f"))
         self.assertEqual(self.a.status()["mount"]["files"]["lost"], 0)
 

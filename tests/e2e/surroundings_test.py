@@ -66,6 +66,8 @@ class Surroundings(harness.Case):
         self.assertIn("without CAP_SYS_PTRACE", done.stderr)
 
     def test_a_lock_waits_while_no_thread_can_be_made(self):
+        resource.setrlimit(resource.RLIMIT_STACK,
+                           (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
         _, a, b = self.world.served_pair()
         os.write(self.open(a / "f", os.O_CREAT | os.O_RDWR), b"data")
         with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:
@@ -86,11 +88,13 @@ class Surroundings(harness.Case):
         place = pathlib.Path(f"/proc/{lister.do(os.getpid)}/stack")
         lister.begin(list_into_a_page_that_never_comes, a / "d")
         self.eventually(lambda: "handle_userfault" in place.read_text(), 10, "it waits")
-        others.begin(os.mkdir, b / "d/new")
-        others.result(5)
-        self.assertTrue(others.do(os.path.isdir, a / "d/new"))
+        names = {str(number) for number in range(100)}  # more than there are threads
+        for name in names:
+            others.begin(os.mkdir, b / "d" / name)
+            others.result(5)
+            self.assertTrue(others.do(os.path.isdir, a / "d" / name))
         lister.kill()
-        self.assertEqual(others.do(os.listdir, a / "d"), ["new"])
+        self.assertEqual(set(others.do(os.listdir, a / "d")), names)
 
     def test_the_reply_to_a_direct_read_is_not_sent_by_the_thread_that_answers(self):
         """The deadlock that this prevents is not tried: no abort ends it."""
