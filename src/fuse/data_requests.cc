@@ -243,12 +243,16 @@ SharedBytes DataRequests::with_settling_write(fs::InodeNumber inode, std::uint64
                                               SharedBytes bytes) {
   for (auto found = settling_writes_.lower_bound({inode, 0});
        found != settling_writes_.end() && found->first.first == inode; ++found) {
-    const auto& [at, written] = found->second;
-    const Range both{std::max(at, offset), std::min(at + written.size(), offset + bytes.size())};
+    const auto& [range, written] = found->second;
+    const Range both{std::max(range.begin, offset), std::min(range.end, offset + bytes.size())};
     if (both.empty()) continue;
     Bytes merged = to_bytes(bytes.view());
-    std::memcpy(&merged[both.begin - offset], &written.view()[both.begin - at],
-                both.end - both.begin);
+    std::byte* const to = &merged[both.begin - offset];
+    if (written.empty()) {
+      std::memset(to, 0, both.end - both.begin);
+    } else {
+      std::memcpy(to, &written.view()[both.begin - range.begin], both.end - both.begin);
+    }
     bytes = SharedBytes(std::move(merged));
   }
   return bytes;
@@ -310,7 +314,7 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       cache_.executing(request.inode, access);
     }
     if (data.kind == DataKind::direct_write && !appends(in)) {
-      settling_writes_.emplace(key, std::pair(in.offset, bytes));
+      settling_writes_.emplace(key, Settling{data.range, bytes});
     }
     auto written = co_await write_once(request, in, bytes, access);
     cache_.executed(request.inode, access);
@@ -326,7 +330,7 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
     if (written && !of_mapping) {
       const Range where = range_of(written->offset, written->written);
       if (cache_.must_invalidate(request.inode, data, where)) {
-        settling_writes_.insert_or_assign(key, std::pair(where.begin, bytes));
+        settling_writes_.insert_or_assign(key, Settling{where, bytes});
         co_await cache_.invalidate_own(request.inode, data, where);
       }
       settling_writes_.erase(key);
@@ -362,14 +366,27 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   const bool kill_suid = request.caller.uid != 0;
   const Sender sender(request);
   const Sender* by = kill_suid ? &sender : nullptr;
-  auto call = [this, request, in, by](fs::Access access) {
-    return operations_.fallocate(request.inode, in.offset, in.length, in.mode, by, access);
-  };
-  auto done = co_await in_turn<Status>(request.inode, data, std::move(call));
   const bool zeroes = (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
+  const std::pair key(request.inode, request.unique);
+  Status done;
+  fs::Access access = fs::Access::normal;
+  for (bool repeat = true; repeat;) {
+    access = co_await admitted(request.inode, data);
+    if (zeroes) settling_writes_.emplace(key, Settling{data.range, {}});
+    done = co_await operations_.fallocate(request.inode, in.offset, in.length, in.mode, by, access);
+    cache_.executed(request.inode, access);
+    if (done) break;
+    settling_writes_.erase(key);
+    repeat = co_await to_be_repeated(request.inode, data, access, done.error().code);
+  }
+  // After an error the kernel keeps its pages, but a part may have been done. And one that a
+  // mapping has made dirty since would bring the old bytes back.
+  if (zeroes && (!done || cache_.may_have_dirty_pages(request.inode))) {
+    co_await cache_.flush_pages(request.inode, data.range);
+  }
+  settling_writes_.erase(key);
+  cache_.replying(request.inode, data, access);
   if (zeroes && done) cache_.sizes().cuts_pages(request.inode, request.thread);
-  // After an error the kernel keeps its pages, but a part may have been done.
-  if (zeroes && !done) co_await cache_.flush_pages(request.inode, data.range);
   // The kernel lengthens the file by itself then.
   if (done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0) {
     cache_.sizes().written_by(request.inode, request.thread, in.offset + in.length);

@@ -119,10 +119,13 @@ class DataRequests {
   bool direct_may_map_ = false, kernel_keeps_locks_ = false;
   fs::Attributes root_;                            // as the kernel was told last
   std::set<std::uint64_t> failed_direct_handles_;  // of which a direct WRITE has failed
-  // WRITEs that are done, or being done, and whose bytes the kernel's pages may lack: by inode and
-  // request, where they go and their bytes.
-  std::map<std::pair<fs::InodeNumber, std::uint64_t>, std::pair<std::uint64_t, SharedBytes>>
-      settling_writes_;
+  // WRITEs and holes that are done, or being done, and that the kernel's pages may lack: by inode
+  // and request.
+  struct Settling {
+    Range range;
+    SharedBytes bytes;  // empty: zeros
+  };
+  std::map<std::pair<fs::InodeNumber, std::uint64_t>, Settling> settling_writes_;
 };
 
 }  // namespace plumeria::fuse

@@ -160,8 +160,12 @@ void KernelCache::withdraw(fs::InodeNumber inode, const DataRequest& request, fs
 bool KernelCache::must_invalidate(fs::InodeNumber inode, const DataRequest& request,
                                   Range where_it_went) {
   PageGate* pages = gate(inode);
-  return pages != nullptr && !stopped_ &&
-         !pages->invalidate_before_reply(request, where_it_went).empty();
+  if (pages == nullptr || stopped_) return false;
+  // These invalidations do not keep a write(2) out.
+  if (request.kind == DataKind::write && (settling(inode) || writers_.may_map_directly(inode))) {
+    pages->disturb();
+  }
+  return !pages->invalidate_before_reply(request, where_it_went).empty();
 }
 
 Task<void> KernelCache::invalidate_own(fs::InodeNumber inode, DataRequest request,
@@ -211,6 +215,8 @@ Task<void> KernelCache::settled(fs::InodeNumber inode) {
 void KernelCache::replying(fs::InodeNumber inode, const DataRequest& request, fs::Access access) {
   if (stopped_) return;
   gates_[inode].replying(request);
+  // Nor does that of an asynchronous direct WRITE.
+  if (request.kind == DataKind::direct_write && writers_.are_let_in(inode)) gates_[inode].disturb();
   forget_gate_if_idle(inode);
   no_longer_awaited(inode, access);
 }

@@ -26,7 +26,9 @@ void Writers::opened(fs::InodeNumber inode, std::uint32_t flags) {
   if ((flags & O_ACCMODE) == O_RDONLY) return;
   File& file = files_[inode];
   ++file.handles;
-  if ((flags & O_ACCMODE) == O_RDWR) ++file.mappable;
+  if ((flags & O_ACCMODE) != O_RDWR) return;
+  ++file.mappable;
+  file.may_map_directly |= (flags & O_APPEND) != 0;
 }
 
 void Writers::closed(fs::InodeNumber inode, std::uint32_t flags) {
@@ -39,6 +41,11 @@ void Writers::closed(fs::InodeNumber inode, std::uint32_t flags) {
 bool Writers::may_map(fs::InodeNumber inode) const {
   const auto file = files_.find(inode);
   return file != files_.end() && file->second.mappable > 0;
+}
+
+bool Writers::may_map_directly(fs::InodeNumber inode) const {
+  const auto file = files_.find(inode);
+  return file != files_.end() && file->second.may_map_directly;
 }
 
 void Writers::suspect_all() {

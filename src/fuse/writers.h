@@ -34,6 +34,9 @@ class Writers {
   // Whether a handle is open that may write to the file; that may be mapped for writing.
   bool any(fs::InodeNumber inode) const { return files_.contains(inode); }
   bool may_map(fs::InodeNumber inode) const;
+  // The same of one that goes past the kernel's cache: each mmap(2) of it drops all pages, without
+  // a word to us. Stays so until the last handle is closed.
+  bool may_map_directly(fs::InodeNumber inode) const;
 
   // From now on a write(2) may begin unannounced. Requires: the lock is held exclusively.
   void let_in(fs::InodeNumber inode);
@@ -61,7 +64,7 @@ class Writers {
  private:
   struct File {
     std::uint32_t handles = 0, mappable = 0;
-    bool let_in = false, is_suspect = false;
+    bool let_in = false, is_suspect = false, may_map_directly = false;
   };
   struct Barrier {
     Notifier::JobPointer job;

@@ -9,7 +9,9 @@ import pathlib
 import platform
 import re
 import resource
+import signal
 import struct
+import threading
 
 import harness
 from harness import PLUMERIA, run
@@ -95,6 +97,27 @@ class Surroundings(harness.Case):
             self.assertTrue(others.do(os.path.isdir, a / "d" / name))
         lister.kill()
         self.assertEqual(set(others.do(os.listdir, a / "d")), names)
+
+    def test_a_write_whose_page_goes_while_it_waits_for_its_source(self):
+        """To map a descriptor that appends drops all pages; a reader brings the old one back."""
+        _, a, b = self.world.served_pair()
+        (a / "f").write_bytes(b"o" * 2 * PAGE)
+        (a / "source").write_bytes(b"n" * PAGE)
+        fd, appending = self.open(a / "f"), self.open(a / "f", os.O_RDWR | os.O_APPEND)
+        os.pwrite(fd, os.pread(fd, 2 * PAGE, 0), 0)
+        with mmap.mmap(self.open(b / "source", os.O_RDONLY), PAGE, prot=mmap.PROT_READ) as source:
+            writer = threading.Thread(target=os.pwritev, args=(fd, [b"n" * PAGE, source], 0))
+            b.signal(signal.SIGSTOP)
+            try:
+                writer.start()
+                place = pathlib.Path(f"/proc/{writer.native_id}/stack")
+                self.eventually(lambda: "filemap_fault" in place.read_text(), 10, "it waits")
+                mmap.mmap(appending, PAGE, prot=mmap.PROT_READ).close()
+                os.pread(fd, 1, 0)
+            finally:
+                b.signal(signal.SIGCONT)
+                writer.join()
+        self.assertTrue(os.pread(fd, 2 * PAGE, 0) == b"n" * 2 * PAGE)
 
     def test_the_reply_to_a_direct_read_is_not_sent_by_the_thread_that_answers(self):
         """The deadlock that this prevents is not tried: no abort ends it."""
