@@ -278,6 +278,7 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   const bool is_directory = lookups_.is_directory(inode);
   if (!lookups_.remove(inode, count)) return false;
   if (is_directory) moved_directories_.forgotten(inode);
+  if (is_directory) listed_.erase(inode);
   told_.erase(inode);
   sizes_.forgotten(inode);
   const PageGate* pages = gate(inode);

@@ -153,6 +153,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void creation_sent(fs::InodeNumber inode, std::uint32_t thread) {
     untaken_creations_.sent(thread, inode);
   }
+  // From now on the kernel may have its listing, for as long as it knows it.
+  void begins_listing(fs::InodeNumber directory) { listed_.insert(directory); }
   UntakenListings& listings() { return untaken_listings_; }
   // Now and then, between requests: what is known of many inodes takes less room.
   void pack();
@@ -242,6 +244,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   std::map<fs::InodeNumber, bool> to_forget_;  // see forget_pages(); true: (once more) to begin
   Event forgot_{executor_};
   std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()
+  NumberSet<fs::InodeNumber> listed_;                                      // see begins_listing()
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReads untaken_reads_;

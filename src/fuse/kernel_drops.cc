@@ -157,7 +157,7 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
   }
   told_.erase(inode);
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
-  co_await drop_listing(inode);
+  if (listed_.contains(inode)) co_await drop_listing(inode);
 }
 
 // getdents(2) keeps a page of the listing locked while it copies into a buffer, for which it may

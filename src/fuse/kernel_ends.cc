@@ -126,7 +126,7 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   for (const fs::InodeNumber inode : all) {
     const PageGate* pages = gate(inode);
     const bool is_directory = lookups_.is_directory(inode);
-    if (is_directory) directories.push_back(inode);
+    if (listed_.contains(inode)) directories.push_back(inode);
     if (pages == nullptr && !writers_.any(inode) && !untaken_creations_.any(inode)) {
       plain.push_back(is_directory ? forget_attributes(raw(inode))
                                    : forget_inode(raw(inode), 0, 0));

@@ -239,6 +239,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
 }
 
 Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
+  cache_.begins_listing(request.inode);
   const std::size_t smallest_entry =
       FUSE_DIRENT_ALIGN((plus ? FUSE_NAME_OFFSET_DIRENTPLUS : FUSE_NAME_OFFSET) + 1);
   const std::size_t limit = std::min<std::size_t>(in.size, fs::io_size_max);
