@@ -1,8 +1,7 @@
-// Operations on open files and attributes.
+// Operations on open files and their data.
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <linux/falloc.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 
@@ -14,12 +13,10 @@
 #include "fs/data_steps.h"
 #include "fs/file_system.h"
 #include "fs/space.h"
-#include "fs/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
 
-using format::InodeEditor;
 using format::InodeView;
 
 // With so many dirty bytes in one file the disk has refused some, and it takes no more before the
@@ -27,22 +24,6 @@ using format::InodeView;
 constexpr std::uint64_t write_behind_max = 2 * io_size_max;
 
 bool opens_for_writing(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
-
-// What a write, a truncation or a change of owner leaves of the mode: no suid, and no sgid where it
-// means "run as the group".
-std::uint32_t without_suid(std::uint32_t mode) {
-  if (S_ISDIR(mode)) return mode;
-  mode &= ~std::uint32_t{S_ISUID};
-  if ((mode & S_IXGRP) != 0) mode &= ~std::uint32_t{S_ISGID};
-  return mode;
-}
-
-// The sgid that without_suid() leaves goes as well if the caller is not in the file's group.
-bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
-  if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0 || caller.uid == 0)
-    return false;
-  return caller.gid != view.gid() && std::ranges::count(caller.groups, view.gid()) == 0;
-}
 
 }  // namespace
 
@@ -94,54 +75,6 @@ Task<Status> FileSystem::release(HandleId id) {
   co_return Status();
 }
 
-// Also of a file that lost data: a size without them would make a read(2) end early, not fail.
-Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
-  CO_TRY_STATUS(check_lost(inode));
-  co_await make_sure_of_space(inode);
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto reply = co_await attributes(inode);
-  if (reply) reply->pins.push_back(std::move(*pin));
-  co_return reply;
-}
-
-Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
-  CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
-  // The revoke may be over by the time this runs. Another may begin, and wait for this.
-  if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
-    CO_TRY_STATUS(check_lost(inode));
-    CO_TRY(DataHold hold, co_await hold_data(inode, Mode::shared, Access::under_revoke));
-    auto reply = co_await attributes(inode);
-    if (reply && hold.pin) reply->pins.push_back(std::move(hold.pin));
-    co_return reply;
-  }
-  const UnderRevoke under_revoke(*this, inode, Mode::shared);
-  co_return co_await attributes(inode);
-}
-
-Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
-  CO_TRY_STATUS(check_lost(inode));
-  co_await make_sure_of_space(inode);
-  auto hold = co_await hold_data(inode, mode, Access::normal);
-  if (!hold) co_return fail(std::move(hold).error());
-  auto reply = co_await attributes(inode);
-  if (reply) reply->pins.push_back(std::move(hold->pin));
-  co_return reply;
-}
-
-// For st_blocks, which the kernel keeps until the next change. After an error it is a guess.
-Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
-  const auto is_guessed = [this, inode] {
-    const FileState* file = core_.find_file(inode);
-    if (file == nullptr || !file->is_dirty()) return false;
-    const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-    return block && is_space_guessed(InodeView(block.bytes()), *file);
-  };
-  if (!is_guessed()) co_return;
-  const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
-  if (pin && is_guessed()) co_await measure_space(core_, inode);
-}
-
 // Operations without a pin exclude each other as pins do, and the write-back, which clears what it
 // has written.
 bool FileSystem::may_run_unpinned(InodeNumber inode, Mode mode) const {
@@ -189,153 +122,6 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
   if (!pin) co_return fail(std::move(pin).error());
   hold.pin = std::move(*pin);
   co_return hold;
-}
-
-Task<Result<Covered<Attributes>>> FileSystem::attributes(InodeNumber inode) {
-  auto block = co_await load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  Covered<Attributes> reply;
-  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
-  co_return reply;
-}
-
-// Of a file that other mounts may know, its new owner is made known to their kernels.
-Task<Result<FileSystem::ChangeHold>> FileSystem::hold_for_change(InodeNumber inode,
-                                                                 bool changes_owner) {
-  ChangeHold hold;
-  CO_TRY(hold.change, co_await begin_change());
-  for (;;) {
-    const bool is_known = !core_.sole.contains(inode);
-    if (changes_owner && is_known) {
-      CO_TRY(hold.owners, co_await core_.clerk.acquire(owners_lock, Mode::exclusive));
-    }
-    CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-    if (!changes_owner || is_known || core_.sole.contains(inode)) co_return hold;
-    hold.inode.drop();
-  }
-}
-
-Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
-                                                      Caller caller, Access access) {
-  CO_TRY_STATUS(check_lost(inode));
-  if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
-  Covered<Attributes> reply;
-  Change change;
-  Pin owners;
-  DataHold hold;
-  if (changes.size) {
-    if (access == Access::normal) co_await wait_for_cache();
-    CO_TRY(change.barrier, co_await hold_barrier(inode, access));
-    auto held = co_await hold_data(inode, Mode::exclusive, access);
-    if (!held) co_return fail(std::move(held).error());
-    hold.pin = std::move(held->pin);
-    if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
-  } else {
-    CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes.uid || changes.gid));
-    change = std::move(held.change);
-    owners = std::move(held.owners);
-    hold.pin = std::move(held.inode);
-  }
-  auto block = co_await load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  const InodeView view(block->bytes());
-  if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
-  // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
-  // nothing and that only the owner may do.
-  const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
-  const bool kills_sgid = changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller);
-  if (only_kills && caller.uid != 0 && caller.uid != view.uid()) {
-    const bool changes_mode = kills_sgid || without_suid(view.mode()) != view.mode();
-    if (changes.is_chown && changes_mode) co_return fail(Errc::not_permitted);
-    changes.kill_suid = false;
-  } else if (kills_sgid) {
-    changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
-  }
-  if (changes.size) {
-    if (view.is_directory()) co_return fail(Errc::is_directory);
-    if (!view.is_regular()) co_return fail(Errc::invalid);
-    const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
-    CO_TRY_STATUS(co_await truncate_data(core_, inode, *changes.size, true));
-    if (*changes.size == 0) lost_unsaid_.erase(inode);  // What it lacked would be gone now.
-    if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
-    changes.kill_capabilities = true;
-    wake_.notify_all();
-    wal::Reservation& room = change;
-    CO_TRY(room, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
-  }
-  CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
-  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
-  if (hold.pin) reply.pins.push_back(std::move(hold.pin));
-  co_return reply;
-}
-
-std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size) {
-  if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
-  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-  if (!block || !has_writer(inode)) return {};
-  FileState& file = core_.file(inode);
-  file.promised_size = size;
-  return attributes_of(block.bytes(), &file);
-}
-
-void FileSystem::end_promise(InodeNumber inode) {
-  if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
-}
-
-// Requires: the inode is held exclusively.
-Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
-                                        wal::Reservation& room) {
-  const Changes changes = changes_by_reference;
-  auto block = co_await load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  std::optional<XattrBlocks> xattrs;
-  if (InodeView(block->bytes()).xattr_block() != 0 &&
-      (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
-    CO_TRY(xattrs, co_await follow_attributes(*block, changes));
-    CO_TRY_STATUS(co_await make_room_to_save(core_, &*xattrs, &room));
-  }
-  const std::int64_t now = core_.now();
-  Transaction transaction(core_.cache);
-  if (xattrs) CO_TRY_STATUS(save_xattrs(core_, transaction, *block, *xattrs, nullptr));
-  MutableByteView bytes = transaction.edit(*block);
-  const InodeView view(bytes);
-  InodeEditor editor(bytes);
-  std::uint32_t mode = view.mode();
-  if (changes.mode) mode = (mode & S_IFMT) | (*changes.mode & 07777);
-  if (changes.kill_suid) mode = without_suid(mode);
-  editor.mode(mode);
-  if (changes.uid) editor.uid(*changes.uid);
-  if (changes.gid) editor.gid(*changes.gid);
-  FileState* file = core_.find_file(inode);
-  if (changes.atime_now) editor.atime(now);
-  if (changes.atime) editor.atime(raw(*changes.atime));
-  if (changes.mtime || changes.mtime_now) {
-    editor.mtime(changes.mtime ? raw(*changes.mtime) : now);
-    if (file != nullptr)
-      file->mtime.reset();  // what was written before is older than what was asked for
-  }
-  editor.ctime(std::max(now, view.ctime()));
-  auto position = transaction.commit(room);
-  if (!position) co_return fail(std::move(position).error());
-  if (file != nullptr) file->last = *position;
-  co_return Status();
-}
-
-Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto block = co_await load_named(inode);
-  if (!block) co_return fail(std::move(block).error());
-  const InodeView view(block->bytes());
-  if (!view.is_symlink()) co_return fail(Errc::invalid);
-  std::string target(as_text(view.inline_data()));
-  if (target.size() == view.size()) co_return target;
-  CO_TRY(const auto end, co_await load_xattr(core_, *block, format::target_end_name));
-  if (end) target += as_text(*end);
-  if (target.size() != view.size()) {
-    co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(inode), " (the end of a symlink)"));
-  }
-  co_return target;
 }
 
 Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
@@ -541,27 +327,6 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
   CO_TRY(const BlockRef block, co_await load_named(inode));
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   co_return co_await seek_data(core_, inode, offset, hole);
-}
-
-// Before the data change, and durably: neither an error nor a crash may leave a changed program
-// with its privileges. Requires: the inode is held exclusively.
-Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
-                                         const Unprivileged* by) {
-  const InodeView view(block.bytes());
-  std::uint32_t mode = by != nullptr ? without_suid(view.mode()) : view.mode();
-  if (by != nullptr && (mode & S_ISGID) != 0 && !by->is_in_group(view.gid())) {
-    mode &= ~std::uint32_t{S_ISGID};
-  }
-  const bool kills_ids = mode != view.mode();
-  if (!kills_ids && view.xattr_block() == 0) co_return Status();
-  CO_TRY(const auto capabilities, co_await load_xattr(core_, block, capability_name));
-  if (!kills_ids && !capabilities) co_return Status();
-  Changes changes;
-  if (kills_ids) changes.mode = mode & 07777;
-  changes.kill_capabilities = true;
-  CO_TRY(wal::Reservation room, co_await core_.log.reserve(operation_log_bytes, true));
-  CO_TRY_STATUS(co_await set_attributes(inode, changes, room));
-  co_return co_await core_.log.sync_all();
 }
 
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
