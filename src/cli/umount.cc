@@ -82,7 +82,8 @@ Exit run_umount(const UmountArguments& arguments) {
     return Exit::failed;
   }
   if (ended->contains("error")) {
-    complain((*ended)["error"].get<std::string>());
+    complain(absl::StrCat(*path, " is unmounted, but not all is written (",
+                          (*ended)["error"].get<std::string>(), ")"));
     return Exit::failed;
   }
   if (synced && is_last) {

@@ -7,6 +7,8 @@ import subprocess
 import harness
 from harness import PLUMERIA, run
 
+FIRST_LOG = "segments/regions/0000000100000000"
+
 
 def failing(call, path, when="1+"):
     """Options of strace. `when` is counted for each thread."""
@@ -40,7 +42,7 @@ class FailingCalls(harness.Case):
     def test_a_log_whose_holes_cannot_be_found_is_not_filled_with_zeros(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
-        with self.fails_in(mount, "lseek", store / "segments/regions/0000000100000000"):
+        with self.fails_in(mount, "lseek", store / FIRST_LOG):
             for i in range(200):
                 with open(mount / str(i), "wb", buffering=0) as file:
                     file.write(b"x" * 3000)
@@ -57,6 +59,27 @@ class FailingCalls(harness.Case):
         again = self.after_a_crash(mount, store)
         self.assertNotIn("two", run(PLUMERIA, "snapshot", "list", again.path).stdout)
         run(PLUMERIA, "fsck", again.path, "--snapshot", "one")
+
+    def is_told_that_nothing_is_durable(self, mount, store, *command):
+        (mount / "f").write_text("data")
+        with self.fails_in(mount, "fdatasync", store / FIRST_LOG):
+            done = run(PLUMERIA, *command, check=False)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertIn(str(mount.path), done.stderr)
+        self.assertIn("not all is written", done.stderr)
+
+    def test_a_remount_as_read_only_whose_sync_fails(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        self.is_told_that_nothing_is_durable(mount, store, "mount", store, mount.path,
+                                             "-o", "remount,ro")
+
+    def test_umount_of_one_of_two_whose_sync_fails(self):
+        store = self.world.mkfs()
+        mount, other = self.world.mount(store, "m"), self.world.folder / "other"
+        other.mkdir()
+        run("mount", "--bind", mount.path, other)
+        self.is_told_that_nothing_is_durable(mount, store, "umount", mount.path)
 
     def test_a_folder_that_cannot_be_listed_is_not_empty(self):
         store = self.world.mkfs()
