@@ -67,6 +67,15 @@ class Surroundings(harness.Case):
         run(PLUMERIA, "umount", self.point)
         self.assertIn("without CAP_SYS_PTRACE", done.stderr)
 
+    def test_a_limit_on_the_size_of_files_does_not_end_the_daemon(self):
+        mount = self.world.mount(self.world.mkfs(), "limited")
+        fd = self.open(mount / "f", os.O_CREAT | os.O_WRONLY | os.O_SYNC)
+        os.write(fd, b"x" * MIB)
+        resource.prlimit(mount.popen.pid, resource.RLIMIT_FSIZE, (1024 * MIB, 1024 * MIB))
+        with self.assertRaises(OSError):
+            os.pwrite(fd, b"x" * MIB, 2048 * MIB)
+        self.assertTrue(mount.alive())
+
     def test_a_lock_waits_while_no_thread_can_be_made(self):
         resource.setrlimit(resource.RLIMIT_STACK,
                            (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
