@@ -215,7 +215,7 @@ Task<void> KernelCache::settled(fs::InodeNumber inode) {
 void KernelCache::replying(fs::InodeNumber inode, const DataRequest& request, fs::Access access) {
   if (stopped_) return;
   gates_[inode].replying(request);
-  // Nor does that of an asynchronous direct WRITE.
+  // After an asynchronous direct WRITE the kernel drops pages itself, and keeps no write(2) out.
   if (request.kind == DataKind::direct_write && writers_.are_let_in(inode)) gates_[inode].disturb();
   forget_gate_if_idle(inode);
   no_longer_awaited(inode, access);
