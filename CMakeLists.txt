@@ -7,8 +7,8 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo)
 endif()
-# NDEBUG stays undefined: CHECK does not depend on it, and libraries may keep their assertions.
-set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1")
+# CHECK does not depend on NDEBUG. The assertions of libraries are for the builds with sanitizers.
+set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG -fno-plt")
 set(CMAKE_CXX_FLAGS_DEBUG "-O1 -g1")
 
 set(PLUMERIA_SANITIZE "" CACHE STRING "Sanitizers to build with, e.g. address,undefined")

@@ -23,8 +23,8 @@ BlockRef::BlockRef(BlockCache* cache, Block* block) : cache_(cache), block_(bloc
 BlockRef::BlockRef(const BlockRef& other) : cache_(other.cache_), block_(other.block_) {
   if (block_ != nullptr && block_->references_++ == 0) cache_->referenced(block_);
 }
-BlockRef::~BlockRef() {
-  if (block_ != nullptr && --block_->references_ == 0) cache_->unreferenced(block_);
+void BlockRef::release() {
+  if (--block_->references_ == 0) cache_->unreferenced(block_);
 }
 
 BlockCache::BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, clerk::Clerk& clerk,

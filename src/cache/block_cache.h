@@ -125,7 +125,9 @@ class BlockRef {
     std::swap(block_, other.block_);
     return *this;
   }
-  ~BlockRef();
+  ~BlockRef() {
+    if (block_ != nullptr) release();
+  }
   explicit operator bool() const { return block_ != nullptr; }
   const Block* operator->() const { return block_; }
   const Block& operator*() const { return *block_; }
@@ -135,6 +137,7 @@ class BlockRef {
   friend class BlockCache;
   friend class Transaction;
   BlockRef(BlockCache* cache, Block* block);
+  void release();
   BlockCache* cache_ = nullptr;
   Block* block_ = nullptr;
 };

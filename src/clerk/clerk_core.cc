@@ -143,14 +143,19 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
 }
 
 bool ClerkCore::try_pin(TimePoint now, LockName name, Mode mode) {
-  const Entry* entry = find(name);
-  return usable_ && entry != nullptr && entry->waiters.empty() && try_pin_first(now, name, mode);
+  Entry* entry = find(name);
+  return usable_ && entry != nullptr && entry->waiters.empty() &&
+         pin_if_possible(now, *entry, mode);
 }
 
 bool ClerkCore::try_pin_first(TimePoint now, LockName name, Mode mode) {
   Entry* entry = find(name);
-  if (lost_ || entry == nullptr || !can_pin(*entry, mode)) return false;
-  pin(now, *entry, mode);
+  return entry != nullptr && pin_if_possible(now, *entry, mode);
+}
+
+bool ClerkCore::pin_if_possible(TimePoint now, Entry& entry, Mode mode) {
+  if (lost_ || !can_pin(entry, mode)) return false;
+  pin(now, entry, mode);
   return true;
 }
 
@@ -337,22 +342,24 @@ bool ClerkCore::needs_advance(const Entry& entry) {
   return entry.stage != Entry::Stage::none || !entry.waiters.empty();
 }
 
-bool ClerkCore::unpin_matters(LockName name) const {
-  const Entry* entry = awake(name);
-  return entry != nullptr && needs_advance(*entry) && !lost_;
+void ClerkCore::Entry::unpin(Mode mode) {
+  auto& pins = mode == Mode::exclusive ? exclusive_pins : shared_pins;
+  CHECK(pins > 0);
+  --pins;
+}
+
+bool ClerkCore::unpin_quietly(LockName name, Mode mode) {
+  Entry* entry = find(name);
+  CHECK(entry != nullptr);
+  if (needs_advance(*entry) && !lost_) return false;
+  entry->unpin(mode);
+  return true;
 }
 
 void ClerkCore::unpin(TimePoint now, LockName name, Mode mode, Effects& out) {
+  if (unpin_quietly(name, mode)) return;
   Entry* entry = find(name);
-  CHECK(entry != nullptr);
-  if (mode == Mode::exclusive) {
-    CHECK(entry->exclusive_pins > 0);
-    --entry->exclusive_pins;
-  } else {
-    CHECK(entry->shared_pins > 0);
-    --entry->shared_pins;
-  }
-  if (!needs_advance(*entry) || lost_) return;
+  entry->unpin(mode);
   entry->last_used = now;
   if (entry->stage == Entry::Stage::lingering && entry->idle() &&
       (entry->comes_back == comes_back_never || now >= entry->linger_until)) {

@@ -104,8 +104,8 @@ class ClerkCore {
   // The only exclusive pin of this lock becomes a shared one.
   void weaken(TimePoint now, LockName name, Effects& out);
   void unpin(TimePoint now, LockName name, Mode mode, Effects& out);
-  // Whether unpin() will look at the time and may have effects: spares the clock otherwise.
-  bool unpin_matters(LockName name) const;
+  // The same if that needs no time and has no effects, as nearly always; else false.
+  bool unpin_quietly(LockName name, Mode mode);
   void give_back(TimePoint now, LockName name, Effects& out);
 
   // Messages of this clerk's server and epoch.
@@ -183,6 +183,7 @@ class ClerkCore {
     Entry* newer = nullptr;
 
     bool idle() const { return shared_pins == 0 && exclusive_pins == 0 && waiters.empty(); }
+    void unpin(Mode mode);
   };
 
   // What there is to know of a lock that is held, while nobody uses it or asks for it.
@@ -220,6 +221,7 @@ class ClerkCore {
   void unlink(Entry& entry);
   void set_held(Entry& entry, Mode mode);
   bool can_pin(const Entry& entry, Mode mode) const;
+  bool pin_if_possible(TimePoint now, Entry& entry, Mode mode);
   void pin(TimePoint now, Entry& entry, Mode mode);
   void serve_waiters(TimePoint now, Entry& entry, Effects& out);
   void advance(TimePoint now, Entry& entry, Effects& out);

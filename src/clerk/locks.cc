@@ -95,9 +95,9 @@ void Locks::weaken(LockName name) {
 }
 
 void Locks::unpin(LockName name, Mode mode) {
-  const bool slow = core_.unpin_matters(name);
-  core_.unpin(slow ? now() : TimePoint{}, name, mode, effects_);
-  if (slow) process();
+  if (core_.unpin_quietly(name, mode)) return;
+  core_.unpin(now(), name, mode, effects_);
+  process();
 }
 
 Task<std::size_t> Locks::prefetch(std::vector<LockName> names, Mode mode, bool is_try) {

@@ -21,12 +21,18 @@ std::uint64_t difference(ByteView a, ByteView b, std::size_t at) {
   return load<std::uint64_t>(a.data() + at) ^ load<std::uint64_t>(b.data() + at);
 }
 
-// Most of a block is unchanged, or zeros: it is passed over by memcmp, which uses wide registers.
-constexpr std::size_t stride = 32 * word;
+// Most of a block is unchanged, or zeros: it is passed over by memcmp, which uses wide registers,
+// in strides of which each is half of the one before.
+constexpr std::size_t stride_max = block_size / 2, stride_min = 8 * word;
 
 // The first word from `at` on that differs, or `end`. All are multiples of a word.
 std::size_t next_difference(ByteView a, ByteView b, std::size_t at, std::size_t end) {
-  while (at + stride <= end && std::memcmp(&a[at], &b[at], stride) == 0) at += stride;
+  const std::size_t near = std::min(end, at + stride_min);
+  while (at < near && difference(a, b, at) == 0) at += word;
+  if (at < near) return at;
+  for (std::size_t stride = stride_max; stride >= stride_min; stride /= 2) {
+    if (at + stride <= end && std::memcmp(&a[at], &b[at], stride) == 0) at += stride;
+  }
   while (at < end && difference(a, b, at) == 0) at += word;
   return at;
 }
@@ -56,9 +62,11 @@ void put_differences(Bytes& to, ByteView before, ByteView after, std::size_t at,
 }
 
 std::size_t without_zero_tail(ByteView block) {
-  static constexpr std::byte zeros[stride] = {};
+  static constexpr std::byte zeros[stride_max] = {};
   std::size_t size = block.size();
-  while (size >= stride && std::memcmp(&block[size - stride], zeros, stride) == 0) size -= stride;
+  for (std::size_t stride = stride_max; stride >= stride_min; stride /= 2) {
+    if (size >= stride && std::memcmp(&block[size - stride], zeros, stride) == 0) size -= stride;
+  }
   while (size >= word && load<std::uint64_t>(block.data() + size - word) == 0) size -= word;
   while (size > 0 && block[size - 1] == std::byte{0}) --size;
   return size;
