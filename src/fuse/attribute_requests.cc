@@ -72,6 +72,7 @@ Task<void> DataRequests::let_writers_in(Request request) {
   const fs::InodeNumber inode = request.inode;
   const DataRequest data = for_attributes(request, true);
   KernelSizes& sizes = cache_.sizes();
+  bool is_due = false;
   for (std::uint32_t cuts = 0;;) {
     const fs::Access access = co_await admitted(inode, data);
     auto now = co_await attributes(inode, access, lock::Mode::exclusive);
@@ -87,10 +88,12 @@ Task<void> DataRequests::let_writers_in(Request request) {
     if (now) co_await sizes.catch_up(inode, now->value.size);
     cache_.replying(inode, data, access);
     if (now && sizes.cutting(inode)) {
+      if (!std::exchange(is_due, true)) cache_.writers().is_due(inode);
       now->pins.clear();
       co_await sizes.wait_while_cutting(inode);
       continue;
     }
+    if (is_due) cache_.writers().is_due_no_longer(inode);
     cache_.let_writers_in(inode);  // After an error too: then the WRITE is told of it.
     co_return;
   }

@@ -117,7 +117,8 @@ Task<void> KernelCache::wait_for_readers(fs::InodeNumber inode) {
 }
 
 Task<void> KernelCache::shut_writers_out(fs::InodeNumber inode) {
-  if (!writers_.are_let_in(inode) || planted(Fault::fuse_write_range_not_invalidated)) co_return;
+  if (!writers_.are_let_in(inode) && !writers_.any_due(inode)) co_return;
+  if (planted(Fault::fuse_write_range_not_invalidated)) co_return;
   PageGate& pages = gates_[inode];  // It stays where it is, because drop() goes on.
   answer_under_revoke(inode, pages.pass_all());
   co_await writers_.shut_out(inode, lookups_.generation(inode), pages);

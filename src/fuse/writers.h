@@ -41,6 +41,11 @@ class Writers {
   // From now on a write(2) may begin unannounced. Requires: the lock is held exclusively.
   void let_in(fs::InodeNumber inode);
   bool are_let_in(fs::InodeNumber inode) const;
+  // Around the wait of a writer who has had the lock, and is not let in before pages are cut off.
+  // The lock waits for him, too: else he could lose it each time, to find another size in the next.
+  void is_due(fs::InodeNumber inode) { due_.insert(inode); }
+  void is_due_no_longer(fs::InodeNumber inode) { due_.erase(due_.find(inode)); }
+  bool any_due(fs::InodeNumber inode) const { return due_.contains(inode); }
   // Sets the barrier, and waits until it is passed, as long as `gate` lets all requests
   // pass. It is left to be passed later if it stands behind a request that is parked, or
   // behind somebody who takes long: he may wait for whoever wants this lock.
@@ -77,7 +82,7 @@ class Writers {
   const Device& device_;
   absl::flat_hash_map<fs::InodeNumber, File> files_;
   std::map<fs::InodeNumber, std::shared_ptr<Barrier>> barriers_;
-  std::multiset<fs::InodeNumber> parked_;
+  std::multiset<fs::InodeNumber> parked_, due_;
   Event changed_;
   Notifier notifier_;  // Last, so that its threads end first.
 };
