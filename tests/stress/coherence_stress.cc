@@ -1,10 +1,13 @@
 // plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] [--only NAME,...] [--first]
+//                           [--disk DIR]
 //
 // Looks for stale bytes, lost appends and stalls on two mounts of one file system. Any file system
 // will do: it knows nothing of Plumeria. Its processes talk through shared memory, outside of the
 // file system: whatever one of them was told is done must be seen by all that begin to look later.
 //
 // --first: end at the first violation or stall, without waiting for anybody.
+// --disk: a folder on the disk below the file system. While that stands still, nothing is a stall
+// that ends within five seconds (watch.h).
 //
 // Exit code: 0 nothing found; 1 a violation, that is, a wrong answer (printed); 2 wrong use; 3 a
 // stall of more than a second, or processes that cannot be ended (the caller must abort the FUSE
@@ -37,21 +40,21 @@ void add_folder() {
 
 int main(int argc, char** argv) {
   using namespace plumeria::stress;
-  unsigned seconds = 30;
-  std::uint64_t seed = 1;
+  Options options;
   std::string only = "pages,model,append,sizes,truncate,mixed,halves,names,locks";
   int folder_count = 0;
-  bool end_at_first = false;
   for (int i = 1; i < argc; ++i) {
     const std::string argument = argv[i];
     if (argument == "--seconds" && i + 1 < argc) {
-      seconds = static_cast<unsigned>(std::atoi(argv[++i]));
+      options.seconds = static_cast<unsigned>(std::atoi(argv[++i]));
     } else if (argument == "--seed" && i + 1 < argc) {
-      seed = std::strtoull(argv[++i], nullptr, 10);
+      options.seed = std::strtoull(argv[++i], nullptr, 10);
     } else if (argument == "--only" && i + 1 < argc) {
       only = argv[++i];
     } else if (argument == "--first") {
-      end_at_first = true;
+      options.end_at_first = true;
+    } else if (argument == "--disk" && i + 1 < argc) {
+      options.disk = argv[++i];
     } else if (folder_count < 2 && argument[0] != '-') {
       folders[folder_count++] = argument;
     } else {
@@ -61,12 +64,13 @@ int main(int argc, char** argv) {
   if (folder_count != 2) {
     std::fprintf(stderr,
                  "usage: plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] "
-                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks] [--first]\n");
+                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks] [--first] "
+                 "[--disk DIR]\n");
     return 2;
   }
   shared = share<Shared>();
   heartbeat = &shared->heartbeats[workers_max - 1];
-  seed_random(seed + 1);
+  seed_random(options.seed + 1);
   std::vector<void (*)()> parts{add_folder};
   const std::pair<const char*, void (*)()> all[] = {
       {"pages", add_pages}, {"model", add_model},       {"append", add_append},
@@ -87,5 +91,5 @@ int main(int argc, char** argv) {
   const auto prepare = [&parts] {
     for (void (*part)() : parts) part();
   };
-  return watch(prepare, seconds, seed, end_at_first);
+  return watch(prepare, options);
 }

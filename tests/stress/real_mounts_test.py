@@ -40,9 +40,11 @@ def run_stress(world, a, b, seconds, *options):
     seed = harness.seeds()[0]
     print(f"PLUMERIA_SEED={seed}", flush=True)
     output = world.folder / "stress.log"
+    os.sync()  # What others have left unwritten would get in the way of the store's syncs.
     with open(output, "wb") as log:
         stress = subprocess.Popen(
-            [STRESS, a.path, b.path, "--seconds", str(seconds), "--seed", str(seed), *options],
+            [STRESS, a.path, b.path, "--seconds", str(seconds), "--seed", str(seed),
+             "--disk", world.folder, *options],
             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
     try:
         code = stress.wait(seconds + 60)

@@ -14,6 +14,7 @@
 #include <cstdio>
 #include <cstring>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "tests/stress/work.h"
@@ -76,6 +77,26 @@ void watch_processor(int processor) {
     usleep(nap_ms * 1000);
     const std::uint64_t took = now_ms() - before;
     if (took > nap_ms + usual_ms) shared->away_ms[processor] += took - nap_ms;
+  }
+}
+
+// Notices when the disk takes far longer than usual for a page: no lock can change hands then.
+void watch_disk(const std::string& folder) {
+  constexpr std::uint64_t nap_ms = 5, pause_ms = 20, usual_ms = 50;
+  const int fd = open(folder.c_str(), O_TMPFILE | O_WRONLY | O_DSYNC, 0600);
+  must(fd >= 0, "a file on the disk that is to be watched");
+  if (!go_first()) _exit(0);
+  static std::atomic<std::uint64_t> since;  // 0: no write is under way
+  std::thread([fd] {
+    for (static const char bytes[page] = {};; usleep(pause_ms * 1000)) {
+      since = now_ms();
+      must(pwrite(fd, bytes, page, 0) == page, "a write to the disk that is watched");
+      since = 0;
+    }
+  }).detach();
+  for (;; usleep(nap_ms * 1000)) {
+    const std::uint64_t began = since;
+    if (began != 0 && now_ms() - began > usual_ms) shared->disk_away_ms += nap_ms;
   }
 }
 
@@ -157,30 +178,31 @@ bool end_all(std::vector<Running>& running) {
 }
 
 struct Children {
-  std::vector<Running> workers, watchers;
+  std::vector<Running> workers;
+  std::vector<pid_t> watchers;
 };
 
-Children start_all(std::uint64_t seed) {
-  const pid_t parent = getpid();
+pid_t start(const std::function<void()>& work) {
+  const pid_t parent = getpid(), pid = fork();
+  if (pid != 0) return pid;
+  end_with(parent);
+  work();
+  _exit(0);
+}
+
+Children start_all(const Options& options) {
   Children children;
   shared->processors = std::min(static_cast<int>(sysconf(_SC_NPROCESSORS_ONLN)), processors_max);
   for (int i = 0; i < shared->processors; ++i) {
-    const pid_t pid = fork();
-    if (pid == 0) {
-      end_with(parent);
-      watch_processor(i);
-    }
-    children.watchers.push_back({pid, "watcher"});
+    children.watchers.push_back(start([i] { watch_processor(i); }));
   }
+  if (!options.disk.empty()) children.watchers.push_back(start([&] { watch_disk(options.disk); }));
   for (std::size_t i = 0; i < workers.size(); ++i) {
-    const pid_t pid = fork();
-    if (pid == 0) {
-      end_with(parent);
+    const pid_t pid = start([&] {
       heartbeat = &shared->heartbeats[i];
-      seed_random((seed + i + 1) * 0x9e3779b97f4a7c15ull);
+      seed_random((options.seed + i + 1) * 0x9e3779b97f4a7c15ull);
       workers[i].body();
-      _exit(0);
-    }
+    });
     children.workers.push_back({pid, workers[i].name});
   }
   return children;
@@ -205,9 +227,10 @@ bool sum_up() {
   for (const auto& one : shared->away_ms) away = std::max(away, one.load());
   std::printf(
       "calls %lu, checks %lu, violations %d, failures %d, longest call %lu ms (%s), by the clock "
-      "%lu ms (%s), machine away %lu ms\n",
+      "%lu ms (%s), machine away %lu ms, its disk %lu ms\n",
       calls, shared->checks.load(), shared->violations.load(), shared->failures.load(),
-      longest.own_ms, longest_own, longest.whole_ms, longest_whole, away);
+      longest.own_ms, longest_own, longest.whole_ms, longest_whole, away,
+      shared->disk_away_ms.load());
   return is_stall(longest);
 }
 
@@ -217,15 +240,15 @@ int result_of(bool stalled) {
   return shared->failures > 0 ? 5 : 0;
 }
 
-int run(unsigned seconds, std::uint64_t seed, bool end_at_first) {
-  Children children = start_all(seed);
-  const std::uint64_t began = now_ms(), end = began + seconds * 1000ull;
+int run(const Options& options) {
+  Children children = start_all(options);
+  const std::uint64_t began = now_ms(), end = began + options.seconds * 1000ull;
   bool stalled = false;
   while (now_ms() < end && result_of(stalled) == 0) {
     usleep(50000);
     stalled = find_stall(children.workers);
   }
-  if (end_at_first && result_of(stalled) != 0) {
+  if (options.end_at_first && result_of(stalled) != 0) {
     std::printf("seen after %.1f s\n", static_cast<double>(now_ms() - began) / 1000);
     std::fflush(stdout);
     _exit(result_of(stalled));
@@ -237,9 +260,9 @@ int run(unsigned seconds, std::uint64_t seed, bool end_at_first) {
   if (ended && result_of(stalled) == 0) {
     for (const auto& check : final_checks) check();
   }
-  for (const Running& watcher : children.watchers) {
-    kill(watcher.pid, SIGKILL);
-    waitpid(watcher.pid, nullptr, 0);
+  for (const pid_t watcher : children.watchers) {
+    kill(watcher, SIGKILL);
+    waitpid(watcher, nullptr, 0);
   }
   const bool took_too_long = sum_up();
   if (stalled || took_too_long || !ended) std::printf("%s\n", ended ? "STALLED" : "STUCK");
@@ -248,12 +271,11 @@ int run(unsigned seconds, std::uint64_t seed, bool end_at_first) {
 
 }  // namespace
 
-int watch(const std::function<void()>& prepare, unsigned seconds, std::uint64_t seed,
-          bool end_at_first) {
+int watch(const std::function<void()>& prepare, const Options& options) {
   return watched([&] {
     prepare();
     shared->prepared = true;
-    return run(seconds, seed, end_at_first);
+    return run(options);
   });
 }
 

@@ -111,6 +111,7 @@ CallTime time_in_call(const Heartbeat& beat, std::uint64_t since, int schedstat)
   for (int i = 0; i < shared->processors; ++i) {
     away = std::max(away, shared->away_ms[i] - beat.away_before[i]);
   }
+  away = std::max(away, shared->disk_away_ms - beat.disk_away_before);
   time.own_ms = time.whole_ms > away ? time.whole_ms - away : 0;
   return time;
 }
@@ -120,6 +121,7 @@ Call::Call(const char* what) {
   for (int i = 0; i < shared->processors; ++i) {
     heartbeat->away_before[i] = shared->away_ms[i].load();
   }
+  heartbeat->disk_away_before = shared->disk_away_ms.load();
   heartbeat->ready_before = ready_ms(own_schedstat());
   heartbeat->since = now_ms();
 }

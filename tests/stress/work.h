@@ -28,7 +28,8 @@ struct Heartbeat {
   std::atomic<std::uint64_t> since;  // when the running call began; 0: none runs
   std::atomic<const char*> what;
   std::atomic<std::uint64_t> away_before[processors_max];  // see Shared::away_ms
-  std::atomic<std::uint64_t> ready_before;                 // see ready_ms()
+  std::atomic<std::uint64_t> disk_away_before;
+  std::atomic<std::uint64_t> ready_before;  // see ready_ms()
   std::atomic<std::uint64_t> calls;
   std::atomic<std::uint64_t> longest_ms, longest_whole_ms;
   std::atomic<const char*> longest, longest_whole;
@@ -44,6 +45,8 @@ struct Shared {
   std::atomic<int> processors;
   // Of each processor: time in which it did not even run who goes before everybody else.
   std::atomic<std::uint64_t> away_ms[processors_max];
+  // Time in which the disk below the file system kept somebody else waiting, too.
+  std::atomic<std::uint64_t> disk_away_ms;
   Heartbeat heartbeats[workers_max];
 };
 
