@@ -40,7 +40,7 @@ add_program_test(NAME sim.seeds
   VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
-  VARIANTS asan LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+  VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200

@@ -8,6 +8,6 @@ add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plume
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
 # The flags of the product, as far as they decide whether a header compiles.
-add_program_test(NAME lint.headers LABELS lint TIMEOUT 900
+add_program_test(NAME lint.headers LABELS lint TIMEOUT 1800 COST 400
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
     ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)

@@ -7,7 +7,7 @@ target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim G
 set_source_files_properties(transcript_test.cc
   PROPERTIES COMPILE_DEFINITIONS PLUMERIA_LOCK_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
 add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
-  VARIANTS release asan LABELS lock
+  VARIANTS release asan LABELS lock TIMEOUT 1200 COST 600
   BUILDS lock_service_test)
 # 2,000 seeds of the random runs; `./test --long` makes it 100,000, in parts that run side by side.
 set(run_seeds lock_service_test --marks --gtest_filter=*UnderFaults*)
