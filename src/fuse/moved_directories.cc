@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/number.h"
+#include "fuse/thread_state.h"
 
 namespace plumeria::fuse {
 
@@ -46,21 +47,30 @@ void MovedDirectories::found(const Request& request, const Parent& parent, const
 }
 
 Task<void> MovedDirectories::settle(Request request, std::string name) {
-  const auto node = tries_.extract(request.thread);
+  auto node = tries_.extract(request.thread);
   const Try& last = node.mapped();
   // This is the second try already, and we would wait for each other.
   if (request.inode == last.parent.inode && name == last.name) co_return;
-  const std::shared_ptr<Watch> watch = move(last);
+  const Move under_way = move(last);
   const TimePoint end = executor_.now() + move_patience;
-  const TimerId timer = executor_.at(end, [watch] { watch->changed.notify_all(); });
-  while (!watch->done && executor_.now() < end) co_await watch->changed.next();
-  executor_.cancel(timer);
+  while (!under_way.watch->done && executor_.now() < end) {
+    co_await Watch::wait(&executor_, under_way.watch);
+    if (under_way.watch->done || !Notifier::sleeps_without_progress(*under_way.job)) continue;
+    // The first try got through, and goes on with the locks that our thread needs.
+    if (changes_names(request.thread)) co_return;
+    // To find the parent by its number the kernel lists what is above it, and waits for this name.
+    const std::uint32_t ours = Notifier::thread(*under_way.job);
+    if (!name.empty() && look_at_lister(ours) == Lister::waits_for_lookup) {
+      tries_.insert(std::move(node));
+      co_return;
+    }
+  }
 }
 
-std::shared_ptr<Watch> MovedDirectories::move(const Try& last) {
+MovedDirectories::Move MovedDirectories::move(const Try& last) {
   const auto [entry, is_new] = moves_.try_emplace(last.directory, executor_);
   const std::shared_ptr<Watch> watch = entry->second.watch;
-  if (!is_new) return watch;
+  if (!is_new) return entry->second;
   const auto there = std::make_shared<std::optional<std::uint64_t>>();  // the job's, until it ends
   const auto work = [this, last, there, end = executor_.now() + move_patience] {
     int error = ESTALE;
@@ -74,7 +84,7 @@ std::shared_ptr<Watch> MovedDirectories::move(const Try& last) {
     watch->done = true;
     watch->changed.notify_all();
   });
-  return watch;
+  return entry->second;
 }
 
 void MovedDirectories::stop() {

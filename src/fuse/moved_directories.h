@@ -44,6 +44,8 @@ class MovedDirectories {
 
   // Whether the thread was told of a moved directory by the last reply to it that named one. Its
   // next request for names or attributes then waits first; `name`: that which it looks up, if any.
+  // If it is still concerned afterwards, it must be made to ask again: by attributes that are not
+  // to be cached.
   bool concerns(std::uint32_t thread) const { return !tries_.empty() && tries_.contains(thread); }
   Task<void> settle(Request request, std::string name);
 
@@ -62,7 +64,7 @@ class MovedDirectories {
   };
 
   bool is_ours(std::uint32_t thread) const;
-  std::shared_ptr<Watch> move(const Try& last);
+  Move move(const Try& last);
 
   os::RealExecutor& executor_;
   const Device& device_;

@@ -92,6 +92,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   validity.name = may_cache;
   validity.attributes =
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
+  if (moved.concerns(request.thread)) validity.attributes = false;
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
     auto pin = co_await operations_.keep(found->attributes->inode);

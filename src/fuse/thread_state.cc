@@ -128,6 +128,14 @@ std::optional<bool> keeps_writers_out(std::uint32_t thread) {
   return std::ranges::any_of(calls, [where](const char* call) { return is_in(where, call); });
 }
 
+bool changes_names(std::uint32_t thread) {
+  ProcFile stack(thread, "stack");
+  const std::string_view where = stack.read();
+  const auto calls = {"lookup_one_qstr_excl", "__lookup_hash", "vfs_rename", "vfs_rmdir",
+                      "vfs_unlink",           "vfs_mk",        "vfs_link",   "vfs_symlink"};
+  return std::ranges::any_of(calls, [where](const char* call) { return is_in(where, call); });
+}
+
 // From /proc/THREAD/status, which never waits.
 static char state_of(std::uint32_t thread) {
   constexpr std::string_view head = "\nState:\t";

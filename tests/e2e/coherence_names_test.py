@@ -51,6 +51,21 @@ def replace_again_and_again(path, seconds):
     return number
 
 
+def move_to_and_fro(one, other, seconds):
+    """A directory, from wherever it is. How long the slowest call took."""
+    end, longest = time.monotonic() + seconds, 0
+    while (began := time.monotonic()) < end:
+        try:
+            os.rename(one, other)
+        except OSError as error:
+            # ESTALE: away and back between the kernel's two tries (docs/kernel.md).
+            if error.errno not in (errno.ENOENT, errno.ESTALE):
+                raise
+        longest = max(longest, time.monotonic() - began)
+        one, other = other, one
+    return longest
+
+
 def use_again_and_again(path, flags, seconds):
     """The file is always there, whole, and never an older one than before. How often."""
     end, times, seen = time.monotonic() + seconds, 0, 0
@@ -303,6 +318,16 @@ class Names(harness.SharedCase):
                 self.assertEqual(os.stat(self.b / new / "d").st_ino, inode)
         for maker in makers:
             maker.result()
+
+    def test_both_move_one_directory_to_and_fro(self):
+        """Nobody waits out the two seconds for which a moved directory is waited for."""
+        for name in ("top", "top/x", "top/y", "top/x/d"):
+            os.mkdir(self.a / name)
+        movers = [self.hands(), self.hands()]
+        for mover, mount in zip(movers, (self.a, self.b)):
+            mover.begin(move_to_and_fro, mount / "top/x/d", mount / "top/y/d", ROUNDS / 4)
+        for mover in movers:
+            self.assertLess(mover.result(), 2)
 
     def test_a_directory_in_use_is_removed(self):
         for i, one, other in self.both_ways(2):
