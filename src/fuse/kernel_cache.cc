@@ -51,7 +51,7 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {
   const PageGate* pages = gate(inode);
-  return pages != nullptr && pages->dropping() && !writers_.are_let_in(inode);
+  return pages != nullptr && pages->dropping() && !pages->passing() && !writers_.are_let_in(inode);
 }
 
 void KernelCache::disturb(fs::InodeNumber inode) {
