@@ -184,6 +184,10 @@ struct Children {
 
 pid_t start(const std::function<void()>& work) {
   const pid_t parent = getpid(), pid = fork();
+  if (pid < 0) {
+    std::perror("cannot start a process");
+    _exit(5);
+  }
   if (pid != 0) return pid;
   end_with(parent);
   work();
