@@ -58,9 +58,8 @@ Task<void> MovedDirectories::settle(Request request, std::string name) {
     if (under_way.watch->done || !Notifier::sleeps_without_progress(*under_way.job)) continue;
     // The first try got through, and goes on with the locks that our thread needs.
     if (changes_names(request.thread)) co_return;
-    // To find the parent by its number the kernel lists what is above it, and waits for this name.
-    const std::uint32_t ours = Notifier::thread(*under_way.job);
-    if (!name.empty() && look_at_lister(ours) == Lister::waits_for_lookup) {
+    // To find the parent by its number the kernel looks its name up, which may be this one.
+    if (!name.empty() && waits_for_lookup(Notifier::thread(*under_way.job))) {
       tries_.insert(std::move(node));
       co_return;
     }

@@ -131,9 +131,14 @@ std::optional<bool> keeps_writers_out(std::uint32_t thread) {
 bool changes_names(std::uint32_t thread) {
   ProcFile stack(thread, "stack");
   const std::string_view where = stack.read();
-  const auto calls = {"lookup_one_qstr_excl", "__lookup_hash", "vfs_rename", "vfs_rmdir",
-                      "vfs_unlink",           "vfs_mk",        "vfs_link",   "vfs_symlink"};
+  const auto calls = {
+      "lookup_one_qstr_excl", "__lookup_hash", "fuse_atomic_open", "vfs_rename", "vfs_rmdir",
+      "vfs_unlink",           "vfs_mk",        "vfs_link",         "vfs_symlink"};
   return std::ranges::any_of(calls, [where](const char* call) { return is_in(where, call); });
+}
+
+bool waits_for_lookup(std::uint32_t thread) {
+  return is_in(ProcFile(thread, "stack").read(), "d_alloc_parallel");
 }
 
 // From /proc/THREAD/status, which never waits.

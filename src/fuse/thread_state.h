@@ -67,6 +67,8 @@ std::optional<bool> keeps_writers_out(std::uint32_t thread);
 // Whether a thread that has sent a request has locked a directory in order to change its names; no,
 // if that cannot be seen or it is not asleep yet.
 bool changes_names(std::uint32_t thread);
+// Whether a thread of ours waits for somebody else's LOOKUP.
+bool waits_for_lookup(std::uint32_t thread);
 
 // Whether a thread that was waiting for a reply has taken it, which it does as soon as it runs
 // again and before it does anything else.

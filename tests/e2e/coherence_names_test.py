@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Names and attributes on two mounts: one acts and returns, only then the other looks. What it
 sees is what is, whatever it had seen before."""
+import collections
 import ctypes
 import errno
 import os
@@ -52,18 +53,18 @@ def replace_again_and_again(path, seconds):
 
 
 def move_to_and_fro(one, other, seconds):
-    """A directory, from wherever it is. How long the slowest call took."""
-    end, longest = time.monotonic() + seconds, 0
+    """A directory, from wherever it is. How long the slowest call took, and how many ended with
+    which errno."""
+    end, longest, results = time.monotonic() + seconds, 0, collections.Counter()
     while (began := time.monotonic()) < end:
         try:
             os.rename(one, other)
+            results[0] += 1
         except OSError as error:
-            # ESTALE: away and back between the kernel's two tries (docs/kernel.md).
-            if error.errno not in (errno.ENOENT, errno.ESTALE):
-                raise
+            results[error.errno] += 1
         longest = max(longest, time.monotonic() - began)
         one, other = other, one
-    return longest
+    return longest, results
 
 
 def use_again_and_again(path, flags, seconds):
@@ -327,7 +328,11 @@ class Names(harness.SharedCase):
         for mover, mount in zip(movers, (self.a, self.b)):
             mover.begin(move_to_and_fro, mount / "top/x/d", mount / "top/y/d", ROUNDS / 4)
         for mover in movers:
-            self.assertLess(mover.result(), 2)
+            longest, results = mover.result()
+            self.assertLess(longest, 2)
+            self.assertLessEqual(set(results), {0, errno.ENOENT, errno.ESTALE})
+            # Away and back between the kernel's two tries (docs/kernel.md).
+            self.assertLess(10 * results[errno.ESTALE], results[0])
 
     def test_a_directory_in_use_is_removed(self):
         for i, one, other in self.both_ways(2):
