@@ -1,0 +1,247 @@
+// How the calls of a RemoteDisk reach its server exactly once: sessions, repeats, and what a
+// restarted server gets again (docs/protocol.md, "Disk sessions").
+#include "base/check.h"
+#include "base/log.h"
+#include "base/number.h"
+#include "base/rare.h"
+#include "disk/remote_disk_state.h"
+
+namespace plumeria::disk {
+
+using net::Channel;
+using wire::Operation;
+
+bool RemoteDisk::State::is_kept(const Request& request) {
+  return (request.operation == Operation::write && request.durability == Durability::retain) ||
+         request.operation == Operation::discard || request.operation == Operation::preallocate;
+}
+
+// ---- sessions
+
+void RemoteDisk::State::connection(bool connected) {
+  if (connected) return ask_for_session();
+  phase = Phase::disconnected;
+}
+
+void RemoteDisk::State::ask_for_session() {
+  phase = Phase::opening;
+  nonce = world.random.next();
+  asked = world.clock.now();
+  ask_patience = options.resend_min;
+  wire::Open open;
+  open.nonce = nonce;
+  open.wanted = session;
+  transport.send(server, Channel::disk, encode(open));
+  arm_timer();
+}
+
+void RemoteDisk::State::opened(const wire::Opened& message) {
+  if (phase != Phase::opening || message.nonce != nonce) return;
+  if (message.session == session) return continue_session();
+  if (session.incarnation != 0 && message.session.incarnation != session.incarnation) {
+    ++counters.restarts;
+    log_info(absl::StrCat("disk server ", address, " was restarted; sending again ",
+                          retained.size(), " changes that no flush had covered"));
+  }
+  ++counters.sessions;
+  session = message.session;
+  last_number = 0;
+  under_way.clear();
+  start_replay();
+}
+
+// The server still knows us: it has executed what it got, and remembers the answers.
+void RemoteDisk::State::continue_session() {
+  phase = replays.empty() && replays_to_send.empty() ? Phase::ready : Phase::replaying;
+  for (auto& [number, call] : under_way) transmit(*call);
+  if (phase == Phase::replaying) return pump_replay();
+  become_ready();
+}
+
+void RemoteDisk::State::start_replay() {
+  phase = Phase::replaying;
+  replays.clear();
+  replay_bytes = 0;
+  const std::vector<std::uint64_t> orders = retained.unknown_to(session.incarnation);
+  replays_to_send.assign(orders.begin(), orders.end());
+  pump_replay();
+}
+
+// Those that overlap go one after the other.
+bool RemoteDisk::State::may_replay(const Retained::Change& change) const {
+  if (replays.empty()) return true;
+  if (replay_bytes + change.payload.size() > options.window) return false;
+  return std::none_of(replays.begin(), replays.end(), [&](const auto& entry) {
+    const Call& other = entry.second;
+    return overlap(change.request, change.payload.size(), other.request, other.payload.size());
+  });
+}
+
+void RemoteDisk::State::pump_replay() {
+  constexpr std::size_t replays_max = 256;  // under way
+  while (!replays_to_send.empty() && replays.size() < replays_max) {
+    const std::uint64_t order = replays_to_send.front();
+    const Retained::Change* change = retained.find(order);
+    if (change != nullptr && !may_replay(*change)) break;
+    replays_to_send.pop_front();
+    if (change == nullptr) continue;  // forgotten meanwhile
+    Call replay;
+    replay.order = order;
+    replay.request = change->request;
+    replay.payload = change->payload;
+    replay.began = world.clock.now();
+    replay_bytes += replay.payload.size();
+    rarely<"remote disk: a change is sent again to a new incarnation">();
+    ++counters.replayed;
+    send_first_time(replays.emplace(order, std::move(replay)).first->second);
+  }
+  if (replays.empty() && replays_to_send.empty()) become_ready();
+}
+
+void RemoteDisk::State::replay_answered(const Call& call, const Reply& reply) {
+  replay_bytes -= call.payload.size();
+  if (retained.find(call.order) == nullptr) return;  // forgotten meanwhile
+  if (!reply.error) {
+    retained.acknowledged(call.order, call.request, call.payload, session.incarnation);
+    return;
+  }
+  rarely<"remote disk: an acknowledged change is refused">();
+  retained.erase(call.order);
+  log_error(absl::StrCat("disk server ", address, " lost an acknowledged change at ",
+                         to_string(call.request.address),
+                         " and refuses to take it again: ", reply.error->message()));
+  losses.emplace(call.request.lease, *reply.error);
+}
+
+void RemoteDisk::State::become_ready() {
+  phase = Phase::ready;
+  for (auto& [order, call] : calls) {
+    if (call.request.session != session) send_first_time(call);
+  }
+  ready_again.notify_all();
+}
+
+// ---- messages
+
+void RemoteDisk::State::receive(ByteView message) {
+  const auto type = wire::type_of(message);
+  if (type == wire::MessageType::reply) {
+    ByteView payload;
+    auto reply = wire::decode_reply(message, &payload);
+    if (reply) return answered(*std::move(reply), payload);
+  } else if (type == wire::MessageType::opened) {
+    const auto decoded = wire::decode_opened(message);
+    if (decoded) return opened(*decoded);
+  } else if (type == wire::MessageType::no_session) {
+    const auto decoded = wire::decode_no_session(message);
+    const bool is_ours = decoded && decoded->session == session;
+    if (is_ours && (phase == Phase::ready || phase == Phase::replaying)) {
+      rarely<"remote disk: the server does not know the session">();
+      ask_for_session();
+    }
+    if (decoded) return;
+  }
+  transport.disconnect(server, "disk: cannot read the server's answer");
+}
+
+void RemoteDisk::State::answered(Reply reply, ByteView payload) {
+  if (reply.session != session) return;  // Of a session before.
+  const auto found = under_way.find(reply.number);
+  if (found == under_way.end()) return;  // It came twice.
+  const std::uint64_t order = found->second->order;
+  const bool is_replay = !found->second->promise.has_value();
+  under_way.erase(found);
+  if (is_replay) {
+    const auto replay = replays.extract(order);
+    replay_answered(replay.mapped(), reply);
+    if (phase == Phase::replaying) pump_replay();
+    return;
+  }
+  auto node = calls.extract(order);
+  Call& call = node.mapped();
+  if (!reply.error && is_kept(call.request)) {
+    retained.acknowledged(order, std::move(call.request), std::move(call.payload),
+                          session.incarnation);
+  } else if (!reply.error && call.request.operation == Operation::flush) {
+    const auto segments = wire::decode_segments(call.payload.view());
+    retained.covered(call.covers, session.incarnation, *segments);
+    retained_shrunk.notify_all();
+  }
+  Answer answer;
+  answer.order = order;
+  answer.reply = std::move(reply);
+  answer.payload = to_bytes(payload);
+  answer.incarnation = session.incarnation;
+  call.promise->set(std::move(answer));
+  call_ended.notify_all();
+}
+
+// The first time in this session.
+void RemoteDisk::State::send_first_time(Call& call) {
+  call.request.session = session;
+  call.request.number = ++last_number;
+  call.patience = options.resend_min;
+  if (call.sessions++ > 0) ++counters.resent;
+  // What is acknowledged by now is on the server of this session: the replay is over.
+  call.covers = retained.last_acknowledgement();
+  if (call.after != 0) {  // Its number in this session; 0: it was answered in the one before.
+    const auto before = calls.find(call.after);
+    call.request.length = before == calls.end() ? 0 : before->second.request.number;
+  }
+  under_way.emplace(call.request.number, &call);
+  transmit(call);
+}
+
+void RemoteDisk::State::transmit(Call& call) {
+  call.sent = world.clock.now();
+  call.request.answered_below = under_way.begin()->first;
+  transport.send(server, Channel::disk, encode(call.request), call.payload);
+}
+
+void RemoteDisk::State::arm_timer() {
+  if (timer_armed) return;
+  timer_armed = true;
+  timer = world.executor.at(world.clock.now() + options.resend_min / 2, [this] { tick(); });
+}
+
+void RemoteDisk::State::tick() {
+  timer_armed = false;
+  const TimePoint now = world.clock.now();
+  give_up_old_calls();
+  if (phase == Phase::opening && now - asked >= ask_patience) {
+    const Duration patience = std::min(2 * ask_patience, options.resend_max);
+    ask_for_session();
+    ask_patience = patience;
+  }
+  // What still waits in our own transport has not been lost.
+  const bool connected = phase == Phase::ready || phase == Phase::replaying;
+  if (connected && transport.queued(server) == 0) {
+    for (auto& [number, call] : under_way) {
+      if (now - call->sent < call->patience) continue;
+      call->patience = std::min(2 * call->patience, options.resend_max);
+      ++counters.resent;
+      transmit(*call);
+    }
+  }
+  if (!calls.empty() || !replays.empty() || phase == Phase::opening) arm_timer();
+}
+
+void RemoteDisk::State::give_up_old_calls() {
+  if (options.give_up_after == Duration::zero()) return;
+  const TimePoint now = world.clock.now();
+  for (auto it = calls.begin(); it != calls.end();) {
+    if (now - it->second.began < options.give_up_after) {
+      ++it;
+      continue;
+    }
+    const auto node = calls.extract(it++);
+    const Call& call = node.mapped();
+    if (call.request.session == session) under_way.erase(call.request.number);
+    Answer answer;
+    answer.reply.error = Error{Errc::unavailable, address};
+    call.promise->set(std::move(answer));
+    call_ended.notify_all();
+  }
+}
+
+}  // namespace plumeria::disk

@@ -1,0 +1,129 @@
+// What RemoteDisk consists of, for its two source files alone. Threads and ownership: as it has.
+#pragma once
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <deque>
+#include <map>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "base/async.h"
+#include "disk/remote_disk.h"
+#include "disk/retained.h"
+#include "disk/wire.h"
+
+namespace plumeria::disk {
+
+struct RemoteDisk::State {
+  using Reply = wire::Reply;
+  using Request = wire::Request;
+
+  struct Answer {
+    std::uint64_t order = 0;  // of the call
+    Reply reply;
+    Bytes payload;
+    std::uint64_t incarnation = 0;
+  };
+  enum class Phase {
+    disconnected,
+    opening,    // asked for a session
+    replaying,  // a new incarnation gets back what it may have lost, and nothing else
+    ready,
+  };
+  // A request that is not answered yet.
+  struct Call {
+    std::uint64_t order = 0;  // of the calls of our caller
+    Request request;
+    SharedBytes payload;
+    std::optional<Promise<Answer>> promise;  // empty: a replay
+    TimePoint began{};
+    TimePoint sent{};            // in this session, the last time
+    Duration patience{};         // until it is sent again
+    std::uint32_t sessions = 0;  // in which it was sent
+    std::uint64_t covers = 0;    // a flush: Retained::last_acknowledgement() when it was sent
+    std::uint64_t after = 0;     // a flush: the call before it that it is to cover as well
+  };
+
+  State(World w, net::Transport& t, std::string a, Options o)
+      : world(w),
+        transport(t),
+        address(std::move(a)),
+        options(o),
+        window(w.executor, std::max(o.window, std::size_t{2} * transfer_max)) {}
+
+  // Calls.
+  static bool is_kept(const Request& request);  // until a flush
+  Task<Answer> call(Request request, SharedBytes payload, bool covers_last = false);
+  Task<Answer> call(Request request) { return call(std::move(request), SharedBytes()); }
+  Task<Status> change(Request request, SharedBytes payload);
+  Task<Status> flush(std::vector<Segment> segments);  // none: all
+  Task<Status> write_and_flush(Request write, SharedBytes data, std::vector<Segment> segments);
+  Task<void> flush_in_background();
+  Task<Result<std::uint64_t>> update_register(Request request, SharedBytes value);
+  Task<Result<Bytes>> read(Request request);
+  Task<Result<std::optional<Extent>>> next_extent(Request request);
+  Task<Result<std::vector<Segment>>> list_segments(Request request);
+  Task<Result<Register>> read_register(Request request);
+  Task<Result<std::vector<Snapshot>>> list_snapshots();
+  Task<Result<SnapshotId>> create_snapshot(Request request);
+  Task<Status> delete_snapshot(Request request);
+  Error unreadable() const { return Error{Errc::corrupt, absl::StrCat("answer of ", address)}; }
+
+  // Sessions (remote_disk_session.cc).
+  void connection(bool connected);
+  void ask_for_session();
+  void opened(const wire::Opened& message);
+  void continue_session();
+  void start_replay();
+  void pump_replay();
+  bool may_replay(const Retained::Change& change) const;
+  void replay_answered(const Call& call, const Reply& reply);
+  void become_ready();
+
+  // Messages (there too).
+  void receive(ByteView message);
+  void answered(Reply reply, ByteView payload);
+  void send_first_time(Call& call);
+  void transmit(Call& call);
+  void tick();
+  void arm_timer();
+  void give_up_old_calls();
+
+  const World world;
+  net::Transport& transport;
+  const std::string address;
+  const Options options;
+  net::PeerId server{};
+
+  Phase phase = Phase::disconnected;
+  wire::SessionId session;
+  std::uint64_t nonce = 0;
+  TimePoint asked{};
+  Duration ask_patience{};
+  std::uint64_t last_number = 0;  // of this session
+
+  std::uint64_t last_order = 0;
+  std::map<std::uint64_t, Call> calls;        // by order, unanswered
+  std::map<std::uint64_t, Call> replays;      // by order, those under way
+  std::map<std::uint64_t, Call*> under_way;   // by number in this session
+  std::deque<std::uint64_t> replays_to_send;  // orders
+  std::size_t replay_bytes = 0;               // under way
+
+  Retained retained;
+  std::map<LeaseNumber, Error> losses;  // acknowledged changes that a restarted server refused
+  Semaphore window;
+  bool flushing_in_background = false;
+  std::optional<Error> background_flush_error;
+  Event retained_shrunk{world.executor};
+  Event ready_again{world.executor};
+  Event call_ended{world.executor};
+  TimerId timer{};
+  bool timer_armed = false;
+  Counters counters;
+  TaskScope scope;
+};
+
+}  // namespace plumeria::disk
