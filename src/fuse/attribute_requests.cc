@@ -160,7 +160,7 @@ Task<void> DataRequests::getattr(Request request) {
       co_await sizes.refresh(found->value);
     const bool cuts = is_alone && sizes.cutting(request.inode);
     if (!cache_.settling(request.inode) && !cuts && (is_sure() || times >= size_attempts)) {
-      if (found && !is_alone) cache_.protect_writers_from(found->value);
+      if (found && !is_alone) cache_.make_ignored_if_harmful(found->value);
       reply_attributes(request, data, access, found);
       co_return;
     }

@@ -286,9 +286,17 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   return true;
 }
 
-void KernelCache::protect_writers_from(const fs::Attributes& attributes) {
+void KernelCache::make_ignored_if_harmful(const fs::Attributes& attributes) {
   const fs::InodeNumber inode = attributes.inode;
-  if (writers_.any(inode) && !sizes_.is_sure_of_size(inode, attributes.size)) make_ignored(inode);
+  const bool harms_writers = writers_.any(inode) && !sizes_.is_sure_of_size(inode, attributes.size);
+  if (harms_writers || links_come_early(attributes)) make_ignored(inode);
+}
+
+bool KernelCache::links_come_early(const fs::Attributes& attributes) {
+  if (!lookups_.has_lost_links(attributes)) return false;
+  if (untaken_removals_.any(executor_.now())) return true;
+  lookups_.links_counted(attributes);
+  return false;
 }
 
 // Waits for nobody: a file that may have dirty pages is open, so it is not being evicted.
@@ -303,6 +311,7 @@ void KernelCache::attributes_changed(fs::InodeNumber inode) {
 void KernelCache::thread_seen(std::uint32_t thread) {
   untaken_listings_.heard_from(thread);
   untaken_creations_.heard_from(thread);
+  untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);
 }
 

@@ -119,8 +119,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // own attributes.
   void make_ignored(fs::InodeNumber inode);
   // That, if somebody may be writing: to take another size than it knows, the kernel clears pages
-  // behind it, and keeps nobody out meanwhile.
-  void protect_writers_from(const fs::Attributes& attributes);
+  // behind it, and keeps nobody out meanwhile. And if links_come_early().
+  void make_ignored_if_harmful(const fs::Attributes& attributes);
+  // Whether the kernel could take a removal off this number of links, which has it off already
+  // (docs/kernel.md, "Attributes").
+  bool links_come_early(const fs::Attributes& attributes);
+  // Before the reply to an UNLINK or RENAME that was done.
+  void removal_sent(std::uint32_t thread) { untaken_removals_.sent(executor_.now(), thread); }
   // To make the kernel believe in a smaller size cuts pages off, and for that READs of them must be
   // answered: with a writer here under an exclusive lock only. Whether the lock that is given up
   // allows it; without a revoke, whether any lock does.
@@ -247,6 +252,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   NumberSet<fs::InodeNumber> listed_;                                      // see begins_listing()
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
+  UntakenRemovals untaken_removals_;
   UntakenReads untaken_reads_;
   SecondLookup second_lookup_;
   MovedDirectories moved_directories_;

@@ -109,7 +109,7 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
                                      {request.inode, cache_.lookups().generation(request.inode)},
                                      name, attributes.inode);
   }
-  cache_.protect_writers_from(attributes);
+  cache_.make_ignored_if_harmful(attributes);
   return reply_entry(request, attributes, validity);
 }
 
@@ -165,6 +165,7 @@ Task<void> NameRequests::remove(Request request, std::string name) {
     replies_.status(request, done);
   } else {
     auto done = co_await operations_.unlink(request.inode, std::move(name));
+    if (done) cache_.removal_sent(request.thread);
     replies_.status(request, done);
   }
 }
@@ -182,6 +183,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
                                           std::move(new_name), flags);
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
+  if (done) cache_.removal_sent(request.thread);
   replies_.status(request, done);
 }
 
@@ -263,7 +265,8 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     fuse_entry_out head{};
     const bool named = entry.attributes && !cache_.settling(entry.inode) && entry.name != "." &&
                        entry.name != ".." &&
-                       cache_.sizes().is_sure_of_size(entry.inode, entry.attributes->size);
+                       cache_.sizes().is_sure_of_size(entry.inode, entry.attributes->size) &&
+                       !cache_.links_come_early(*entry.attributes);
     if (named) {
       Validity validity;
       validity.name = may_cache;
