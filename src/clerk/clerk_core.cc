@@ -124,7 +124,7 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
     ++entry.shared_pins;
   }
   entry.touched = true;
-  if (entry.stage == Entry::Stage::lingering) {
+  if (entry.stage == Entry::Stage::lingering && entry.held == Mode::exclusive) {
     entry.came_back = true;
     if (mode == Mode::exclusive) {
       entry.reads_in_a_row = 0;
@@ -133,7 +133,7 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
       entry.linger_until = now;
     }
   }
-  // Only an exclusive lock lingers; after a downgrade a gap is the time that others took.
+  // After a downgrade a gap is the time that others took.
   if (entry.used_since_grant && entry.held == Mode::exclusive) {
     const Duration gap = std::min(now - entry.last_used, options_.linger_max);
     entry.usual_gap = (3 * entry.usual_gap + gap) / 4;
@@ -282,6 +282,7 @@ void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, bool is_try, Eff
   entry.sequence = Sequence{++last_sequence_};
   entry.asked = mode;
   entry.asked_try = is_try;
+  entry.asked_at = now;
   entry.remembered_keep = Mode::exclusive;
   entry.ask_again_after = options_.request_again;
   entry.ask_again_at = now + entry.ask_again_after;
@@ -396,6 +397,7 @@ void ClerkCore::grant(TimePoint now, const lock::Grant& grant, Effects& out) {
   }
   set_held(*entry, grant.mode);
   entry->fence = grant.fence;
+  entry->turn_ends = now + readers_turn(now - entry->asked_at);
   entry->used_since_grant = entry->written_since_grant = entry->taken = false;
   answered(*entry, true, out);
   unlink(*entry);
@@ -496,9 +498,7 @@ void ClerkCore::start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& ou
       entry.keep = keep;
       entry.came_back = false;
       entry.reads_in_a_row = 0;
-      // What was only read costs no write-back, so nothing is won by keeping it.
-      entry.linger_until =
-          now + (entry.held == Mode::exclusive ? linger_longest() : Duration::zero());
+      entry.linger_until = entry.held == Mode::exclusive ? now + linger_longest() : entry.turn_ends;
       linger_tick(now, entry, out);
       break;
     case Entry::Stage::lingering:
@@ -526,10 +526,18 @@ Duration ClerkCore::linger_longest() const {
                   options_.linger_max);
 }
 
+// What was only read costs no write-back. But who has waited out another's linger would wait as
+// long for each next look.
+Duration ClerkCore::readers_turn(Duration waited) const {
+  if (waited < options_.linger_least) return {};
+  return std::min({waited / 2, options_.linger_least, options_.linger_max});
+}
+
 // Who uses a lock again and again is likely to come once more within a few times its usual gap. To
 // wait for him as long as giving up takes costs at most as much again, and spares it often.
 Duration ClerkCore::linger_idle(const Entry& entry) const {
   if (options_.linger_max == Duration::zero()) return {};
+  if (entry.held == Mode::shared) return options_.linger_idle;
   if (entry.comes_back == comes_back_never) return {};
   const Duration pause = std::max(3 * entry.usual_gap, give_up_cost_);
   return std::clamp(pause, options_.linger_idle, options_.linger_idle_max);

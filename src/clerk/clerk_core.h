@@ -6,7 +6,7 @@
 // Invariant   Pins of one lock do not conflict, and are covered by the mode held. While a lock is
 //             given up no pin conflicts with what is kept. At most one request of a lock is
 //             outstanding, and only while nothing is held.
-// Memory      About 30 bytes a lock that is held and has not been used of late, 230 any other.
+// Memory      About 30 bytes a lock that is held and has not been used of late, 250 any other.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -173,6 +173,8 @@ class ClerkCore {
     std::uint8_t comes_back = comes_back_maybe;
     std::uint8_t reads_in_a_row = 0;  // shared pins while it lingers
     bool came_back = false;           // it was pinned while it lingered
+    TimePoint asked_at{};
+    TimePoint turn_ends{};  // of a shared lock that was long in coming: it may linger until then
     TimePoint give_up_began{};
     TimePoint linger_due = TimePoint::max(), linger_until{};
     TimePoint ask_again_at = TimePoint::max();
@@ -233,6 +235,7 @@ class ClerkCore {
   void set_linger(Entry& entry, TimePoint due);
   Duration linger_idle(const Entry& entry) const;
   Duration linger_longest() const;
+  Duration readers_turn(Duration waited) const;
   void linger_tick(TimePoint now, Entry& entry, Effects& out);
   void refuse_those_who_leave(Entry& entry, Effects& out);
   void count_prefetched(PrefetchId id, bool granted, Effects& out);

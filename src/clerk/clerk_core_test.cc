@@ -73,6 +73,21 @@ TEST_F(ClerkCoreTest, ABusyLockLingersUntilItIsIdleButNotForEver) {
   core_.given_up(now_, name, out_);
 }
 
+TEST_F(ClerkCoreTest, AReaderWhoHasWaitedLongHasATurnOfHisOwn) {
+  core_.acquire(now_, name, Mode::shared, out_);
+  now_ += 25ms;
+  core_.grant(now_, {name, Sequence{1}, Mode::shared}, out_);
+  core_.unpin(now_, name, Mode::shared, out_);
+  revoke(Mode::none);
+  int looks = 0;
+  for (; looks < 1000 && core_.try_pin(now_, name, Mode::shared); ++looks) {
+    core_.unpin(now_, name, Mode::shared, out_);
+    now_ += 100us;
+    core_.tick(now_, out_);
+  }
+  EXPECT_EQ(looks, 50);
+}
+
 TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
   hold(name, Mode::exclusive);
   revoke(Mode::none);
