@@ -403,12 +403,14 @@ Task<void> DataRequests::seek(Request request, fuse_lseek_in in) {
   const auto call = [this, request, in, to_hole](fs::Access access) {
     return operations_.seek(request.inode, in.offset, to_hole, access);
   };
+  // It writes dirty data back. Between the pages that a lock gives up, that would be once for each.
+  const DataRequest data = for_attributes(request, true);
   Result<std::uint64_t> found;
   Range flushed{0, 0};
   for (std::uint64_t step = page_size;; step = std::min(2 * step, seek_step_max)) {
     // Not asked afterwards: a lock that goes meanwhile has them written, too late for the answer.
     const bool had_dirty_pages = cache_.may_have_dirty_pages(request.inode);
-    found = co_await in_turn<Result<std::uint64_t>>(request.inode, for_attributes(request), call);
+    found = co_await in_turn<Result<std::uint64_t>>(request.inode, data, call);
     if (!found && (to_hole || found.error().code != Errc::no_device)) break;
     const Range hole =
         to_hole ? range_of(*found, 1) : Range{in.offset, found.value_or(Range::no_end)};

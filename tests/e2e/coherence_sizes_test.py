@@ -12,6 +12,7 @@ import platform
 import select
 import signal
 import struct
+import time
 
 import harness
 
@@ -61,6 +62,20 @@ def own_request_waits():
 def waits_in_file_system(hands):
     stack = pathlib.Path(f"/proc/{hands.process.pid}/stack").read_text(encoding="ascii")
     return "fuse_" in stack
+
+
+def store_again_and_again(path, seconds):
+    end = time.monotonic() + seconds
+    with open(path, "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        while time.monotonic() < end:
+            mapped[::PAGE] = b"x" * (len(mapped) // PAGE)
+
+
+def seek_again_and_again(path, seconds):
+    end = time.monotonic() + seconds
+    with open(path, "rb") as file:
+        while time.monotonic() < end:
+            os.lseek(file.fileno(), 0, os.SEEK_HOLE)
 
 
 class Sizes(harness.SharedCase):
@@ -148,6 +163,20 @@ class Sizes(harness.SharedCase):
             hands.do(store, mapped, 0, b"s")
             self.server.signal(signal.SIGSTOP)
         self.assert_first_page(b"y" * PAGE)
+
+    def test_who_looks_for_holes_in_a_dirty_mapping_does_not_keep_the_file(self):
+        (self.a / "f").write_bytes(b"x" * 256 * PAGE)
+        storer, seeker, looks = self.hands(), self.hands(), 0
+        storer.begin(store_again_and_again, self.a / "f", 3)
+        seeker.begin(seek_again_and_again, self.a / "f", 3)
+        while not storer.is_done():
+            time.sleep(0.02)
+            os.stat(self.b / "f")
+            looks += 1
+        storer.result()
+        seeker.result()
+        # Some dozen; a handful if the data are written back after each page that goes.
+        self.assertGreater(looks, 10)
 
     def test_new_mode_that_comes_with_a_new_size_counts_at_once(self):
         folder = self.open(self.a, os.O_RDONLY)
