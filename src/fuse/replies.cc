@@ -23,6 +23,7 @@ bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
 static bool is_of_a_path(const Request& request, int error) {
   switch (request.opcode) {
     case FUSE_LOOKUP:
+    case FUSE_READLINK:
     case FUSE_GETATTR:
     case opcode_statx:
       return error == 0;

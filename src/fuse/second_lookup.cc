@@ -28,11 +28,13 @@ void SecondLookup::let_go_of_all() {
 }
 
 void SecondLookup::looked_up(std::uint32_t thread, clerk::Pin pin) {
-  if (!kept_.empty()) drop(thread);
   if (!pin) return;
-  Kept kept{std::move(pin),
-            executor_.at(executor_.now() + patience, [this, thread] { answered(thread); })};
-  kept_.emplace(thread, std::move(kept));
+  const auto [entry, is_new] = kept_.try_emplace(thread);
+  Kept& kept = entry->second;
+  if (!is_new) executor_.cancel(kept.timer);
+  kept.timer = executor_.at(executor_.now() + patience, [this, thread] { answered(thread); });
+  if (kept.pins.size() == names_max) kept.pins.pop_front();
+  kept.pins.push_back(std::move(pin));
 }
 
 bool SecondLookup::wants(std::uint32_t thread) const {

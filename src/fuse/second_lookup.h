@@ -7,6 +7,7 @@
 // Ownership: borrows the executor. Threads: one.
 #pragma once
 
+#include <deque>
 #include <map>
 
 #include "clerk/pin.h"
@@ -18,6 +19,7 @@ class SecondLookup {
  public:
   // Nobody waits for what is kept; it only takes space.
   static constexpr Duration patience = 10s, second_try_within = 10s;
+  static constexpr std::size_t names_max = 32;
 
   explicit SecondLookup(os::RealExecutor& executor) : executor_(executor) {}
   ~SecondLookup();
@@ -28,10 +30,10 @@ class SecondLookup {
   void found_stale(std::uint32_t thread);
   // Whether a LOOKUP of the thread is to keep what it finds.
   bool wants(std::uint32_t thread) const;
-  // It was answered, and found what this pin keeps. Of a path with several names the last one
-  // stays.
+  // It was answered, and found what this pin keeps. Of the names in a call's paths the last
+  // `names_max` stay.
   void looked_up(std::uint32_t thread, clerk::Pin pin);
-  // Another request of the thread was answered, or any failed. LOOKUPs, GETATTRs and
+  // Another request of the thread was answered, or any failed. LOOKUPs, READLINKs, GETATTRs and
   // GETXATTRs that succeed belong to the path.
   void answered(std::uint32_t thread) {
     if (!kept_.empty()) drop(thread);
@@ -42,7 +44,7 @@ class SecondLookup {
 
  private:
   struct Kept {
-    clerk::Pin pin;
+    std::deque<clerk::Pin> pins;
     TimerId timer{};
   };
   void drop(std::uint32_t thread);

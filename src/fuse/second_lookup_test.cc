@@ -42,13 +42,12 @@ TEST_F(SecondLookupTest, TheSecondIsKeptUntilItsRequestIsAnswered) {
   EXPECT_FALSE(lookup_.wants(7));
 }
 
-TEST_F(SecondLookupTest, OfSeveralNamesTheLastStays) {
+TEST_F(SecondLookupTest, OfManyNamesTheLastOnesStay) {
   lookup_.found_stale(7);
-  lookup_.looked_up(7, owner_.pin());
+  for (std::size_t i = 0; i < 100; ++i) lookup_.looked_up(7, owner_.pin());
   EXPECT_TRUE(lookup_.wants(7));
-  lookup_.looked_up(7, owner_.pin());
-  EXPECT_EQ(owner_.pins, 1);
-  lookup_.looked_up(7, clerk::Pin());  // The lease was lost.
+  EXPECT_EQ(owner_.pins, int{SecondLookup::names_max});
+  lookup_.answered(7);
   EXPECT_EQ(owner_.pins, 0);
 }
 

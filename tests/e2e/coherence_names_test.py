@@ -2,6 +2,7 @@
 """Names and attributes on two mounts: one acts and returns, only then the other looks. What it
 sees is what is, whatever it had seen before."""
 import collections
+import contextlib
 import ctypes
 import errno
 import os
@@ -641,6 +642,17 @@ class Names(harness.SharedCase):
         finally:
             for hands in (replacer, *users):
                 hands.kill()
+
+    def test_a_file_that_is_replaced_all_the_time_can_be_linked_elsewhere(self):
+        (self.a / "f").touch()
+        os.mkdir(self.a / "links")
+        replacer = self.hands()
+        replacer.begin(replace_again_and_again, self.a / "f", ROUNDS / 4)
+        while not replacer.is_done():
+            # As on a local disk, a file that has just lost its last name gets no other.
+            with contextlib.suppress(FileNotFoundError):
+                os.link(self.b / "f", self.b / f"links/{time.monotonic_ns()}")
+        replacer.result()
 
     def test_rename_without_replacing_and_exchange(self):
         for i, one, other in self.both_ways():
