@@ -41,7 +41,8 @@ std::string admin_address_of_connection(std::uint32_t connection);
 // Of what is mounted there now; if that is nothing of ours, one where nobody listens.
 std::string admin_address_of_mount(const std::string& path);
 // Takes the address from whoever listens there: a daemon that still writes back after its mount
-// has gone, whose number the kernel has given to ours.
+// has gone, whose number the kernel has given to ours; or one that has let go of the store that we
+// hold now, and has not ended yet.
 void take_over(const std::string& address);
 
 class AdminServer {

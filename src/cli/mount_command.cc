@@ -203,6 +203,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   });
   mounted.source->share_snapshots(mounted.transport);
   const std::string& store = mounted.target.text;
+  take_over(admin_address(store));
   AdminServer::listen_for(mounted.transport, store, admin_address(store));
   co_return Status{};
 }

@@ -107,6 +107,7 @@ Task<Status> serve_until_asked(Service& service, Launch& launch, std::string lis
   }
   service.address = *address;
   const std::string& store = service.store.disk->path();
+  take_over(admin_address(store));
   AdminServer::listen_for(service.transport, store, admin_address(store));
   launch.ready(absl::StrCat("serving ", service.store.disk->path(), " at ", service.address));
   while (!service.stop_asked) co_await service.stop.next();
