@@ -397,7 +397,7 @@ void ClerkCore::grant(TimePoint now, const lock::Grant& grant, Effects& out) {
   }
   set_held(*entry, grant.mode);
   entry->fence = grant.fence;
-  entry->turn_ends = now + readers_turn(now - entry->asked_at);
+  entry->turn_ends = grant.mode == Mode::shared ? now + readers_turn(now - entry->asked_at) : now;
   entry->used_since_grant = entry->written_since_grant = entry->taken = false;
   answered(*entry, true, out);
   unlink(*entry);

@@ -88,6 +88,17 @@ TEST_F(ClerkCoreTest, AReaderWhoHasWaitedLongHasATurnOfHisOwn) {
   EXPECT_EQ(looks, 50);
 }
 
+TEST_F(ClerkCoreTest, AReadersTurnEndsWhenHeIsIdle) {
+  core_.acquire(now_, name, Mode::shared, out_);
+  now_ += 25ms;
+  core_.grant(now_, {name, Sequence{1}, Mode::shared}, out_);
+  core_.unpin(now_, name, Mode::shared, out_);
+  revoke(Mode::none);
+  EXPECT_FALSE(has(Effect::Kind::revoke_begins));
+  core_.tick(now_ + 200us, out_);
+  EXPECT_TRUE(has(Effect::Kind::revoke_begins));
+}
+
 TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
   hold(name, Mode::exclusive);
   revoke(Mode::none);
