@@ -34,6 +34,9 @@ struct FileSystemOptions {
   // What a request means by this number: the number may have been given to another file since the
   // caller learned it. 0: whatever has it now.
   std::function<std::uint64_t(InodeNumber)> generation_told;
+  // Are told of an inode that a request does not name by its number, when its change is committed:
+  // that it was renamed; that it has lost a link and has others.
+  std::function<void(InodeNumber)> renamed, lost_link;
 };
 
 // An open file or directory, as it survives the loss of a lease.

@@ -62,7 +62,10 @@ void FileSystem::after_link_drop(LinkDrop& drop, LogPosition position) {
     after_free(core_, inode, drop.freed, position);
     return;
   }
-  if (!drop.last) return;
+  if (!drop.last) {
+    if (options_.lost_link) options_.lost_link(inode);
+    return;
+  }
   FileState* file = core_.find_file(inode);
   if (may_outlive_names(options_, InodeView(drop.child.bytes()))) {
     // Taken apart when the kernel lets go of it.

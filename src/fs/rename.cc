@@ -267,6 +267,8 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   auto position = transaction.commit(room);
   if (!position) co_return fail(std::move(position).error());
   if (target && !exchange) after_link_drop(drop, *position);
+  if (options_.renamed) options_.renamed(source_number);
+  if (options_.renamed && exchange) options_.renamed(peek.target->inode);
   co_return true;
 }
 

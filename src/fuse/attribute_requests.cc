@@ -192,6 +192,7 @@ void DataRequests::reply_attributes(const Request& request, const DataRequest& d
   const bool valid =
       covers(found->pins, request.inode) || planted(Fault::fuse_attributes_uncovered);
   if (valid) cache_.attributes_told(request.inode);
+  if (valid) cache_.attributes_sent(request.inode, request.thread);
   reply_attributes(request, found->value, valid);
 }
 

@@ -325,6 +325,7 @@ Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes by
       if (repeat) continue;
     }
     cache_.written(request.inode, data);
+    if (of_mapping) cache_.page_written_back(request.inode);
     if (cache_.sizes().setting(request.inode))
       co_await cache_.sizes().wait_while_setting(request.inode);
     if (written && !of_mapping) {
@@ -387,6 +388,7 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   settling_writes_.erase(key);
   cache_.replying(request.inode, data, access);
   if (zeroes && done) cache_.sizes().cuts_pages(request.inode, request.thread);
+  if (zeroes && done && pages_covered(data.range) != data.range) cache_.hole_sent(request.inode);
   // The kernel lengthens the file by itself then.
   if (done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0) {
     cache_.sizes().written_by(request.inode, request.thread, in.offset + in.length);

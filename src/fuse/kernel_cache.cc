@@ -279,6 +279,7 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   if (!lookups_.remove(inode, count)) return false;
   if (is_directory) moved_directories_.forgotten(inode);
   if (is_directory) listed_.erase(inode);
+  if (is_directory) listed_in_part_.erase(inode);
   told_.erase(inode);
   sizes_.forgotten(inode);
   const PageGate* pages = gate(inode);
@@ -289,17 +290,63 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
 void KernelCache::make_ignored_if_harmful(const fs::Attributes& attributes) {
   const fs::InodeNumber inode = attributes.inode;
   const bool harms_writers = writers_.any(inode) && !sizes_.is_sure_of_size(inode, attributes.size);
-  if (harms_writers || links_come_early(attributes)) make_ignored(inode);
+  if (harms_writers || links_come_early(inode)) make_ignored(inode);
 }
 
-bool KernelCache::links_come_early(const fs::Attributes& attributes) {
-  if (!lookups_.has_lost_links(attributes)) return false;
-  if (untaken_removals_.any(executor_.now())) return true;
-  lookups_.links_counted(attributes);
-  return false;
+bool KernelCache::links_come_early(fs::InodeNumber inode) {
+  return std::ranges::count(lost_links_, inode) > 0 ||
+         untaken_removals_.any(executor_.now(), inode);
 }
 
-// Waits for nobody: a file that may have dirty pages is open, so it is not being evicted.
+void KernelCache::removal_sent(std::uint32_t thread) {
+  for (const fs::InodeNumber inode : lost_links_) {
+    untaken_removals_.sent(executor_.now(), thread, inode);
+  }
+  lost_links_.clear();
+}
+
+void KernelCache::attributes_sent(fs::InodeNumber inode, std::uint32_t thread) {
+  untaken_attributes_.sent(executor_.now(), thread, inode);
+}
+
+void KernelCache::changed(fs::InodeNumber inode) {
+  if (stopped_ || !untaken_attributes_.any(executor_.now(), inode)) return;
+  untaken_attributes_.forget(inode);
+  make_ignored(inode);
+}
+
+void KernelCache::part_listed(fs::InodeNumber directory, std::uint32_t thread, bool is_first,
+                              bool is_end) {
+  if (is_first) listed_in_part_.insert_or_assign(directory, thread);
+  const auto found = listed_in_part_.find(directory);
+  if (is_end && found != listed_in_part_.end() && found->second == thread) {
+    listed_in_part_.erase(found);
+  }
+}
+
+Task<void> KernelCache::forget_listing(fs::InodeNumber directory) {
+  listed_in_part_.erase(directory);
+  if (listed_.contains(directory)) co_await drop_listing(directory);
+}
+
+void KernelCache::hole_sent(fs::InodeNumber inode) {
+  if (holes_.try_emplace(inode, false).second) tasks_.spawn(watch_hole(inode));
+}
+
+Task<void> KernelCache::watch_hole(fs::InodeNumber inode) {
+  co_await yield_to(executor_);  // The reply is out then.
+  co_await sizes_.wait_until_set(inode);
+  if (holes_.extract(inode).mapped() && !stopped_) forget_pages(inode);
+}
+
+void KernelCache::page_written_back(fs::InodeNumber inode) {
+  const auto hole = holes_.find(inode);
+  if (hole != holes_.end()) hole->second = true;
+  if (writers_.any(inode)) changed(inode);
+}
+
+// It would wait for an inode that is being evicted with dirty pages; but that of a file that may
+// have any is open, or held by the request that we answer.
 void KernelCache::make_ignored(fs::InodeNumber inode) {
   device_.notify(forget_attributes(raw(inode)));
 }
@@ -311,6 +358,7 @@ void KernelCache::attributes_changed(fs::InodeNumber inode) {
 void KernelCache::thread_seen(std::uint32_t thread) {
   untaken_listings_.heard_from(thread);
   untaken_creations_.heard_from(thread);
+  untaken_attributes_.heard_from(thread);
   untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);
 }

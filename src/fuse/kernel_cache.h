@@ -29,6 +29,7 @@
 #include "fuse/second_lookup.h"
 #include "fuse/untaken_names.h"
 #include "fuse/untaken_reads.h"
+#include "fuse/untaken_replies.h"
 #include "fuse/watch.h"
 #include "fuse/writers.h"
 #include "mount/kernel_cache.h"
@@ -59,6 +60,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
+  void changed(fs::InodeNumber inode) override;
+  void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 
@@ -93,6 +96,10 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // All pages of a file, in the background and while others may be writing to it: they have bytes
   // that the file has not.
   void forget_pages(fs::InodeNumber inode);
+  // Before the reply to a hole in a part of a page, which its thread clears in the kernel's copy:
+  // if a mapping's page is written back before that, the pages are forgotten afterwards.
+  void hole_sent(fs::InodeNumber inode);
+  void page_written_back(fs::InodeNumber inode);
   // For FLUSH and RELEASE: begins that if a killed writer may have left any. Whether it is under
   // way.
   bool forgets_pages_at_close(fs::InodeNumber inode);
@@ -121,11 +128,11 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // That, if somebody may be writing: to take another size than it knows, the kernel clears pages
   // behind it, and keeps nobody out meanwhile. And if links_come_early().
   void make_ignored_if_harmful(const fs::Attributes& attributes);
-  // Whether the kernel could take a removal off this number of links, which has it off already
-  // (docs/kernel.md, "Attributes").
-  bool links_come_early(const fs::Attributes& attributes);
-  // Before the reply to an UNLINK or RENAME that was done.
-  void removal_sent(std::uint32_t thread) { untaken_removals_.sent(executor_.now(), thread); }
+  // Whether the kernel could take a removal off a number of links that is told now, which has it
+  // off already (docs/kernel.md, "Attributes").
+  bool links_come_early(fs::InodeNumber inode);
+  // Before the reply to an UNLINK or RENAME.
+  void removal_sent(std::uint32_t thread);
   // To make the kernel believe in a smaller size cuts pages off, and for that READs of them must be
   // answered: with a writer here under an exclusive lock only. Whether the lock that is given up
   // allows it; without a revoke, whether any lock does.
@@ -145,6 +152,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
 
   // The kernel was told attributes that it may believe until they are invalidated.
   void attributes_told(fs::InodeNumber inode) { told_.insert(inode); }
+  // And by a reply that a thread may take after the next change.
+  void attributes_sent(fs::InodeNumber inode, std::uint32_t thread);
 
   // A READ was answered: its thread may not have unlocked the page yet.
   void read_sent(fs::InodeNumber inode, Range range, std::uint32_t thread) {
@@ -160,6 +169,14 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   }
   // From now on the kernel may have its listing, for as long as it knows it.
   void begins_listing(fs::InodeNumber directory) { listed_.insert(directory); }
+  // A READDIR is answered. From the first to one without entries the kernel has a part of the
+  // listing, and does not notice that it gets old (docs/kernel.md, "Names").
+  void part_listed(fs::InodeNumber directory, std::uint32_t thread, bool is_first, bool is_end);
+  bool is_listed_in_part(fs::InodeNumber directory) const {
+    return listed_in_part_.contains(directory);
+  }
+  // For a request that keeps listers out of the directory.
+  Task<void> forget_listing(fs::InodeNumber directory);
   UntakenListings& listings() { return untaken_listings_; }
   // Now and then, between requests: what is known of many inodes takes less room.
   void pack();
@@ -212,6 +229,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
   Task<void> drop_one(fs::InodeNumber inode);
+  Task<void> watch_hole(fs::InodeNumber inode);
   Task<void> drop_while_wanted(fs::InodeNumber inode);
   // Beside a drop that may wait for ever.
   Task<void> drop_in_spite_of_requests(fs::InodeNumber inode, std::vector<Range> ranges);
@@ -250,9 +268,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event forgot_{executor_};
   std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()
   NumberSet<fs::InodeNumber> listed_;                                      // see begins_listing()
+  std::map<fs::InodeNumber, std::uint32_t> listed_in_part_;  // by the thread that began last
+  std::map<fs::InodeNumber, bool> holes_;  // see hole_sent(); true: a page was written back
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
-  UntakenRemovals untaken_removals_;
+  UntakenReplies untaken_attributes_{has_taken_reply_and_sleeps};
+  UntakenReplies untaken_removals_{has_taken_reply};
+  std::vector<fs::InodeNumber> lost_links_;  // by removals that are not answered yet
   UntakenReads untaken_reads_;
   SecondLookup second_lookup_;
   MovedDirectories moved_directories_;

@@ -3,12 +3,10 @@
 #include <absl/hash/hash.h>
 #include <sys/stat.h>
 
-#include <algorithm>
-
 namespace plumeria::fuse {
 
-static std::uint32_t rights_of(const fs::Attributes& attributes) {
-  return static_cast<std::uint32_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
+static std::uint64_t rights_of(const fs::Attributes& attributes) {
+  return absl::HashOf(attributes.mode, attributes.uid, attributes.gid);
 }
 
 std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const Known& known) {
@@ -16,7 +14,7 @@ std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const 
   if (known.directory || known.is_reused) return {};
   if (known.count > most || known.generation > most) return {};
   return Packed{inode, static_cast<std::uint32_t>(known.count),
-                static_cast<std::uint32_t>(known.generation), known.rights, known.links};
+                static_cast<std::uint32_t>(known.generation), known.rights};
 }
 
 bool Lookups::add(const fs::Attributes& attributes) {
@@ -25,7 +23,6 @@ bool Lookups::add(const fs::Attributes& attributes) {
   known.is_reused = known.is_reused || (is_new && known.count > 0);
   known.generation = attributes.generation;
   known.rights = rights_of(attributes);
-  known.links = std::max(is_new ? 0 : known.links, attributes.links);
   known.directory =
       S_ISDIR(attributes.mode) ? std::make_unique<fs::Attributes>(attributes) : nullptr;
   ++known.count;
@@ -47,7 +44,6 @@ void Lookups::told(const fs::Attributes& attributes) {
   Known* known = inodes_.find(attributes.inode);
   if (known == nullptr) return;
   known->rights = rights_of(attributes);
-  known->links = std::max(known->links, attributes.links);
   if (known->directory != nullptr) *known->directory = attributes;
 }
 
@@ -55,17 +51,6 @@ bool Lookups::has_other_rights(const fs::Attributes& attributes) const {
   const Known* known = S_ISREG(attributes.mode) ? inodes_.find(attributes.inode) : nullptr;
   return known != nullptr && known->generation == attributes.generation &&
          known->rights != rights_of(attributes);
-}
-
-bool Lookups::has_lost_links(const fs::Attributes& attributes) const {
-  if (S_ISDIR(attributes.mode) || attributes.links == 0) return false;
-  const Known* known = inodes_.find(attributes.inode);
-  return known != nullptr && attributes.links < known->links;
-}
-
-void Lookups::links_counted(const fs::Attributes& attributes) {
-  Known* known = inodes_.find(attributes.inode);
-  if (known != nullptr) known->links = attributes.links;
 }
 
 std::vector<fs::InodeNumber> Lookups::all() const {

@@ -26,10 +26,6 @@ class Lookups {
   void told(const fs::Attributes& attributes);
   // Whether mode, owner or group of a known regular file are not those that were told last.
   bool has_other_rights(const fs::Attributes& attributes) const;
-  // Whether a known file that is no directory has links, but fewer than were told.
-  bool has_lost_links(const fs::Attributes& attributes) const;
-  // The kernel has counted all removals so far: no more links than these were told.
-  void links_counted(const fs::Attributes& attributes);
 
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   std::vector<fs::InodeNumber> all() const;
@@ -52,8 +48,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t rights = 0;                   // a hash
-    std::uint32_t links = 0;                    // see has_lost_links()
+    std::uint64_t rights = 0;                   // a hash
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };
@@ -61,11 +56,11 @@ class Lookups {
   struct Packed {
     fs::InodeNumber inode{};
     std::uint32_t count = 0, generation = 0;
-    std::uint32_t rights = 0, links = 0;
+    std::uint64_t rights = 0;
 
     static std::optional<Packed> of(fs::InodeNumber inode, const Known& known);
     fs::InodeNumber key() const { return inode; }
-    Known value() const { return {count, generation, rights, links, nullptr, false}; }
+    Known value() const { return {count, generation, rights, nullptr, false}; }
   };
   PackedMap<fs::InodeNumber, Known, Packed> inodes_;
 };

@@ -17,18 +17,6 @@ fs::Attributes attributes_of(std::uint32_t type, std::uint64_t generation = 1) {
   return attributes;
 }
 
-TEST(LookupsTest, LinksAreLostUntilTheKernelHasCountedThem) {
-  Lookups lookups;
-  fs::Attributes file = attributes_of(S_IFREG);
-  lookups.add(file);
-  EXPECT_FALSE(lookups.has_lost_links(file));
-  file.links = 1;
-  lookups.told(file);  // The kernel may have ignored it.
-  EXPECT_TRUE(lookups.has_lost_links(file));
-  lookups.links_counted(file);
-  EXPECT_FALSE(lookups.has_lost_links(file));
-}
-
 TEST(LookupsTest, AnInodeIsKnownUntilAllItsLookupsAreForgotten) {
   Lookups lookups;
   EXPECT_TRUE(lookups.add(attributes_of(S_IFREG)));

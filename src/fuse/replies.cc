@@ -34,6 +34,28 @@ static bool is_of_a_path(const Request& request, int error) {
   }
 }
 
+// After these the kernel forgets the inode's attributes, but takes older ones that are on their
+// way.
+static bool changes_attributes(const Request& request) {
+  switch (request.opcode) {
+    case FUSE_CREATE:
+    case FUSE_MKNOD:
+    case FUSE_MKDIR:
+    case FUSE_SYMLINK:
+    case FUSE_LINK:
+    case FUSE_UNLINK:
+    case FUSE_RMDIR:
+    case FUSE_RENAME:
+    case FUSE_RENAME2:
+    case FUSE_SETXATTR:
+    case FUSE_REMOVEXATTR:
+    case FUSE_FALLOCATE:
+      return true;
+    default:
+      return false;
+  }
+}
+
 int Replies::transmit(const Request& request, std::span<const iovec> parts) {
   if (!request.reply_may_wait) return device_.reply(parts);
   std::vector<Bytes> whole(1);
@@ -47,6 +69,7 @@ int Replies::transmit(const Request& request, std::span<const iovec> parts) {
 
 int Replies::send(const Request& request, const void* body, std::size_t size) {
   if (!is_of_a_path(request, 0)) cache_.second_lookup().answered(request.thread);
+  if (changes_attributes(request)) cache_.changed(request.inode);
   fuse_out_header header{};
   header.unique = request.unique;
   header.len = static_cast<std::uint32_t>(sizeof header + size);

@@ -150,17 +150,26 @@ static char state_of(std::uint32_t thread) {
   return at == std::string_view::npos ? '\0' : text[at + head.size()];
 }
 
+// The first may end by a jump to the second, and is not to be seen then.
+static bool cuts_pages(std::string_view stack) {
+  return is_in(stack, "truncate_pagecache") || is_in(stack, "truncate_inode_pages_range");
+}
+
 static Taken see_sleeper(std::uint32_t thread) {
-  return is_in(ProcFile(thread, "stack").read(), "truncate_pagecache") ? Taken::cuts : Taken::yes;
+  return cuts_pages(ProcFile(thread, "stack").read()) ? Taken::cuts : Taken::yes;
 }
 
 static Taken see_runner(std::uint32_t thread) {
   // Of a thread that runs on another processor there is nothing to see.
   ProcFile stack(thread, "stack");
   const std::string_view where = stack.read();
-  if (is_in(where, "truncate_pagecache")) return Taken::cuts;
+  if (cuts_pages(where)) return Taken::cuts;
   if (where.empty()) return Taken::soon;
   return is_in(where, "fuse_") || is_in(where, "filemap_fault") ? Taken::no : Taken::yes;
+}
+
+Taken has_taken_reply_and_sleeps(std::uint32_t thread) {
+  return state_of(thread) == 'R' ? Taken::no : Taken::yes;
 }
 
 Taken has_taken_reply(std::uint32_t thread) {

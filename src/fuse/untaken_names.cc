@@ -39,24 +39,6 @@ Task<bool> UntakenCreations::wait(fs::InodeNumber inode, TimePoint longest, Dura
   }
 }
 
-void UntakenRemovals::forget_old(TimePoint now) {
-  std::erase_if(sent_, [now](const auto& entry) { return now - entry.second > patience; });
-  sweep_at_ = sweep_least + 2 * sent_.size();
-}
-
-void UntakenRemovals::sent(TimePoint now, std::uint32_t thread) {
-  if (sent_.size() >= sweep_at_) forget_old(now);  // Threads that have ended are not heard from.
-  sent_[thread] = now;
-}
-
-bool UntakenRemovals::any(TimePoint now) {
-  forget_old(now);
-  std::erase_if(sent_, [this](const auto& entry) {
-    return entry.first != 0 && look_(entry.first) == Taken::yes;
-  });
-  return !sent_.empty();
-}
-
 void UntakenListings::sent(std::uint32_t thread, fs::InodeNumber directory, Entries entries) {
   if (thread == 0) return;
   if (listings_.size() >= sweep_at_) {  // Threads that have ended are not heard from.

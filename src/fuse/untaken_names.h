@@ -45,31 +45,6 @@ class UntakenCreations {
   std::map<std::uint32_t, fs::InodeNumber> creations_;  // by thread
 };
 
-// Replies to UNLINK and RENAME. Their threads count the file's links down, whatever the kernel was
-// told of these meanwhile.
-class UntakenRemovals {
- public:
-  static constexpr Duration patience = 1s;  // after which a thread is believed to have run
-
-  explicit UntakenRemovals(std::function<Taken(std::uint32_t thread)> look = has_taken_reply)
-      : look_(std::move(look)) {}
-
-  void sent(TimePoint now, std::uint32_t thread);  // 0: one that cannot be seen
-  void heard_from(std::uint32_t thread) {
-    if (!sent_.empty() && thread != 0) sent_.erase(thread);
-  }
-  bool any(TimePoint now);
-
- private:
-  static constexpr std::size_t sweep_least = 64;
-
-  void forget_old(TimePoint now);
-
-  std::function<Taken(std::uint32_t)> look_;
-  std::map<std::uint32_t, TimePoint> sent_;  // by thread
-  std::size_t sweep_at_ = sweep_least;
-};
-
 // Listings of directories.
 class UntakenListings {
  public:

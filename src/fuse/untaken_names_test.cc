@@ -31,23 +31,6 @@ struct UntakenNamesTest : testing::Test {
   }
 };
 
-TEST_F(UntakenNamesTest, ARemovalCountsUntilItsThreadHasRunOrForASecond) {
-  UntakenRemovals removals([this](std::uint32_t thread) { return threads.at(thread); });
-  const TimePoint now{1s};
-  removals.sent(now, 7);
-  threads[7] = Taken::soon;
-  EXPECT_TRUE(removals.any(now));
-  threads[7] = Taken::yes;
-  EXPECT_FALSE(removals.any(now));
-  removals.sent(now, 8);
-  removals.heard_from(8);
-  EXPECT_FALSE(removals.any(now));
-  removals.sent(now, 0);  // Many may be called so.
-  removals.heard_from(0);
-  EXPECT_TRUE(removals.any(now + 1s));
-  EXPECT_FALSE(removals.any(now + 2s));
-}
-
 TEST_F(UntakenNamesTest, ACreationIsWaitedForUntilItsThreadHasRun) {
   ASSERT_TRUE(creations.may_send(7));
   creations.sent(7, made);

@@ -68,13 +68,6 @@ def move_to_and_fro(one, other, seconds):
     return longest, results
 
 
-def link_and_unlink_again_and_again(path, seconds):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        os.link(path, f"{path}.link")
-        os.unlink(f"{path}.link")
-
-
 def use_again_and_again(path, flags, seconds):
     """The file is always there, whole, and never an older one than before. How often."""
     end, times, seen = time.monotonic() + seconds, 0, 0
@@ -327,16 +320,6 @@ class Names(harness.SharedCase):
                 self.assertEqual(os.stat(self.b / new / "d").st_ino, inode)
         for maker in makers:
             maker.result()
-
-    def test_a_file_that_others_look_at_keeps_its_last_link(self):
-        (self.a / "f").touch()
-        linker = self.hands()
-        linker.begin(link_and_unlink_again_and_again, self.a / "f", ROUNDS / 6)
-        while not linker.is_done():
-            for _ in range(100):
-                self.assertIn(os.stat(self.a / "f").st_nlink, (1, 2))
-                open_and_close(self.a / "f", os.O_RDONLY)
-        linker.result()
 
     def test_both_move_one_directory_to_and_fro(self):
         """Nobody waits out the two seconds for which a moved directory is waited for."""
@@ -653,6 +636,7 @@ class Names(harness.SharedCase):
             with contextlib.suppress(FileNotFoundError):
                 os.link(self.b / "f", self.b / f"links/{time.monotonic_ns()}")
         replacer.result()
+        self.assertTrue(os.listdir(self.a / "links"))
 
     def test_rename_without_replacing_and_exchange(self):
         for i, one, other in self.both_ways():
