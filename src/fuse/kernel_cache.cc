@@ -309,23 +309,34 @@ void KernelCache::attributes_sent(fs::InodeNumber inode, std::uint32_t thread) {
   untaken_attributes_.sent(executor_.now(), thread, inode);
 }
 
-void KernelCache::changed(fs::InodeNumber inode) {
-  if (stopped_ || !untaken_attributes_.any(executor_.now(), inode)) return;
-  untaken_attributes_.forget(inode);
-  make_ignored(inode);
+void KernelCache::entry_sent(fs::InodeNumber inode, std::uint32_t thread) {
+  untaken_entries_.sent(executor_.now(), thread, inode);
 }
 
-void KernelCache::part_listed(fs::InodeNumber directory, std::uint32_t thread, bool is_first,
-                              bool is_end) {
-  if (is_first) listed_in_part_.insert_or_assign(directory, thread);
-  const auto found = listed_in_part_.find(directory);
-  if (is_end && found != listed_in_part_.end() && found->second == thread) {
-    listed_in_part_.erase(found);
+void KernelCache::changed(fs::InodeNumber inode) {
+  if (stopped_) return;
+  const auto part = listed_in_part_.find(inode);
+  if (part != listed_in_part_.end()) part->second.is_old = true;
+  const TimePoint now = executor_.now();
+  if (!untaken_attributes_.any(now, inode) && !untaken_entries_.any(now, inode)) return;
+  untaken_attributes_.forget(inode);
+  untaken_entries_.forget(inode);
+  if (lookups_.contains(inode) || inode == fs::root_inode) make_ignored(inode);
+}
+
+// Not at the change: a part that has lost its pages is never completed, nor begun anew.
+Task<void> KernelCache::listing_ends(fs::InodeNumber directory, std::uint32_t thread) {
+  const auto part = listed_in_part_.find(directory);
+  if (part == listed_in_part_.end()) co_return;
+  if (part->second.is_old) {
+    co_await drop_listing(directory);
+  } else if (thread == 0 || thread != part->second.thread) {
+    co_return;
   }
+  listed_in_part_.erase(directory);
 }
 
 Task<void> KernelCache::forget_listing(fs::InodeNumber directory) {
-  listed_in_part_.erase(directory);
   if (listed_.contains(directory)) co_await drop_listing(directory);
 }
 
@@ -359,6 +370,7 @@ void KernelCache::thread_seen(std::uint32_t thread) {
   untaken_listings_.heard_from(thread);
   untaken_creations_.heard_from(thread);
   untaken_attributes_.heard_from(thread);
+  untaken_entries_.heard_from(thread);
   untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);
 }

@@ -154,6 +154,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void attributes_told(fs::InodeNumber inode) { told_.insert(inode); }
   // And by a reply that a thread may take after the next change.
   void attributes_sent(fs::InodeNumber inode, std::uint32_t thread);
+  void entry_sent(fs::InodeNumber inode, std::uint32_t thread);  // The same, in a listing.
 
   // A READ was answered: its thread may not have unlocked the page yet.
   void read_sent(fs::InodeNumber inode, Range range, std::uint32_t thread) {
@@ -169,13 +170,12 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   }
   // From now on the kernel may have its listing, for as long as it knows it.
   void begins_listing(fs::InodeNumber directory) { listed_.insert(directory); }
-  // A READDIR is answered. From the first to one without entries the kernel has a part of the
-  // listing, and does not notice that it gets old (docs/kernel.md, "Names").
-  void part_listed(fs::InodeNumber directory, std::uint32_t thread, bool is_first, bool is_end);
-  bool is_listed_in_part(fs::InodeNumber directory) const {
-    return listed_in_part_.contains(directory);
+  // Before the replies to the first READDIR and to one without entries. Between them the kernel has
+  // a part of the listing, and does not notice that it gets old (docs/kernel.md, "Names").
+  void first_part_listed(fs::InodeNumber directory, std::uint32_t thread) {
+    listed_in_part_[directory].thread = thread;
   }
-  // For a request that keeps listers out of the directory.
+  Task<void> listing_ends(fs::InodeNumber directory, std::uint32_t thread);
   Task<void> forget_listing(fs::InodeNumber directory);
   UntakenListings& listings() { return untaken_listings_; }
   // Now and then, between requests: what is known of many inodes takes less room.
@@ -268,11 +268,16 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event forgot_{executor_};
   std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()
   NumberSet<fs::InodeNumber> listed_;                                      // see begins_listing()
-  std::map<fs::InodeNumber, std::uint32_t> listed_in_part_;  // by the thread that began last
+  struct Part {
+    std::uint32_t thread = 0;  // that began last
+    bool is_old = false;
+  };
+  std::map<fs::InodeNumber, Part> listed_in_part_;
   std::map<fs::InodeNumber, bool> holes_;  // see hole_sent(); true: a page was written back
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReplies untaken_attributes_{has_taken_reply_and_sleeps};
+  UntakenReplies untaken_entries_{has_taken_listing};
   UntakenReplies untaken_removals_{has_taken_reply};
   std::vector<fs::InodeNumber> lost_links_;  // by removals that are not answered yet
   UntakenReads untaken_reads_;

@@ -139,7 +139,6 @@ Task<void> NameRequests::readlink(Request request) {
 
 Task<void> NameRequests::make(Request request, std::string name, std::uint32_t mode,
                               std::uint32_t rdev) {
-  if (cache_.is_listed_in_part(request.inode)) co_await cache_.forget_listing(request.inode);
   if (S_ISDIR(mode)) {
     auto made = co_await operations_.mkdir(request.inode, std::move(name), mode, request.caller);
     reply_created(request, made);
@@ -151,20 +150,17 @@ Task<void> NameRequests::make(Request request, std::string name, std::uint32_t m
 }
 
 Task<void> NameRequests::symlink(Request request, std::string name, std::string target) {
-  if (cache_.is_listed_in_part(request.inode)) co_await cache_.forget_listing(request.inode);
   auto made = co_await operations_.symlink(request.inode, std::move(name), std::move(target),
                                            request.caller);
   reply_created(request, made);
 }
 
 Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string name) {
-  if (cache_.is_listed_in_part(request.inode)) co_await cache_.forget_listing(request.inode);
   auto made = co_await operations_.link(fs::InodeNumber{inode}, request.inode, std::move(name));
   reply_linked(request, made, {});
 }
 
 Task<void> NameRequests::remove(Request request, std::string name) {
-  if (cache_.is_listed_in_part(request.inode)) co_await cache_.forget_listing(request.inode);
   if (request.opcode == FUSE_RMDIR) {
     auto done = co_await operations_.rmdir(request.inode, std::move(name));
     replies_.status(request, done);
@@ -183,9 +179,6 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (target != request.inode) {
     moved = co_await directory_at(request.inode, name);
     if ((flags & RENAME_EXCHANGE) != 0) moved_back = co_await directory_at(target, new_name);
-  }
-  for (const fs::InodeNumber parent : {request.inode, target}) {
-    if (cache_.is_listed_in_part(parent)) co_await cache_.forget_listing(parent);
   }
   // For their "..".
   if (moved) co_await cache_.forget_listing(*moved);
@@ -207,9 +200,6 @@ Task<std::optional<fs::InodeNumber>> NameRequests::directory_at(fs::InodeNumber 
 }
 
 Task<void> NameRequests::create(Request request, std::string name, fuse_create_in in) {
-  if (!name.empty() && cache_.is_listed_in_part(request.inode)) {
-    co_await cache_.forget_listing(request.inode);
-  }
   // Somebody else may have made it after the kernel had looked. For an open without O_EXCL the
   // kernel looks again when told that its knowledge was stale, and opens it with the checks that
   // this needs. But it does so only once.
@@ -295,13 +285,14 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
   }
   for (const fs::Attributes* attributes : told) {
     const bool is_new = cache_.lookups().add(*attributes);
-    cache_.attributes_sent(attributes->inode, request.thread);
+    cache_.entry_sent(attributes->inode, request.thread);
     if (S_ISREG(attributes->mode))
       cache_.sizes().inode_told(attributes->inode, attributes->size, is_new);
     if (S_ISDIR(attributes->mode))
       cache_.moved_directories().told(attributes->inode, request.inode);
   }
-  cache_.part_listed(request.inode, request.thread, in.offset == 0, out.empty());
+  if (in.offset == 0) cache_.first_part_listed(request.inode, request.thread);
+  if (out.empty()) co_await cache_.listing_ends(request.inode, request.thread);
   if (replies_.send(request, out.data(), out.size()) == 0) {
     cache_.listings().sent(request.thread, request.inode, std::move(listing->value));
   } else {

@@ -172,6 +172,10 @@ Taken has_taken_reply_and_sleeps(std::uint32_t thread) {
   return state_of(thread) == 'R' ? Taken::no : Taken::yes;
 }
 
+Taken has_taken_listing(std::uint32_t thread) {
+  return look_at_lister(thread) == Lister::left ? Taken::yes : Taken::no;
+}
+
 Taken has_taken_reply(std::uint32_t thread) {
   const char state = state_of(thread);
   if (state != 'R' && state != 'D')

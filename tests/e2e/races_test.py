@@ -34,6 +34,7 @@ def next_entries(fd):
     """By one call of getdents(2): the inodes of names."""
     buffer = ctypes.create_string_buffer(32768)
     length, at, entries = libc.getdents64(fd, buffer, len(buffer)), 0, {}
+    assert length >= 0, os.strerror(ctypes.get_errno())
     while at < length:
         inode, size = struct.unpack_from("=Q8xH", buffer, at)
         entries[buffer[at + 19:at + size].split(b"\0")[0].decode()] = inode
@@ -62,6 +63,12 @@ def store_twice(path):
     for _ in range(2):
         with open(path, "r+b") as file, mmap.mmap(file.fileno(), PAGE) as mapped:
             mapped[150] = 1
+
+
+def replies_of(mount):
+    """So far, and whatever else its daemon has written."""
+    with open(f"/proc/{mount.popen.pid}/io", encoding="ascii") as counts:
+        return next(int(line.split()[1]) for line in counts if line.startswith("syscw"))
 
 
 def read_directly(fd):
@@ -137,6 +144,17 @@ class Races(harness.SharedCase):
                 seen |= entries if fd == late else {}
         self.assertEqual(len((old | new) - set(seen)), 0, "names that are missing")
 
+    def test_a_listing_that_was_given_up_does_not_keep_later_ones_from_being_cached(self):
+        os.mknod(self.a / "f")
+        next_entries(self.open(self.a, os.O_RDONLY))
+        os.mknod(self.a / "g")
+        for _ in range(3):
+            self.assertEqual(sorted(os.listdir(self.a)), ["f", "g"])
+        before = replies_of(self.mounts[0])
+        for _ in range(100):
+            os.listdir(self.a)
+        self.assertLess(replies_of(self.mounts[0]) - before, 50)
+
     def test_the_listing_of_a_directory_that_was_moved_has_its_new_parent(self):
         os.makedirs(self.a / "x/d")
         os.mkdir(self.a / "y")
@@ -152,7 +170,8 @@ class Races(harness.SharedCase):
         for i, _ in enumerate(rounds()):
             storer.begin(store_twice, self.a / "f")
             for _ in range(1 + i % 5):
-                libc.fallocate(fd, PUNCH | KEEP_SIZE, ctypes.c_long(100), ctypes.c_long(200))
+                self.assertEqual(libc.fallocate(fd, PUNCH | KEEP_SIZE, ctypes.c_long(100),
+                                                ctypes.c_long(200)), 0)
             storer.result()
             harness.wait_until(lambda: os.pread(fd, 1, 150)[0] == read_directly(direct)[150], 5,
                                "the cache has what the file has")
