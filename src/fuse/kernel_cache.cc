@@ -9,6 +9,7 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr std::size_t own_threads_max = 8, spare_threads_max = 64;
+constexpr Duration hole_afterwatch = 20ms;
 
 }  // namespace
 
@@ -346,6 +347,10 @@ void KernelCache::hole_sent(fs::InodeNumber inode) {
 
 Task<void> KernelCache::watch_hole(fs::InodeNumber inode) {
   co_await yield_to(executor_);  // The reply is out then.
+  co_await sizes_.wait_until_set(inode);
+  if (holes_.at(inode) && !stopped_) forget_pages(inode);
+  // A thread that was seen to run may have been stopped before it came to the page.
+  co_await sleep_until(executor_, executor_.now() + hole_afterwatch);
   co_await sizes_.wait_until_set(inode);
   if (holes_.extract(inode).mapped() && !stopped_) forget_pages(inode);
 }
