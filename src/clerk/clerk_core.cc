@@ -11,9 +11,6 @@ namespace plumeria::clerk {
 using Kind = Effect::Kind;
 namespace {
 
-constexpr int linger_per_give_up = 8;
-constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
-
 Effect release_of(LockName name, Sequence sequence, Mode keep) {
   Effect effect;
   effect.kind = Kind::send_release;
@@ -66,8 +63,8 @@ ClerkCore::Entry& ClerkCore::make(TimePoint now, LockName name) {
   auto entry = std::make_unique<Entry>();
   entry->name = name;
   const Habit habit = habits_.of(name);
-  entry->usual_gap = habit.usual_gap;
-  entry->comes_back = habit.comes_back;
+  entry->use.usual_gap = habit.usual_gap;
+  entry->use.comes_back = habit.comes_back;
   append(now, *entry);
   return *entries_.emplace(name, std::move(entry)).first->second;
 }
@@ -125,21 +122,9 @@ void ClerkCore::pin(TimePoint now, Entry& entry, Mode mode) {
   }
   entry.touched = true;
   if (entry.stage == Entry::Stage::lingering && entry.held == Mode::exclusive) {
-    entry.came_back = true;
-    if (mode == Mode::exclusive) {
-      entry.reads_in_a_row = 0;
-    } else if (++entry.reads_in_a_row == linger_reads_max) {
-      // Who only looks again and again may be waiting for what the other wants to write.
-      entry.linger_until = now;
-    }
+    Linger::came_back(now, entry.use, mode);
   }
-  // After a downgrade a gap is the time that others took.
-  if (entry.used_since_grant && entry.held == Mode::exclusive) {
-    const Duration gap = std::min(now - entry.last_used, options_.linger_max);
-    entry.usual_gap = (3 * entry.usual_gap + gap) / 4;
-  }
-  entry.used_since_grant = true;
-  entry.last_used = now;
+  linger_.pinned(now, entry.use, entry.held);
 }
 
 bool ClerkCore::try_pin(TimePoint now, LockName name, Mode mode) {
@@ -361,9 +346,9 @@ void ClerkCore::unpin(TimePoint now, LockName name, Mode mode, Effects& out) {
   if (unpin_quietly(name, mode)) return;
   Entry* entry = find(name);
   entry->unpin(mode);
-  entry->last_used = now;
+  entry->use.last = now;
   if (entry->stage == Entry::Stage::lingering && entry->idle() &&
-      (entry->comes_back == comes_back_never || now >= entry->linger_until)) {
+      Linger::may_end_with_pin(now, entry->use)) {
     linger_tick(now, *entry, out);
   }
   advance(now, *entry, out);
@@ -397,12 +382,11 @@ void ClerkCore::grant(TimePoint now, const lock::Grant& grant, Effects& out) {
   }
   set_held(*entry, grant.mode);
   entry->fence = grant.fence;
-  entry->turn_ends = grant.mode == Mode::shared ? now + readers_turn(now - entry->asked_at) : now;
-  entry->used_since_grant = entry->written_since_grant = entry->taken = false;
+  linger_.granted(now, entry->use, grant.mode, now - entry->asked_at);
+  entry->written_since_grant = entry->taken = false;
   answered(*entry, true, out);
   unlink(*entry);
   append(now, *entry);
-  entry->last_used = now;
   serve_waiters(now, *entry, out);
   const Mode remembered = std::exchange(entry->remembered_keep, Mode::exclusive);
   if (remembered < entry->held) start_revoke(now, *entry, remembered, out);
@@ -496,9 +480,7 @@ void ClerkCore::start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& ou
     case Entry::Stage::none:
       entry.stage = Entry::Stage::lingering;
       entry.keep = keep;
-      entry.came_back = false;
-      entry.reads_in_a_row = 0;
-      entry.linger_until = entry.held == Mode::exclusive ? now + linger_longest() : entry.turn_ends;
+      linger_.begin(now, entry.use, entry.held);
       linger_tick(now, entry, out);
       break;
     case Entry::Stage::lingering:
@@ -520,49 +502,15 @@ void ClerkCore::set_linger(Entry& entry, TimePoint due) {
   if (due != TimePoint::max()) linger_timers_.insert({due, entry.name});
 }
 
-// Long enough that most of the time goes into work and not into handing over, where that is dear.
-Duration ClerkCore::linger_longest() const {
-  return std::min(std::max(linger_per_give_up * give_up_cost_, options_.linger_least),
-                  options_.linger_max);
-}
-
-// What was only read costs no write-back. But who has waited out another's linger would wait as
-// long for each next look.
-Duration ClerkCore::readers_turn(Duration waited) const {
-  if (waited < options_.linger_least) return {};
-  return std::min({waited / 2, options_.linger_least, options_.linger_max});
-}
-
-// Who uses a lock again and again is likely to come once more within a few times its usual gap. To
-// wait for him as long as giving up takes costs at most as much again, and spares it often.
-Duration ClerkCore::linger_idle(const Entry& entry) const {
-  if (options_.linger_max == Duration::zero()) return {};
-  if (entry.held == Mode::shared) return options_.linger_idle;
-  if (entry.comes_back == comes_back_never) return {};
-  const Duration pause = std::max(3 * entry.usual_gap, give_up_cost_);
-  return std::clamp(pause, options_.linger_idle, options_.linger_idle_max);
-}
-
 // Begins the give-up of a lingering lock when it is idle or has lingered long enough.
 void ClerkCore::linger_tick(TimePoint now, Entry& entry, Effects& out) {
   CHECK(entry.stage == Entry::Stage::lingering);
-  const Duration pause = linger_idle(entry);
-  const TimePoint idle_at = entry.last_used + pause;
-  // Who looks late had no time for those who wanted the lock meanwhile, either.
-  const bool is_late = entry.linger_due != TimePoint::max() && pause > Duration::zero() &&
-                       now >= entry.linger_due + options_.linger_idle;
-  if (now >= entry.linger_until || (entry.idle() && now >= idle_at && !is_late)) {
-    if (entry.came_back) {
-      entry.comes_back = comes_back_surely;
-    } else if (entry.held == Mode::exclusive && entry.comes_back > comes_back_never) {
-      --entry.comes_back;
-    }
+  const auto next = linger_.look(now, entry.use, entry.held, entry.idle(), entry.linger_due);
+  if (next) {
+    set_linger(entry, *next);
+  } else {
     begin_give_up(now, entry, entry.keep, out);
-    return;
   }
-  const bool will_be_idle = entry.idle() && !is_late;
-  const TimePoint look_at = will_be_idle ? idle_at : now + options_.linger_idle;
-  set_linger(entry, std::max(now + Duration(1), std::min(look_at, entry.linger_until)));
 }
 
 // From here on no pin that conflicts with `keep` is given.
@@ -589,13 +537,12 @@ void ClerkCore::given_up(TimePoint now, LockName name, Effects& out) {
   CHECK(entry != nullptr && entry->stage == Entry::Stage::giving_up);
   entry->stage = Entry::Stage::none;
   if (entry->held == Mode::exclusive) {
-    const Duration took = std::min(now - entry->give_up_began, options_.linger_max);
-    give_up_cost_ = (7 * give_up_cost_ + took) / 8;
-    // It should have lingered for those who came meanwhile.
-    if (entry->taken && !entry->waiters.empty()) entry->comes_back = comes_back_surely;
+    const bool is_missed = entry->taken && !entry->waiters.empty();
+    linger_.given_up(entry->use, now - entry->give_up_began, is_missed);
   }
   if (entry->taken && entry->keep == Mode::none) {
-    habits_.remember(name, Habit{entry->usual_gap, entry->written_since_grant, entry->comes_back});
+    habits_.remember(
+        name, Habit{entry->use.usual_gap, entry->written_since_grant, entry->use.comes_back});
   }
   set_held(*entry, entry->keep);
   if (!lost_) out.push_back(release_of(name, entry->sequence, entry->keep));

@@ -20,6 +20,7 @@
 
 #include "base/time.h"
 #include "clerk/habits.h"
+#include "clerk/linger.h"
 #include "lock/messages.h"
 #include "lock/name.h"
 
@@ -58,10 +59,7 @@ struct Effect {
 using Effects = std::vector<Effect>;
 
 struct ClerkCoreOptions {
-  Duration linger_idle = 200us;
-  Duration linger_idle_max = 5ms;
-  Duration linger_least = 5ms;  // if it stays busy
-  Duration linger_max = 25ms;
+  LingerOptions linger;
   std::uint64_t locks_max = 1'000'000;
   std::size_t awake_max = 20'000;         // beyond it those not used of late are kept in short
   Duration unused_max = Duration::max();  // then a lock is given back, half of it before at most
@@ -164,19 +162,13 @@ class ClerkCore {
     std::uint32_t exclusive_pins = 0;  // above 1 only if lock::shared_within_client()
     Sequence sequence{};               // of the grant that is held, or of the outstanding request
     std::uint64_t fence = 0;           // of the grant that is held
-    TimePoint last_used{};
+    LockUse use;
     TimePoint listed_at{};  // at the end of the list of all
-    Duration usual_gap{};   // between uses, while it is held
-    bool used_since_grant = false;
     bool written_since_grant = false;
     bool taken = false;  // somebody else has revoked it since the grant
-    std::uint8_t comes_back = comes_back_maybe;
-    std::uint8_t reads_in_a_row = 0;  // shared pins while it lingers
-    bool came_back = false;           // it was pinned while it lingered
     TimePoint asked_at{};
-    TimePoint turn_ends{};  // of a shared lock that was long in coming: it may linger until then
     TimePoint give_up_began{};
-    TimePoint linger_due = TimePoint::max(), linger_until{};
+    TimePoint linger_due = TimePoint::max();
     TimePoint ask_again_at = TimePoint::max();
     Duration ask_again_after{};
     PrefetchId prefetch{};  // that the outstanding request belongs to
@@ -233,9 +225,6 @@ class ClerkCore {
   void begin_give_up(TimePoint now, Entry& entry, Mode keep, Effects& out);
   void give_up_if_drained(TimePoint now, Entry& entry, Effects& out);
   void set_linger(Entry& entry, TimePoint due);
-  Duration linger_idle(const Entry& entry) const;
-  Duration linger_longest() const;
-  Duration readers_turn(Duration waited) const;
   void linger_tick(TimePoint now, Entry& entry, Effects& out);
   void refuse_those_who_leave(Entry& entry, Effects& out);
   void count_prefetched(PrefetchId id, bool granted, Effects& out);
@@ -266,7 +255,7 @@ class ClerkCore {
   };
   std::map<PrefetchId, Prefetch> prefetches_;
   Habits habits_{1024};
-  Duration give_up_cost_{};  // of late, of an exclusive lock
+  Linger linger_{options_.linger};
   std::uint64_t held_shared_ = 0, held_exclusive_ = 0;
   std::uint64_t last_sequence_ = 0, last_waiter_ = 0, last_prefetch_ = 0;
 };

@@ -22,7 +22,7 @@ ClerkCore::Entry* ClerkCore::wake(LockName name) {
   asleep_.erase(at);
   let_sleep();
   Entry& entry = make(TimePoint{lock.last_used}, name);
-  entry.last_used = entry.listed_at;
+  entry.use.last = entry.listed_at;
   entry.held = lock.held;
   entry.sequence = lock.sequence;
   entry.written_since_grant = lock.written_since_grant;
@@ -38,10 +38,9 @@ void ClerkCore::let_sleep() {
       append(entry.listed_at, entry);
       continue;
     }
-    asleep_.insert(
-        {entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
-         entry.written_since_grant,
-         std::chrono::floor<decltype(Asleep::last_used)>(entry.last_used - TimePoint{})});
+    asleep_.insert({entry.name.number, entry.sequence, entry.name.lock_class, entry.held,
+                    entry.written_since_grant,
+                    std::chrono::floor<decltype(Asleep::last_used)>(entry.use.last - TimePoint{})});
     entries_.erase(entry.name);
   }
 }
@@ -85,10 +84,10 @@ TimePoint ClerkCore::next_look_for_unused() const {
 void ClerkCore::give_back_unused(TimePoint now, Effects& out) {
   for (int looks = 0; looks < unused_looks && next_look_for_unused() <= now; ++looks) {
     Entry& entry = *oldest_;
-    const bool was_used = entry.last_used > entry.listed_at;
+    const bool was_used = entry.use.last > entry.listed_at;
     unlink(entry);
     append(now, entry);
-    if (!entry.idle()) entry.last_used = now + Duration(1);  // until now, so after this look
+    if (!entry.idle()) entry.use.last = now + Duration(1);  // until now, so after this look
     if (was_used || !entry.idle() || entry.held == Mode::none) continue;
     if (entry.stage != Entry::Stage::none || is_needed(entry.name)) continue;
     begin_give_up(now, entry, Mode::none, out);

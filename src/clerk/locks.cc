@@ -11,8 +11,8 @@ namespace {
 
 ClerkCoreOptions core_options(const ClerkOptions& options) {
   ClerkCoreOptions core;
-  core.linger_idle = options.linger_idle;
-  core.linger_max = options.linger_max;
+  core.linger.idle = options.linger_idle;
+  core.linger.max = options.linger_max;
   core.locks_max = options.locks_max;
   core.unused_max = options.unused_max;
   core.is_needed = options.is_needed;

@@ -33,7 +33,7 @@ class RandomRun {
  private:
   clerk::ClerkCoreOptions options() {
     clerk::ClerkCoreOptions options;
-    if (random_.below(2) == 0) options.linger_idle = options.linger_max = Duration::zero();
+    if (random_.below(2) == 0) options.linger.idle = options.linger.max = Duration::zero();
     if (random_.below(3) == 0) options.locks_max = 2;
     if (random_.below(3) == 0) options.unused_max = 2s;
     if (random_.below(3) == 0) options.awake_max = random_.below(4);

@@ -52,7 +52,7 @@ class Player {
     auto number = [&](std::size_t i) { return std::stoull(words.at(i)); };
     if (verb == "clerks") {
       clerk::ClerkCoreOptions options;
-      options.linger_idle = options.linger_max = Duration::zero();
+      options.linger.idle = options.linger.max = Duration::zero();
       world_ = std::make_unique<CoreWorld>(static_cast<int>(number(1)), options);
     } else if (verb == "acquire") {
       world_->acquire(number(1), number(2), mode_named(words.at(3)));

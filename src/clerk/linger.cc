@@ -1,0 +1,92 @@
+#include "clerk/linger.h"
+
+#include <algorithm>
+
+namespace plumeria::clerk {
+
+using lock::Mode;
+namespace {
+
+constexpr int linger_per_give_up = 8;
+constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
+
+}  // namespace
+
+// What was only read costs no write-back. But who has waited out another's linger would wait as
+// long for each next look.
+void Linger::granted(TimePoint now, LockUse& use, Mode held, Duration waited) const {
+  use.turn_ends = use.last = now;
+  use.since_grant = false;
+  if (held != Mode::shared || waited < options_.least) return;
+  use.turn_ends += std::min({waited / 2, options_.least, options_.max});
+}
+
+void Linger::pinned(TimePoint now, LockUse& use, Mode held) const {
+  // After a downgrade a gap is the time that others took.
+  if (use.since_grant && held == Mode::exclusive) {
+    const Duration gap = std::min(now - use.last, options_.max);
+    use.usual_gap = (3 * use.usual_gap + gap) / 4;
+  }
+  use.since_grant = true;
+  use.last = now;
+}
+
+// Long enough that most of the time goes into work and not into handing over, where that is dear.
+void Linger::begin(TimePoint now, LockUse& use, Mode held) const {
+  const Duration longest =
+      std::min(std::max(linger_per_give_up * give_up_cost_, options_.least), options_.max);
+  use.lingers_until = held == Mode::exclusive ? now + longest : use.turn_ends;
+  use.came_back = false;
+  use.reads_in_a_row = 0;
+}
+
+void Linger::came_back(TimePoint now, LockUse& use, Mode pin) {
+  use.came_back = true;
+  if (pin == Mode::exclusive) {
+    use.reads_in_a_row = 0;
+  } else if (++use.reads_in_a_row == linger_reads_max) {
+    // Who only looks again and again may be waiting for what the other wants to write.
+    use.lingers_until = now;
+  }
+}
+
+bool Linger::may_end_with_pin(TimePoint now, const LockUse& use) {
+  return use.comes_back == comes_back_never || now >= use.lingers_until;
+}
+
+// Who uses a lock again and again is likely to come once more within a few times its usual gap. To
+// wait for him as long as giving up takes costs at most as much again, and spares it often.
+Duration Linger::pause(const LockUse& use, Mode held) const {
+  if (options_.max == Duration::zero()) return {};
+  if (held == Mode::shared) return options_.idle;
+  if (use.comes_back == comes_back_never) return {};
+  return std::clamp(std::max(3 * use.usual_gap, give_up_cost_), options_.idle, options_.idle_max);
+}
+
+std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bool is_idle,
+                                      TimePoint due) const {
+  const Duration enough = pause(use, held);
+  const TimePoint idle_at = use.last + enough;
+  // Who looks late had no time for those who wanted the lock meanwhile, either.
+  const bool is_late =
+      due != TimePoint::max() && enough > Duration::zero() && now >= due + options_.idle;
+  const bool will_be_idle = is_idle && !is_late;
+  if (now < use.lingers_until && !(will_be_idle && now >= idle_at)) {
+    const TimePoint look_at = will_be_idle ? idle_at : now + options_.idle;
+    return std::max(now + Duration(1), std::min(look_at, use.lingers_until));
+  }
+  if (use.came_back) {
+    use.comes_back = comes_back_surely;
+  } else if (held == Mode::exclusive && use.comes_back > comes_back_never) {
+    --use.comes_back;
+  }
+  return std::nullopt;
+}
+
+void Linger::given_up(LockUse& use, Duration took, bool is_missed) {
+  give_up_cost_ = (7 * give_up_cost_ + std::min(took, options_.max)) / 8;
+  // It should have lingered for those who came meanwhile.
+  if (is_missed) use.comes_back = comes_back_surely;
+}
+
+}  // namespace plumeria::clerk
