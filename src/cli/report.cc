@@ -71,7 +71,8 @@ void mount_text(std::string& text, const json& mount) {
                     " used; dirty: ", size(cache["dirty_data"]), " of data, ",
                     number(cache["dirty_blocks"]), " blocks"));
   line(text, "files",
-       absl::StrCat(number(files["open"]), " open, ", number(files["lost"]), " lost with a lease"));
+       absl::StrCat(number(files["open"]), " open, ", number(files["lost"]), " lost with a lease",
+                    has_lost_changes(mount) ? "; changes were lost, the log says whose" : ""));
   line(text, "fence",
        absl::StrCat(number(mount["refused_writes"]), " writes refused, ", number(mount["rejoins"]),
                     " leases lost"));
@@ -170,7 +171,10 @@ json report(const mount::MountStatus& status) {
         {"used", status.cache_used},
         {"dirty_blocks", status.dirty_blocks},
         {"dirty_data", status.dirty_data}}},
-      {"files", {{"open", status.open_files}, {"lost", status.lost_files}}},
+      {"files",
+       {{"open", status.open_files},
+        {"lost", status.lost_files},
+        {"changes_lost", status.losses_of_changes > 0}}},
       {"rejoins", status.rejoins},
       {"refused_writes", status.fenced_writes},
   };
@@ -243,6 +247,10 @@ json report(const os::HostStore& store, const format::Superblock& superblock) {
 
 std::string to_json_text(const json& report) {
   return report.dump(2, ' ', /*ensure_ascii=*/false, json::error_handler_t::replace) + "\n";
+}
+
+bool has_lost_changes(const json& mount) {
+  return mount.contains("files") && mount["files"].value("changes_lost", false);
 }
 
 std::string to_text(const json& report) {

@@ -22,6 +22,9 @@ nlohmann::json report(const lockd::MemberStatus& status);
 nlohmann::json report(const disk::RemoteDisk::Counters& counters);
 nlohmann::json report(const os::HostStore& store, const format::Superblock& superblock);
 
+// Of the report of a mount; false if its daemon is too old to tell.
+bool has_lost_changes(const nlohmann::json& mount);
+
 std::string to_text(const nlohmann::json& report);
 // What --json prints, with the end of its last line. Bytes of names that are no UTF-8 are replaced.
 std::string to_json_text(const nlohmann::json& report);

@@ -8,6 +8,7 @@
 
 #include "cli/admin.h"
 #include "cli/command.h"
+#include "cli/report.h"
 #include "cli/runtime.h"
 #include "fuse/mount_table.h"
 
@@ -35,7 +36,7 @@ Exit run_umount(const UmountArguments& arguments) {
                           " is read through this mount; unmount it first"));
     return Exit::in_use;
   }
-  bool was_dead = false;
+  bool was_dead = false, had_losses = false;
   const Duration patience =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
   // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
@@ -47,10 +48,11 @@ Exit run_umount(const UmountArguments& arguments) {
   auto ended = ask(address, "end", patience, [&](const nlohmann::json& answer) {
     if (!answer.contains("waiting")) return false;
     AdminClient beside(address);
-    const bool answers = beside.ask({{"ask", "status"}}, patience).has_value();
+    const auto status = beside.ask({{"ask", "status"}}, patience);
+    had_losses = status && status->contains("mount") && has_lost_changes((*status)["mount"]);
     unmount();
     if (error != 0 || arguments.lazy) return false;
-    if (!answers) return true;
+    if (!status) return true;
     const auto told = beside.ask({{"ask", "sync"}}, patience);
     if (told && !told->contains("ending")) synced = *told;
     return !synced;
@@ -64,6 +66,10 @@ Exit run_umount(const UmountArguments& arguments) {
     complain(absl::StrCat(*path, ": ", std::strerror(error),
                           error == EBUSY ? " (files of it are open; --lazy detaches it now)" : ""));
     return error == EBUSY ? Exit::in_use : Exit::failed;
+  }
+  if (had_losses) {
+    complain(absl::StrCat(*path, ": changes were lost while it was mounted, with a lease or to a ",
+                          "broken disk; its log names the inodes"));
   }
   if (arguments.lazy) return Exit::ok;
   if (was_dead) {

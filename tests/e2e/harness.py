@@ -294,10 +294,12 @@ class Mount(Process):
         return self.world.status(self.path)
 
     def umount(self, timeout=60):
-        run(PLUMERIA, "umount", self.path, timeout=timeout)
+        """Returns the warnings of the command."""
+        done = run(PLUMERIA, "umount", self.path, timeout=timeout)
         code = self.wait()
         if code != 0:
             raise AssertionError(f"mount ended with {code}\n{self.messages()[-3000:]}")
+        return done.stderr
 
     def detach(self):
         """After its process died: takes the dead mount out of the tree."""

@@ -339,7 +339,10 @@ class Lease(harness.Case):
         dirty.hands["main"].kill()
         busy.kill()
         late.kill()
-        self.finish()
+        self.assertEqual([mount.status()["mount"]["files"]["changes_lost"]
+                          for mount in (self.a, self.b)], [True, False])
+        self.assertIn("changes were lost", self.a.umount())
+        self.finish(self.b)
 
     def try_to(self, function, *arguments, by):
         """close(2) may tell that something was lost."""
