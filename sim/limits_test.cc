@@ -1,11 +1,12 @@
 // The greatest size of a file and number of links (docs/format.md, "Limits"), which no test with a
-// real disk can reach.
+// real disk can reach; and the lower limits of older stores.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "base/number.h"
 #include "format/inode.h"
 #include "sim/cluster.h"
+#include "sim/older_store.h"
 
 namespace plumeria::sim::limits_test {
 namespace {
@@ -66,6 +67,27 @@ TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, Errc::too_many_links);
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("last")).value().links, links);
+}
+
+TEST(OlderStoreTest, GetsNothingThatItsProgramCouldNotRead) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  make_older(cluster, format::feature_xattr_chains | format::feature_long_links);
+  Kernel& kernel = cluster.kernel(0);
+  const auto refusal = [&](Task<Status> call) {
+    const Status done = cluster.run(0, std::move(call));
+    return done ? std::nullopt : std::optional(done.error().code);
+  };
+  const Bytes value(4056 - 4 - 6, std::byte{1});  // With its name it fills a block.
+  ASSERT_TRUE(cluster.run(0, kernel.mkdir("d", 0755)));
+  EXPECT_EQ(refusal(kernel.setxattr("d", "user.a", value, 0)), std::nullopt);
+  EXPECT_EQ(refusal(kernel.setxattr("d", "user.a", Bytes(value.size() + 1), 0)), Errc::no_space);
+  EXPECT_EQ(refusal(kernel.setxattr("d", "user.b", {}, 0)), Errc::no_space);
+  EXPECT_EQ(cluster.run(0, kernel.getxattr("d", "user.a")).value(), value);
+  EXPECT_EQ(refusal(kernel.symlink(std::string(3776, 'x'), "short")), std::nullopt);
+  EXPECT_EQ(refusal(kernel.symlink(std::string(3777, 'x'), "long")), Errc::name_too_long);
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
 }  // namespace

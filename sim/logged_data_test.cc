@@ -11,6 +11,7 @@
 #include "format/layout.h"
 #include "format/superblock.h"
 #include "sim/cluster.h"
+#include "sim/older_store.h"
 
 namespace plumeria::sim::logged_data_test {
 namespace {
@@ -61,22 +62,11 @@ TEST(LoggedDataTest, AnFsyncOfNewDataTakesOneFlush) {
   EXPECT_EQ(flushes_of({"file", 'd'}), 1u);
 }
 
-// Mounts the store of an embedded mount anew, without the feature.
-void make_older(Cluster& cluster) {
-  ASSERT_TRUE(cluster.stop_mount(0));
-  const Address place{Segment{format::superblock_segment}, 0};
-  auto superblock = format::decode_superblock(cluster.disk().peek(place, format::block_size));
-  ASSERT_TRUE(superblock);
-  superblock->features &= ~format::feature_logged_data;
-  cluster.disk().poke(place, format::encode_superblock(*superblock));
-  cluster.start();
-}
-
 // A program that does not know such records must be able to read the log.
 TEST(LoggedDataTest, AnOlderStoreGetsNoSuchRecords) {
   Cluster cluster({.mounts = 1, .embedded = true});
   cluster.start();
-  make_older(cluster);
+  make_older(cluster, format::feature_logged_data);
   ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"other", 'o'})));
   const std::uint64_t before = cluster.disk().flushes();
   ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'a'})));
@@ -89,7 +79,7 @@ TEST(LoggedDataTest, WhoWritesOverWhatWasJustSyncedLosesLittle) {
   for (const bool older : {false, true}) {
     Cluster cluster({.mounts = 1, .embedded = true});
     cluster.start();
-    if (older) make_older(cluster);
+    if (older) make_older(cluster, format::feature_logged_data);
     const std::uint64_t before = cluster.disk().flushes();
     for (int i = 0; i < 500; ++i) {
       ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"journal", 'a', 0, 5000})));

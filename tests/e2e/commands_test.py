@@ -200,6 +200,22 @@ class Progress(harness.Case):
 
 
 class Starting(harness.Case):
+    def test_who_gets_the_store_answers_for_it_although_the_one_before_still_listens(self):
+        store = self.world.mkfs()
+        server = self.world.serve(store)
+        server.status()  # By now it listens everywhere.
+        [address] = (self.world.folder / "run").glob("*.sock")
+        server.stop()
+        for start, end in ((self.world.serve, harness.Server.stop),
+                           (lambda store: self.world.mount(store, "m"), harness.Mount.umount)):
+            with socket.socket(socket.AF_UNIX) as ending:
+                ending.bind(str(address))
+                ending.listen()
+                daemon = start(store)
+                daemon.status()
+                self.assertNotIn("not in use", self.world.status(store)["what"])
+                end(daemon)
+
     def test_interrupted_it_does_not_go_on(self):
         point = self.world.folder / "m"
         point.mkdir()
