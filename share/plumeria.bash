@@ -6,7 +6,7 @@ _plumeria_options() {
   case $1 in
     "") echo "mkfs mount umount serve lockd snapshot status lock locks who cert fsck logdump bench version --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease" ;;
-    mount) echo "--tls -o --cache-size --timeout $daemon" ;;
+    mount) echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --listen --lease --revoke-deadline $daemon" ;;
     lockd) echo "--tls --insecure --store --listen --address --timeout $daemon" ;;
@@ -15,7 +15,7 @@ _plumeria_options() {
     "cert init" | "cert issue") echo "--days" ;;
     "snapshot create" | "snapshot list") echo "--tls --timeout --json" ;;
     "snapshot delete") echo "--tls --timeout" ;;
-    "snapshot mount") echo "--tls -o --cache-size --timeout $daemon" ;;
+    "snapshot mount") echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
     status) echo "--tls --json" ;;
     lock) echo "--tls --store --table --range --timeout --try" ;;
     locks) echo "--tls --store --table --json" ;;
@@ -50,6 +50,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -W "inode: piece: directory: orphans:" -- "$current")
       ;;
+    --name-cache) mapfile -t COMPREPLY < <(compgen -W "auto always never" -- "$current") ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
       --files | --size | --threads | --count | --days | --range | --revoke-deadline) ;;

@@ -13,6 +13,7 @@ namespace plumeria {
 template <class Number>
 class NumberSet {
  public:
+  bool empty() const { return neighbours_.empty(); }
   bool contains(Number number) const {
     const auto found = neighbours_.find(raw(number) / 64);
     return found != neighbours_.end() && (found->second & bit(number)) != 0;

@@ -42,11 +42,19 @@ constexpr Duration patience_for_sync = 24h;  // A server may be away.
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
+const std::map<std::string, fuse::NameCache>& name_caches() {
+  static const std::map<std::string, fuse::NameCache> all = {{"auto", fuse::NameCache::automatic},
+                                                             {"always", fuse::NameCache::always},
+                                                             {"never", fuse::NameCache::never}};
+  return all;
+}
+
 struct MountArguments {
   std::string target, directory;
   std::string snapshot;  // empty: the store itself
   std::vector<std::string> options;
   std::uint64_t cache_size = 256u << 20;
+  std::string name_cache = "auto";
   double patience_seconds = 30;
   LaunchOptions launch;
 };
@@ -119,6 +127,7 @@ struct Mounted {
   const SnapshotPlace snapshot_place;
   const std::string snapshot;  // its name; empty: the store itself
   const fuse::MountPoint point;
+  fuse::NameCache name_cache{};
   os::AsioTransport transport;
   AdminServer admin;
   std::unique_ptr<MountSource> source;
@@ -170,6 +179,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   CO_TRY_STATUS(co_await mounted.source->start(options.join_timeout, tell));
   fuse::SessionOptions session;
   session.mount_point = mounted.point;
+  session.name_cache = mounted.name_cache;
   session.poll_before_sleeping = true;
   session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
@@ -368,6 +378,7 @@ Exit run_mount(const MountArguments& arguments) {
   Runtime runtime;
   Mounted mounted(runtime, *guardian, std::move(*target), *std::move(place),
                   std::move(wanted.snapshot), std::move(point));
+  mounted.name_cache = name_caches().at(arguments.name_cache);
   runtime.on_signal([&launch, &mounted](int signal) {
     log_info(absl::StrCat("signal ", signal));
     launch.end_if_starting(signal);
@@ -396,6 +407,12 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->transform(size_between(cache_size_min, cache_size_max, 1))
       ->type_name("SIZE")
       ->default_str("256M");
+  command
+      ->add_option("--name-cache", arguments->name_cache,
+                   "whether the kernel keeps names; never, if something is to be mounted inside")
+      ->check(CLI::IsMember(name_caches()).description(""))
+      ->type_name("auto|always|never")
+      ->capture_default_str();
   command
       ->add_option("--timeout", arguments->patience_seconds, "how long to try to reach the server")
       ->check(seconds_between(0.1, 86400))

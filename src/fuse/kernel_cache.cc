@@ -32,12 +32,13 @@ void KernelCache::pack() {
 }
 
 KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_max,
-                         absl::AnyInvocable<void()> drain)
+                         NameCache name_cache, absl::AnyInvocable<void()> drain)
     : executor_(executor),
       device_(device),
       drain_(std::move(drain)),
       answered_(executor),
       settled_(executor),
+      cached_names_(name_cache),
       untaken_listings_(executor),
       untaken_creations_(executor),
       second_lookup_(executor),
@@ -279,6 +280,7 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   const bool is_directory = lookups_.is_directory(inode);
   if (!lookups_.remove(inode, count)) return false;
   if (is_directory) moved_directories_.forgotten(inode);
+  cached_names_.forgotten(inode);
   if (is_directory) listed_.erase(inode);
   if (is_directory) listed_in_part_.erase(inode);
   told_.erase(inode);
@@ -375,6 +377,7 @@ void KernelCache::thread_seen(std::uint32_t thread) {
   untaken_listings_.heard_from(thread);
   untaken_creations_.heard_from(thread);
   untaken_attributes_.heard_from(thread);
+  untaken_names_.heard_from(thread);
   untaken_entries_.heard_from(thread);
   untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);

@@ -20,8 +20,10 @@
 #include "base/async.h"
 #include "base/number_set.h"
 #include "base/packed_map.h"
+#include "fuse/cached_names.h"
 #include "fuse/kernel_sizes.h"
 #include "fuse/lookups.h"
+#include "fuse/mount_table.h"
 #include "fuse/moved_directories.h"
 #include "fuse/new_files.h"
 #include "fuse/notifier.h"
@@ -52,7 +54,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
  public:
   // `drain` handles every request that waits in the device; it is called before a look at a thread.
   KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_max,
-              absl::AnyInvocable<void()> drain);
+              NameCache name_cache, absl::AnyInvocable<void()> drain);
 
   void hold(fs::InodeNumber inode) override;
   Task<void> drop(fs::InodeNumber inode, mount::What what) override;
@@ -65,10 +67,15 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 
-  // The kernel said what protocol it speaks.
-  void set_has_epoch(bool has_epoch) { has_epoch_ = has_epoch; }
-  // Whether names may be cached at all: only if they can all be made stale at once.
-  bool may_cache_names() const { return has_epoch_; }
+  CachedNames& cached_names() { return cached_names_; }
+  // Before a reply to LOOKUP that has the name of this inode cached; before any that tells it and
+  // has not. The kernel may take the first after the second, and after an epoch between them.
+  void cached_name_sent(fs::InodeNumber inode, std::uint32_t thread) {
+    untaken_names_.sent(executor_.now(), thread, inode);
+  }
+  void uncached_name_sent(fs::InodeNumber directory, fs::InodeNumber inode) {
+    if (untaken_names_.any(executor_.now(), inode)) cached_names_.may_have(directory);
+  }
 
   // A data request has arrived (or comes back, because the lock went before it could be used). If
   // it is not to run at once, wait for its turn: `co_await turn(inode, request)`.
@@ -215,6 +222,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
+  void raise_epoch();
   // Returns when that is done, or stuck.
   Task<std::shared_ptr<Watch>> invalidate_listings(std::vector<Bytes> messages);
   Task<void> drop_listings(std::vector<fs::InodeNumber> directories);
@@ -241,7 +249,6 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   const Device& device_;
   absl::AnyInvocable<void()> drain_;
   HeldUp held_up_;
-  bool has_epoch_ = false;
   bool stopped_ = false;
 
   struct PackedGate {
@@ -274,9 +281,12 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   };
   std::map<fs::InodeNumber, Part> listed_in_part_;
   std::map<fs::InodeNumber, bool> holes_;  // see hole_sent(); true: a page was written back
+  CachedNames cached_names_;
+  MountsInside mounts_inside_{device_.connection()};
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReplies untaken_attributes_{has_taken_reply_and_sleeps};
+  UntakenReplies untaken_names_{has_taken_reply_and_sleeps};
   UntakenReplies untaken_entries_{has_taken_listing};
   UntakenReplies untaken_removals_{has_taken_reply};
   std::vector<fs::InodeNumber> lost_links_;  // by removals that are not answered yet

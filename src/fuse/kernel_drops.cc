@@ -152,13 +152,21 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
     co_await drop_batch(std::move(messages));
     co_return;
   }
-  if (has_epoch_) {
-    ++statistics_.epochs;
-    device_.notify(new_epoch());
-  }
+  if (cached_names_.lock_goes(inode)) raise_epoch();
   told_.erase(inode);
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
   if (listed_.contains(inode)) co_await drop_listing(inode);
+}
+
+void KernelCache::raise_epoch() {
+  if (!cached_names_.any()) return;
+  if (const std::string inside = mounts_inside_.news(); !inside.empty()) {
+    log_warning(absl::StrCat("the kernel has to forget all names, and will detach what is ",
+                             "mounted at ", inside, "; `--name-cache never` prevents that"));
+  }
+  ++statistics_.epochs;
+  device_.notify(new_epoch());
+  cached_names_.epoch_raised(untaken_listings_.directories());
 }
 
 // getdents(2) keeps a page of the listing locked while it copies into a buffer, for which it may
@@ -197,9 +205,7 @@ Task<void> KernelCache::drop_late_listings(fs::InodeNumber directory) {
 Task<void> KernelCache::drop_owners() {
   const bool taken = co_await untaken_listings_.wait({});
   if (!taken) tasks_.spawn(drop_owners());  // Once more when they have been.
-  if (!has_epoch_) co_return;
-  ++statistics_.epochs;
-  device_.notify(new_epoch());
+  raise_epoch();
 }
 
 Task<void> KernelCache::forget_attributes_of(fs::InodeNumber inode) {

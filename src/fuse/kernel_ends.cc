@@ -115,7 +115,7 @@ Task<void> KernelCache::drop_listings(std::vector<fs::InodeNumber> directories) 
 Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   second_lookup_.let_go_of_all();
   if (stopped_) co_return true;
-  if (has_epoch_) device_.notify(new_epoch());
+  raise_epoch();
   const TimePoint half_time = executor_.now() + (deadline - executor_.now()) / 2;
   std::vector<fs::InodeNumber> all = lookups_.all(), with_pages, directories;
   all.push_back(fs::root_inode);

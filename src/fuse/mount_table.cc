@@ -3,6 +3,8 @@
 #include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
 #include <absl/strings/str_split.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <sys/mount.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
@@ -18,6 +20,7 @@ namespace plumeria::fuse {
 namespace {
 
 struct MountLine {
+  std::string number, parent;  // of mounts
   bool is_ours = false;
   MountEntry entry;
 };
@@ -38,7 +41,9 @@ std::vector<MountLine> mount_table() {
     unsigned major = 0, minor = 0;
     if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
       continue;
-    all.push_back({absl::StrContains(line, " - fuse.plumeria "),
+    all.push_back({fields[0],
+                   fields[1],
+                   absl::StrContains(line, " - fuse.plumeria "),
                    {.directory = unescaped(fields[4]),
                     .connection = (major << 20) | minor,
                     .is_whole = fields[3] == "/",
@@ -68,6 +73,24 @@ std::vector<MountEntry> mounts_of(std::uint32_t connection) {
     }
   }
   return found;
+}
+
+MountsInside::MountsInside(std::uint32_t connection)
+    : connection_(connection), table_(::open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC)) {}
+
+// Each change of the table is told once, as a priority event (proc(5), /proc/pid/mounts).
+std::string MountsInside::news() {
+  pollfd change{table_.get(), POLLPRI, 0};
+  if (::poll(&change, 1, 0) <= 0) return {};
+  const std::vector<MountLine> table = mount_table();
+  for (const MountLine& ours : table) {
+    if (!ours.is_ours || ours.entry.connection != connection_) continue;
+    for (const MountLine& line : table) {
+      const bool covers_all = line.entry.directory == ours.entry.directory;
+      if (line.parent == ours.number && !covers_all) return line.entry.directory;
+    }
+  }
+  return {};
 }
 
 std::string find_snapshot_of(const MountEntry& mount) {

@@ -10,6 +10,8 @@
 #include <string>
 #include <vector>
 
+#include "os/host_file.h"
+
 namespace plumeria::fuse {
 
 // A line of /proc/self/mountinfo (proc(5)).
@@ -37,5 +39,18 @@ std::string mount_point_above(std::string path);
 bool is_dead_mount(const std::string& path);
 // Returns an errno, or 0. `lazily`: detaches it now, even if files are open.
 int unmount(const std::string& path, bool lazily);
+
+// What is mounted on names in one file system, in this namespace.
+class MountsInside {
+ public:
+  explicit MountsInside(std::uint32_t connection);
+  // Where one is. Empty: nowhere, or nothing was mounted or unmounted since the last call, which
+  // is found out in a microsecond.
+  std::string news();
+
+ private:
+  const std::uint32_t connection_;
+  os::FileDescriptor table_;
+};
 
 }  // namespace plumeria::fuse

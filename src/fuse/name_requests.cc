@@ -30,9 +30,10 @@ NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Repli
   cache.listings().on_blocked(std::bind_front(&NameRequests::answer_lookups_from, this));
 }
 
-bool NameRequests::may_cache_names(const std::vector<clerk::Pin>& pins,
-                                   fs::InodeNumber directory) const {
-  return cache_.may_cache_names() && covers(pins, directory) && covers(pins, fs::all_owners);
+bool NameRequests::grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
+                               std::size_t names) {
+  return covers(pins, directory) && covers(pins, fs::all_owners) &&
+         cache_.cached_names().grant(directory, names);
 }
 
 Task<Result<fs::Operations::LookupReply>> NameRequests::find(fs::InodeNumber parent,
@@ -83,7 +84,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.failed(request, found.error());
     co_return;
   }
-  const bool may_cache = may_cache_names(found->pins, request.inode);
+  const bool may_cache = grant_names(found->pins, request.inode, 1);
   if (!found->attributes) {
     replies_.with(request, encode_absence(may_cache));
     co_return;
@@ -108,6 +109,11 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
     cache_.moved_directories().found(request,
                                      {request.inode, cache_.lookups().generation(request.inode)},
                                      name, attributes.inode);
+  }
+  if (validity.name) {
+    cache_.cached_name_sent(attributes.inode, request.thread);
+  } else {
+    cache_.uncached_name_sent(request.inode, attributes.inode);
   }
   cache_.make_ignored_if_harmful(attributes);
   if (validity.attributes) cache_.attributes_sent(attributes.inode, request.thread);
@@ -187,6 +193,10 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
                                           std::move(new_name), flags);
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
+  if (done && target != request.inode) {
+    cache_.cached_names().moved(request.inode, target);
+    if ((flags & RENAME_EXCHANGE) != 0) cache_.cached_names().moved(target, request.inode);
+  }
   if (done) cache_.changed(target);
   cache_.removal_sent(request.thread);
   replies_.status(request, done);
@@ -221,7 +231,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
     fuse_open_out open;
   } out{};
   Validity validity;
-  validity.name = may_cache_names(made->entry.pins, request.inode);
+  validity.name = grant_names(made->entry.pins, request.inode, 1);
   const fs::InodeNumber inode = made->entry.value.inode;
   const bool is_new = cache_.lookups().add(made->entry.value);
   validity.attributes =
@@ -257,7 +267,9 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     replies_.failed(request, listing.error());
     co_return;
   }
-  const bool may_cache = may_cache_names(listing->pins, request.inode);
+  // Of a thread that cannot be seen there is no saying under which epoch it takes them.
+  const bool may_cache = plus && request.thread != 0 &&
+                         grant_names(listing->pins, request.inode, listing->value.size());
   const auto covered = covered_by(listing->pins);
   Bytes out;
   out.reserve(limit);
@@ -286,6 +298,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
   for (const fs::Attributes* attributes : told) {
     const bool is_new = cache_.lookups().add(*attributes);
     cache_.entry_sent(attributes->inode, request.thread);
+    if (!may_cache) cache_.uncached_name_sent(request.inode, attributes->inode);
     if (S_ISREG(attributes->mode))
       cache_.sizes().inode_told(attributes->inode, attributes->size, is_new);
     if (S_ISDIR(attributes->mode))
@@ -338,7 +351,7 @@ bool NameRequests::reply_linked(const Request& request,
   if (S_ISDIR(made->value.mode)) {
     cache_.moved_directories().told(made->value.inode, request.inode);
   }
-  validity.name = may_cache_names(made->pins, request.inode);
+  validity.name = grant_names(made->pins, request.inode, 1);
   return reply_entry(request, made->value, validity) == 0;
 }
 

@@ -38,7 +38,9 @@ class NameRequests {
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
-  bool may_cache_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory) const;
+  // Whether so many names that are about to be told are to be cached.
+  bool grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
+                   std::size_t names);
   Task<std::optional<fs::InodeNumber>> directory_at(fs::InodeNumber parent, std::string name);
   // An entry for the kernel to keep, which counts as a lookup.
   int reply_entry(const Request& request, const fs::Attributes& attributes, Validity validity);

@@ -62,7 +62,7 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device, Ses
     : executor_(executor),
       options_(std::move(options)),
       device_(std::move(device)),
-      cache_(executor, *device_, options_.notification_threads_max,
+      cache_(executor, *device_, options_.notification_threads_max, options_.name_cache,
              [this] {
                while (serving_ && drain()) {
                }
@@ -419,8 +419,8 @@ void Session::initialize(Request request, Arguments& arguments) {
     replies_.failed(request, EPROTO);
     return;
   }
-  cache_.set_has_epoch(in.minor >= minor_with_epoch);
   if (in.minor < minor_with_epoch) {
+    cache_.cached_names().never_cache();
     log_info("this kernel cannot drop all names at once (Linux 6.16 can): names are not cached");
   }
   fuse_init_out out{};

@@ -48,6 +48,12 @@ void UntakenListings::sent(std::uint32_t thread, fs::InodeNumber directory, Entr
   listings_[thread] = {directory, std::move(entries)};
 }
 
+std::vector<fs::InodeNumber> UntakenListings::directories() const {
+  std::vector<fs::InodeNumber> all;
+  for (const auto& [thread, listing] : listings_) all.push_back(listing.directory);
+  return all;
+}
+
 bool UntakenListings::is_taken(std::uint32_t thread, Listing& listing) {
   const Lister lister = look_(thread);
   if (lister == Lister::left) return true;

@@ -69,6 +69,8 @@ class UntakenListings {
   // Until all of this directory, or of any, have been taken. False: some are late.
   Task<bool> wait(std::optional<fs::InodeNumber> directory);
   Task<void> wait_for_late(fs::InodeNumber directory);
+  // Of those that are not known to have been taken.
+  std::vector<fs::InodeNumber> directories() const;
   // For who waits for an inode that some listing may be about to bring.
   void unblock_all() { (void)any_untaken({}, false); }
   void stop() { listings_.clear(); }

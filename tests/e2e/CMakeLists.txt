@@ -11,7 +11,7 @@ set(with_sanitizers coherence_data)
 set(in_company operations xattrs posix tools security errors damage fio stress_ng space
   commands helper failing_calls)
 foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
-    coherence_sizes coherence_locks coherence_model races new_files exec xattrs posix space handles snapshot commands helper mount_table tools crash lease
+    coherence_sizes coherence_locks coherence_model races name_cache new_files exec xattrs posix space handles snapshot commands helper mount_table tools crash lease
     lock_command lock_library lockd network security durability errors failing_calls failed_writes surroundings broken_disk power_cut damage fio stress_ng replay scale)
   set(variants release)
   if(name IN_LIST with_sanitizers)
@@ -26,5 +26,9 @@ foreach(name harness scripts examples ${run} basic operations share coherence_na
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
       python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
 endforeach()
+# Directories that change hands all the time have no names cached otherwise.
+add_program_test(NAME e2e.coherence_names_cached LABELS e2e SERIAL TIMEOUT 14400 BUILDS plumeria
+  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
+    PLUMERIA_NAME_CACHE=always python3 ${CMAKE_CURRENT_SOURCE_DIR}/coherence_names_test.py)
 add_program_test(NAME e2e.memory LABELS "e2e;long" SERIAL TIMEOUT 3600 BUILDS plumeria
   COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)

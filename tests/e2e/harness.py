@@ -8,7 +8,7 @@ that waits for its end (the janitor) does it.
 
 Environment: PLUMERIA (the program; else the release build's), PLUMERIA_LONG=1 (longer loads, and
 other random choices each time), PLUMERIA_SEED (that of one run, to repeat it), PLUMERIA_KEEP=1
-(keep folders of failed tests).
+(keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache` of the mounts of a SharedCase).
 """
 import contextlib
 import ctypes
@@ -293,6 +293,11 @@ class Mount(Process):
     def status(self):
         return self.world.status(self.path)
 
+    def replies(self):
+        """So far, and whatever else its daemon has written."""
+        with open(f"/proc/{self.popen.pid}/io", encoding="ascii") as counts:
+            return next(int(line.split()[1]) for line in counts if line.startswith("syscw"))
+
     def umount(self, timeout=60):
         """Returns the warnings of the command."""
         done = run(PLUMERIA, "umount", self.path, timeout=timeout)
@@ -524,7 +529,9 @@ class SharedCase(AnyCase):
         cls.world = World(cls.seconds)
         try:
             cls.server = cls.world.serve(cls.world.mkfs())
-            cls.mounts = [cls.world.mount(cls.server, name) for name in "abcd"[:cls.mount_count]]
+            names = ("--name-cache", os.environ.get("PLUMERIA_NAME_CACHE", "auto"))
+            cls.mounts = [cls.world.mount(cls.server, name, *names)
+                          for name in "abcd"[:cls.mount_count]]
         except BaseException:
             cls.world.show_messages()
             cls.world.close(keep=False)

@@ -65,12 +65,6 @@ def store_twice(path):
             mapped[150] = 1
 
 
-def replies_of(mount):
-    """So far, and whatever else its daemon has written."""
-    with open(f"/proc/{mount.popen.pid}/io", encoding="ascii") as counts:
-        return next(int(line.split()[1]) for line in counts if line.startswith("syscw"))
-
-
 def read_directly(fd):
     with mmap.mmap(-1, PAGE) as page:
         os.preadv(fd, [page], 0)
@@ -150,10 +144,10 @@ class Races(harness.SharedCase):
         os.mknod(self.a / "g")
         for _ in range(3):
             self.assertEqual(sorted(os.listdir(self.a)), ["f", "g"])
-        before = replies_of(self.mounts[0])
+        before = self.mounts[0].replies()
         for _ in range(100):
             os.listdir(self.a)
-        self.assertLess(replies_of(self.mounts[0]) - before, 50)
+        self.assertLess(self.mounts[0].replies() - before, 50)
 
     def test_the_listing_of_a_directory_that_was_moved_has_its_new_parent(self):
         os.makedirs(self.a / "x/d")

@@ -67,7 +67,9 @@ class RealMounts(harness.Case):
     seconds = SECONDS + 200
 
     def test_nothing_is_stale_and_nothing_stalls(self):
-        server, a, b = self.world.served_pair()
+        server = self.world.serve(self.world.mkfs())
+        a = self.world.mount(server, "a", "--name-cache", "always")  # Else it has hardly an epoch.
+        b = self.world.mount(server, "b")
         code, session, _ = run_stress(self.world, a, b, SECONDS)
         self.assertEqual(code, 0, "exit code of the stress")
         daemons = {process.popen.pid for process in (server, a, b)}

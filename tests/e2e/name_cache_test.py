@@ -1,0 +1,96 @@
+#!/usr/bin/env python3
+"""What an epoch does to names that are in use and have not changed, and how seldom it comes to one
+(docs/kernel.md, "Names")."""
+import errno
+import os
+
+import harness
+from harness import NOBODY, run
+
+ROUNDS = 100
+
+
+class NameCache(harness.Case):
+    def pair(self, *options):
+        server = self.world.serve(self.world.mkfs())
+        self.a = self.world.mount(server, "a", *options)
+        self.b = self.world.mount(server, "b")
+        for name in ("own", "shared"):
+            os.mkdir(self.a / name)
+        (self.a / "own/f").touch()
+
+    def change_elsewhere(self):
+        for change in (os.mknod, os.unlink):
+            change(self.b / "shared/x")
+            self.assertEqual(os.path.exists(self.a / "shared/x"), change is os.mknod)
+            self.assertEqual(os.listdir(self.a / "shared"), ["x"] if change is os.mknod else [])
+
+    def epochs_in(self, change):
+        """After one an open file has lost its name in the kernel."""
+        count = 0
+        for _ in range(ROUNDS):
+            with open(self.a / "own/f", "rb") as file:
+                change()
+                os.stat(self.a / "own/f")
+                count += os.readlink(f"/proc/self/fd/{file.fileno()}").endswith("(deleted)")
+        return count
+
+    def test_a_directory_that_keeps_changing_takes_one_epoch(self):
+        self.pair()
+        self.assertLessEqual(self.epochs_in(self.change_elsewhere), 1)
+
+    def test_with_always_it_takes_one_each_time(self):
+        self.pair("--name-cache", "always")
+        self.assertGreaterEqual(self.epochs_in(self.change_elsewhere), ROUNDS - 1)
+
+    def test_so_does_one_into_which_files_are_moved(self):
+        def hand_over():
+            (self.a / "own/new").touch()
+            os.rename(self.a / "own/new", self.a / "shared/x")
+            os.unlink(self.b / "shared/x")
+            self.assertFalse((self.a / "shared/x").exists())
+
+        self.pair()
+        self.assertLessEqual(self.epochs_in(hand_over), 2)
+
+    def test_a_cached_name_that_is_moved_to_where_none_is_cached_is_taken_back(self):
+        self.pair()
+        self.change_elsewhere()
+        os.stat(self.a / "own/f")
+        os.rename(self.a / "own/f", self.a / "shared/f")
+        os.rename(self.b / "shared/f", self.b / "shared/g")
+        self.assertFalse((self.a / "shared/f").exists())
+
+    def test_names_are_cached_again_when_a_directory_is_left_alone(self):
+        self.pair()
+        self.change_elsewhere()
+        for _ in range(2000):
+            os.path.exists(self.a / "shared/y")
+        before = self.a.replies()
+        for _ in range(2000):
+            os.path.exists(self.a / "shared/y")
+        self.assertLess(self.a.replies() - before, 200)
+        (self.b / "shared/y").touch()
+        self.assertTrue((self.a / "shared/y").exists())
+
+    def protect_and_change_elsewhere(self):
+        run("mount", "--bind", "-o", "ro", self.a / "own", self.a / "own")
+        os.path.exists(self.a / "shared/x")
+        self.change_elsewhere()
+        os.chown(self.b / "shared", NOBODY, NOBODY)
+
+    def test_with_never_what_is_mounted_inside_stays(self):
+        self.pair("--name-cache", "never")
+        self.protect_and_change_elsewhere()
+        self.assertEqual(self.epochs_in(self.change_elsewhere), 0)
+        self.assertErrno(errno.EROFS, os.unlink, self.a / "own/f")
+        self.assertNotIn("detach", self.a.messages())
+
+    def test_else_the_log_says_what_to_do(self):
+        self.pair()
+        self.protect_and_change_elsewhere()
+        self.assertRegex(self.a.messages(), f"detach .* {self.a / 'own'}; `--name-cache never`")
+
+
+if __name__ == "__main__":
+    harness.main()
