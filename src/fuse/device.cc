@@ -175,7 +175,8 @@ int Device::open_inode(std::uint64_t inode, std::uint64_t generation) const {
   handle.head.handle_type = fuse_handle_type;
   handle.inode_high = static_cast<std::uint32_t>(inode >> 32);
   handle.inode_low = static_cast<std::uint32_t>(inode);
-  handle.generation = static_cast<std::uint32_t>(generation);
+  // The kernel has made its root by itself, with generation 0.
+  handle.generation = inode == FUSE_ROOT_ID ? 0 : static_cast<std::uint32_t>(generation);
   const int file = ::open_by_handle_at(root, &handle.head, O_PATH | O_CLOEXEC);
   ::close(root);
   return file;

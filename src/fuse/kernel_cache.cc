@@ -278,7 +278,8 @@ bool KernelCache::may_cut_pages(fs::InodeNumber inode) {
 
 bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   const bool is_directory = lookups_.is_directory(inode);
-  if (!lookups_.remove(inode, count)) return false;
+  // The root is counted when it is found as a parent, but the kernel keeps it regardless.
+  if (!lookups_.remove(inode, count) || inode == fs::root_inode) return false;
   if (is_directory) moved_directories_.forgotten(inode);
   cached_names_.forgotten(inode);
   if (is_directory) listed_.erase(inode);

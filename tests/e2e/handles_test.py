@@ -135,6 +135,19 @@ class Handles(harness.SharedCase):
         self.assertLess(time.monotonic() - begin, 10)  # Who does not give up loses his lease.
 
 
+class Root(harness.Case):
+    def test_a_directory_is_moved_into_a_root_that_was_found_as_a_parent(self):
+        _, a, b = self.world.served_pair()
+        os.makedirs(a / "old/d/below")
+        os.mkdir(a / "unseen")
+        os.close(open_handle(b, handle_of(a / "unseen")))
+        os.stat(b / "old/d")
+        os.rename(a / "old/d", a / "d")
+        began = time.monotonic()
+        os.stat(b / "d/below")
+        self.assertLess(time.monotonic() - began, 1.5)  # It gave up after 2 s.
+
+
 class Remount(harness.Case):
     def test_a_handle_outlives_its_mount(self):
         store = self.world.mkfs()
