@@ -127,8 +127,9 @@ std::uint64_t space_of(const InodeView& view, const FileState* file, std::uint64
   }
   space += of_segment;
   if (file == nullptr || space >= page_up(size)) return space;
-  const std::uint64_t more =
-      new_pages(view, file->dirty, has_inline ? 1 : 0) * block_size + page_up(file->early_bytes);
+  std::uint64_t more = new_pages(view, file->dirty, has_inline ? 1 : 0) * block_size;
+  // Without a segment they have gone to small blocks, which are counted.
+  if (view.data_segment() != 0 || file->segment != 0) more += page_up(file->early_bytes);
   return std::min(space + more, page_up(size));
 }
 

@@ -379,6 +379,9 @@ Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber 
     stored_end = std::min(end, file->length);
   }
   file->filled_end = file->filled_from;
+  // Only ext4 gives a file's last page back for a hole that ends with the file, inside that page.
+  const std::uint64_t page_end = (stored_end + host_page - 1) / host_page * host_page;
+  stored_end = std::max(stored_end, std::min({end, page_end, state.far.reach()}));
   if (stored_end - from.offset <= inline_discard_max) {
     state.mark_dirty(file);
     co_return punch(*file, from.offset, stored_end);

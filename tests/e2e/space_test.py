@@ -156,6 +156,8 @@ class Space(harness.SharedCase):
                  (os.ftruncate, 4 * PAGE)),
                 (0, (write, MIB, MIB), (os.fsync,), (os.ftruncate, MIB)),
                 (2, (write, MIB, PAGE), (os.fsync,), (write, MIB // 2, PAGE), (os.fdatasync,)),
+                (2, (write, 0, 6000), (os.ftruncate, 16000), (os.fsync,), (write, 0, 1),
+                 (os.fdatasync,)),
                 (0, (os.ftruncate, 100)),
                 (1, (os.ftruncate, 100), (os.fsync,), (write, 50, 1)),
                 (1, (fallocate, 0, 0, 100)),
@@ -241,6 +243,22 @@ class Space(harness.SharedCase):
                 buffer[:] = bytes([i + 1]) * 4 * PAGE
                 self.assertEqual(os.pwritev(fd, [buffer], i * PAGE), 4 * PAGE)
                 self.assertEqual(content_of(self.b / "f")[i * PAGE:], buffer[:])
+
+
+class OtherHost(harness.Case):
+    def test_the_last_page_of_a_file_is_given_back_on_tmpfs_too(self):
+        disk = self.world.folder / "disk"
+        disk.mkdir()
+        harness.run("mount", "-t", "tmpfs", "tmpfs", disk)
+        mount = self.world.mount(self.world.mkfs("disk/store"), "m")
+        with open(mount / "f", "wb", buffering=0) as file:
+            file.write(b"x" * 80000)
+            os.fsync(file.fileno())
+            file.truncate(6000)
+            os.fsync(file.fileno())
+        mount.umount()
+        mount = self.world.mount(disk / "store", "m")
+        self.assertEqual(os.stat(mount / "f").st_blocks * 512, 2 * PAGE)
 
 
 class InodeSize(harness.Case):
