@@ -3,6 +3,7 @@
 #include "base/fault.h"
 #include "base/number.h"
 #include "fuse/watch.h"
+#include "fuse/wire.h"
 
 namespace plumeria::fuse {
 
@@ -374,12 +375,15 @@ void KernelCache::attributes_changed(fs::InodeNumber inode) {
   if (!stopped_) make_ignored(inode);
 }
 
-void KernelCache::thread_seen(std::uint32_t thread) {
-  untaken_listings_.heard_from(thread);
+void KernelCache::thread_seen(std::uint32_t thread, std::uint32_t opcode) {
+  // In the middle of a listing it may refuse an entry, or need a page for its buffer.
+  if (opcode != FUSE_FORGET && opcode != FUSE_READ) {
+    untaken_listings_.heard_from(thread);
+    untaken_entries_.heard_from(thread);
+  }
   untaken_creations_.heard_from(thread);
   untaken_attributes_.heard_from(thread);
   untaken_names_.heard_from(thread);
-  untaken_entries_.heard_from(thread);
   untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);
 }

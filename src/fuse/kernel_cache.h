@@ -187,8 +187,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   UntakenListings& listings() { return untaken_listings_; }
   // Now and then, between requests: what is known of many inodes takes less room.
   void pack();
-  // Any later request of the thread shows that it has.
-  void thread_seen(std::uint32_t thread);
+  // A request shows that its thread has taken the replies of before.
+  void thread_seen(std::uint32_t thread, std::uint32_t opcode);
 
   // The connection is gone: whatever waits goes on.
   void stop();
@@ -286,7 +286,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   UntakenListings untaken_listings_;
   UntakenCreations untaken_creations_;
   UntakenReplies untaken_attributes_{has_taken_reply_and_sleeps};
-  UntakenReplies untaken_names_{has_taken_reply_and_sleeps};
+  UntakenReplies untaken_names_{has_taken_name};
   UntakenReplies untaken_entries_{has_taken_listing};
   UntakenReplies untaken_removals_{has_taken_reply};
   std::vector<fs::InodeNumber> lost_links_;  // by removals that are not answered yet

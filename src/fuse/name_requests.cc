@@ -84,21 +84,20 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.failed(request, found.error());
     co_return;
   }
-  const bool may_cache = grant_names(found->pins, request.inode, 1);
   if (!found->attributes) {
-    replies_.with(request, encode_absence(may_cache));
+    replies_.with(request, encode_absence(grant_names(found->pins, request.inode, 1)));
     co_return;
   }
-  Validity validity;
-  validity.name = may_cache;
-  validity.attributes =
-      covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
-  if (moved.concerns(request.thread)) validity.attributes = false;
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
     auto pin = co_await operations_.keep(found->attributes->inode);
     if (pin) kept = std::move(*pin);
   }
+  Validity validity;
+  validity.name = grant_names(found->pins, request.inode, 1);
+  validity.attributes =
+      covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
+  if (moved.concerns(request.thread)) validity.attributes = false;
   const int error = reply_found(request, name, *found->attributes, validity);
   if (error == 0) cache_.second_lookup().looked_up(request.thread, std::move(kept));
 }

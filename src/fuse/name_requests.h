@@ -38,7 +38,8 @@ class NameRequests {
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
-  // Whether so many names that are about to be told are to be cached.
+  // Whether so many names that are about to be told are to be cached. Nothing is awaited between
+  // this and the reply.
   bool grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
                    std::size_t names);
   Task<std::optional<fs::InodeNumber>> directory_at(fs::InodeNumber parent, std::string name);

@@ -167,7 +167,7 @@ void Session::handle(ByteView bytes) {
   request.caller.gid = header.gid;
   request.thread = header.pid;
   if (numbers_.shows_gap(header.opcode, header.unique)) cache_.writers().suspect_all();
-  cache_.thread_seen(header.pid);
+  cache_.thread_seen(header.pid, header.opcode);
   cache_.sizes().heard_from(request.inode, header.pid);
   switch (header.opcode) {
     case FUSE_LOOKUP:

@@ -172,6 +172,11 @@ Taken has_taken_reply_and_sleeps(std::uint32_t thread) {
   return state_of(thread) == 'R' ? Taken::no : Taken::yes;
 }
 
+Taken has_taken_name(std::uint32_t thread) {
+  const Taken taken = has_taken_reply(thread);
+  return taken == Taken::cuts ? Taken::no : taken;
+}
+
 Taken has_taken_listing(std::uint32_t thread) {
   return look_at_lister(thread) == Lister::left ? Taken::yes : Taken::no;
 }

@@ -81,6 +81,8 @@ enum class Taken {
 Taken has_taken_reply(std::uint32_t thread);
 // Cheaper, for who can afford to be wrong: no, of any thread that does not sleep.
 Taken has_taken_reply_and_sleeps(std::uint32_t thread);
+// Of a LOOKUP that checks a name, whose time is set last: after pages were cut off.
+Taken has_taken_name(std::uint32_t thread);
 // Of a listing, in the middle of which it may sleep.
 Taken has_taken_listing(std::uint32_t thread);
 

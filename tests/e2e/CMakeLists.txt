@@ -26,9 +26,9 @@ foreach(name harness scripts examples ${run} basic operations share coherence_na
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
       python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
 endforeach()
-# Directories that change hands all the time have no names cached otherwise.
-add_program_test(NAME e2e.coherence_names_cached LABELS e2e SERIAL TIMEOUT 14400 BUILDS plumeria
+# Once more, with the other mount as the one that caches all names.
+add_program_test(NAME e2e.coherence_names_swapped LABELS e2e SERIAL TIMEOUT 14400 BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
-    PLUMERIA_NAME_CACHE=always python3 ${CMAKE_CURRENT_SOURCE_DIR}/coherence_names_test.py)
+    PLUMERIA_NAME_CACHE=always,auto python3 ${CMAKE_CURRENT_SOURCE_DIR}/coherence_names_test.py)
 add_program_test(NAME e2e.memory LABELS "e2e;long" SERIAL TIMEOUT 3600 BUILDS plumeria
   COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)

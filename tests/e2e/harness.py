@@ -8,7 +8,8 @@ that waits for its end (the janitor) does it.
 
 Environment: PLUMERIA (the program; else the release build's), PLUMERIA_LONG=1 (longer loads, and
 other random choices each time), PLUMERIA_SEED (that of one run, to repeat it), PLUMERIA_KEEP=1
-(keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache` of the mounts of a SharedCase).
+(keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache` of the mounts of a SharedCase,
+in turns; else "auto,always": with auto a directory that keeps changing hands has no cached names).
 """
 import contextlib
 import ctypes
@@ -529,9 +530,9 @@ class SharedCase(AnyCase):
         cls.world = World(cls.seconds)
         try:
             cls.server = cls.world.serve(cls.world.mkfs())
-            names = ("--name-cache", os.environ.get("PLUMERIA_NAME_CACHE", "auto"))
-            cls.mounts = [cls.world.mount(cls.server, name, *names)
-                          for name in "abcd"[:cls.mount_count]]
+            caches = os.environ.get("PLUMERIA_NAME_CACHE", "auto,always").split(",") * 4
+            cls.mounts = [cls.world.mount(cls.server, name, "--name-cache", cache)
+                          for name, cache in zip("abcd"[:cls.mount_count], caches)]
         except BaseException:
             cls.world.show_messages()
             cls.world.close(keep=False)

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """What an epoch does to names that are in use and have not changed, and how seldom it comes to one
-(docs/kernel.md, "Names")."""
+(docs/kernel.md, "Names"). Needs Linux 6.16: before it no name is cached."""
 import errno
 import os
 
 import harness
+from coherence_names_test import EXCHANGE, renameat2
 from harness import NOBODY, run
 
 ROUNDS = 100
@@ -37,7 +38,8 @@ class NameCache(harness.Case):
 
     def test_a_directory_that_keeps_changing_takes_one_epoch(self):
         self.pair()
-        self.assertLessEqual(self.epochs_in(self.change_elsewhere), 1)
+        self.assertFalse((self.a / "shared/x").exists())
+        self.assertEqual(self.epochs_in(self.change_elsewhere), 1)
 
     def test_with_always_it_takes_one_each_time(self):
         self.pair("--name-cache", "always")
@@ -58,6 +60,15 @@ class NameCache(harness.Case):
         self.change_elsewhere()
         os.stat(self.a / "own/f")
         os.rename(self.a / "own/f", self.a / "shared/f")
+        os.rename(self.b / "shared/f", self.b / "shared/g")
+        self.assertFalse((self.a / "shared/f").exists())
+
+    def test_so_is_one_that_an_exchange_brings(self):
+        self.pair()
+        self.change_elsewhere()
+        (self.a / "shared/f").touch()
+        os.stat(self.a / "own/f")
+        renameat2(self.a / "shared/f", self.a / "own/f", EXCHANGE)
         os.rename(self.b / "shared/f", self.b / "shared/g")
         self.assertFalse((self.a / "shared/f").exists())
 
