@@ -10,12 +10,13 @@ CachedNames::Uncached& CachedNames::remember(fs::InodeNumber directory) {
   return uncached_[directory];
 }
 
-bool CachedNames::grant(fs::InodeNumber directory, std::size_t names) {
+bool CachedNames::grant(TimePoint now, fs::InodeNumber directory, std::size_t names) {
   if (policy_ == NameCache::never || names == 0) return false;
   const auto found = uncached_.find(directory);
   if (found != uncached_.end() && found->second.left > 0) {
     std::uint32_t& left = found->second.left;
     left -= static_cast<std::uint32_t>(std::min<std::size_t>(left, names));
+    found->second.last = now;
     return false;
   }
   cached_.insert(directory);
@@ -32,11 +33,12 @@ void CachedNames::moved(fs::InodeNumber from, fs::InodeNumber to) {
   source.left = std::max(source.left, left);
 }
 
-bool CachedNames::lock_goes(fs::InodeNumber directory) {
+bool CachedNames::lock_goes(TimePoint now, fs::InodeNumber directory) {
   const bool has_names = cached_.contains(directory);
   if (policy_ != NameCache::automatic) return has_names;
   Uncached& uncached = remember(directory);
-  uncached.of = std::clamp(uncached.of * (has_names ? 4 : 1), uncached_least, uncached_max);
+  if (has_names) uncached.of = now - uncached.last < soon ? 4 * uncached.of : 0;
+  uncached.of = std::clamp(uncached.of, uncached_least, uncached_max);
   uncached.left = uncached.of;
   return has_names;
 }

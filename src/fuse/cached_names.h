@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "base/number_set.h"
+#include "base/time.h"
 #include "fs/operations.h"
 
 namespace plumeria::fuse {
@@ -23,9 +24,10 @@ enum class NameCache : std::uint8_t { automatic, always, never };
 
 class CachedNames {
  public:
-  // Names that are not cached after a lock has gone; four times as many after each further epoch
-  // for that directory.
+  // Names that are not cached after a lock has gone; four times as many as before if it goes
+  // again so soon after the last of them, and takes an epoch.
   static constexpr std::uint32_t uncached_least = 256, uncached_max = 16384;
+  static constexpr Duration soon = 1s;
   static constexpr std::size_t directories_max = 16384;  // Of more, all are forgotten.
 
   explicit CachedNames(NameCache policy) : policy_(policy) {}
@@ -33,13 +35,13 @@ class CachedNames {
 
   // So many names of the directory are about to be told under its lock. Whether to have them
   // cached.
-  bool grant(fs::InodeNumber directory, std::size_t names);
+  bool grant(TimePoint now, fs::InodeNumber directory, std::size_t names);
   // One may be cached there that was granted elsewhere, or before the last epoch.
   void may_have(fs::InodeNumber directory) { cached_.insert(directory); }
   // The kernel moves a name, which stays as valid as it was.
   void moved(fs::InodeNumber from, fs::InodeNumber to);
   // Whether that takes an epoch.
-  bool lock_goes(fs::InodeNumber directory);
+  bool lock_goes(TimePoint now, fs::InodeNumber directory);
   bool any() const { return !cached_.empty(); }
   // `being_listed`: the kernel may put names of these into its cache afterwards.
   void epoch_raised(const std::vector<fs::InodeNumber>& being_listed);
@@ -49,6 +51,7 @@ class CachedNames {
  private:
   struct Uncached {
     std::uint32_t left = 0, of = 0;
+    TimePoint last{};  // of those that were told
   };
 
   Uncached& remember(fs::InodeNumber directory);

@@ -6,38 +6,39 @@ namespace plumeria::fuse::cached_names_test {
 namespace {
 
 constexpr fs::InodeNumber shared{2}, own{3};
+constexpr TimePoint now{1h};
 
 // Until the first one that is cached.
 std::uint32_t uncached_names(CachedNames& names, fs::InodeNumber directory) {
   std::uint32_t count = 0;
-  while (!names.grant(directory, 1)) ++count;
+  while (!names.grant(now, directory, 1)) ++count;
   return count;
 }
 
 void take_away(CachedNames& names, fs::InodeNumber directory) {
-  if (names.lock_goes(directory)) names.epoch_raised({});
+  if (names.lock_goes(now, directory)) names.epoch_raised({});
 }
 
 TEST(CachedNamesTest, OnlyADirectoryWithCachedNamesTakesAnEpoch) {
   CachedNames names(NameCache::always);
-  EXPECT_TRUE(names.grant(own, 1));
-  EXPECT_FALSE(names.grant(shared, 0));
-  EXPECT_FALSE(names.lock_goes(shared));
-  EXPECT_TRUE(names.grant(shared, 1));
-  EXPECT_TRUE(names.lock_goes(shared));
+  EXPECT_TRUE(names.grant(now, own, 1));
+  EXPECT_FALSE(names.grant(now, shared, 0));
+  EXPECT_FALSE(names.lock_goes(now, shared));
+  EXPECT_TRUE(names.grant(now, shared, 1));
+  EXPECT_TRUE(names.lock_goes(now, shared));
   names.epoch_raised({});
   EXPECT_FALSE(names.any());
-  EXPECT_FALSE(names.lock_goes(own));
+  EXPECT_FALSE(names.lock_goes(now, own));
 }
 
 TEST(CachedNamesTest, ADirectoryThatKeepsGoingTakesOneEpoch) {
   CachedNames names(NameCache::automatic);
-  EXPECT_TRUE(names.grant(shared, 1));
+  EXPECT_TRUE(names.grant(now, shared, 1));
   take_away(names, shared);
   for (int i = 0; i < 100; ++i) {
-    EXPECT_TRUE(names.grant(own, 1));
-    EXPECT_FALSE(names.grant(shared, 200));
-    EXPECT_FALSE(names.lock_goes(shared));
+    EXPECT_TRUE(names.grant(now, own, 1));
+    EXPECT_FALSE(names.grant(now, shared, 200));
+    EXPECT_FALSE(names.lock_goes(now, shared));
   }
 }
 
@@ -54,30 +55,41 @@ TEST(CachedNamesTest, EachEpochMakesTheWaitLongerUpToALimit) {
   EXPECT_EQ(uncached_names(names, shared), 0u);
 }
 
+TEST(CachedNamesTest, ADirectoryThatGoesNowAndThenHasTheShortestWait) {
+  CachedNames names(NameCache::automatic);
+  for (int i = 0; i < 3; ++i) {
+    uncached_names(names, shared);
+    take_away(names, shared);
+  }
+  EXPECT_EQ(uncached_names(names, shared), 4096u);
+  EXPECT_TRUE(names.lock_goes(now + CachedNames::soon, shared));
+  EXPECT_EQ(uncached_names(names, shared), 256u);
+}
+
 TEST(CachedNamesTest, AListingUnderWayOutlastsAnEpoch) {
   CachedNames names(NameCache::automatic);
-  EXPECT_TRUE(names.grant(shared, 10));
+  EXPECT_TRUE(names.grant(now, shared, 10));
   names.epoch_raised({shared, own});
-  EXPECT_TRUE(names.lock_goes(shared));
-  EXPECT_FALSE(names.lock_goes(own));
+  EXPECT_TRUE(names.lock_goes(now, shared));
+  EXPECT_FALSE(names.lock_goes(now, own));
 }
 
 TEST(CachedNamesTest, ANameThatIsMovedTakesOneEpochWhereItArrives) {
   CachedNames names(NameCache::automatic);
   take_away(names, shared);
-  EXPECT_TRUE(names.grant(own, 1));
+  EXPECT_TRUE(names.grant(now, own, 1));
   names.moved(own, shared);
-  EXPECT_TRUE(names.lock_goes(shared));
+  EXPECT_TRUE(names.lock_goes(now, shared));
   names.epoch_raised({});
-  EXPECT_FALSE(names.grant(own, 1));
+  EXPECT_FALSE(names.grant(now, own, 1));
   names.moved(own, shared);
-  EXPECT_FALSE(names.lock_goes(shared));
+  EXPECT_FALSE(names.lock_goes(now, shared));
 }
 
 TEST(CachedNamesTest, NeverMeansNoEpoch) {
   CachedNames names(NameCache::never);
-  EXPECT_FALSE(names.grant(shared, 1));
-  EXPECT_FALSE(names.lock_goes(shared));
+  EXPECT_FALSE(names.grant(now, shared, 1));
+  EXPECT_FALSE(names.lock_goes(now, shared));
 }
 
 }  // namespace

@@ -68,6 +68,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> flush_mappings();
 
   CachedNames& cached_names() { return cached_names_; }
+  bool grant_names(fs::InodeNumber directory, std::size_t names) {
+    return cached_names_.grant(executor_.now(), directory, names);
+  }
   // Before a reply to LOOKUP that has the name of this inode cached; before any that tells it and
   // has not. The kernel may take the first after the second, and after an epoch between them.
   void cached_name_sent(fs::InodeNumber inode, std::uint32_t thread) {

@@ -152,7 +152,7 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
     co_await drop_batch(std::move(messages));
     co_return;
   }
-  if (cached_names_.lock_goes(inode)) raise_epoch();
+  if (cached_names_.lock_goes(executor_.now(), inode)) raise_epoch();
   told_.erase(inode);
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
   if (listed_.contains(inode)) co_await drop_listing(inode);

@@ -33,7 +33,7 @@ NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Repli
 bool NameRequests::grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
                                std::size_t names) {
   return covers(pins, directory) && covers(pins, fs::all_owners) &&
-         cache_.cached_names().grant(directory, names);
+         cache_.grant_names(directory, names);
 }
 
 Task<Result<fs::Operations::LookupReply>> NameRequests::find(fs::InodeNumber parent,
