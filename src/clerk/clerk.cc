@@ -237,6 +237,7 @@ Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, bool i
 
 void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
 void Clerk::give_back(LockName name) { state_->locks.give_back(name); }
+void Clerk::will_be_missed(LockName name) { state_->locks.will_be_missed(name); }
 
 // ---- The session ----
 

@@ -204,6 +204,9 @@ class Clerk final : public PinOwner {
   void end_prefetches();
   // Gives an idle lock back (in the background, with the handler called as for a revoke to none).
   void give_back(LockName name);
+  // From the handler's give_up(): it keeps somebody back who will ask for this lock at once, to
+  // write. The next time the lock lingers for him.
+  void will_be_missed(LockName name);
 
   // The lock that this name is. The server is told the name with each request, for those who ask.
   // Forgotten some time after the lock was given up.

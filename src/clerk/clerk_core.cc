@@ -532,14 +532,19 @@ void ClerkCore::give_up_if_drained(TimePoint now, Entry& entry, Effects& out) {
   out.push_back(about(Kind::give_up, entry, entry.keep));
 }
 
+void ClerkCore::will_be_missed(LockName name) {
+  Entry* entry = find(name);
+  CHECK(entry != nullptr && entry->stage == Entry::Stage::giving_up);
+  // It should have lingered for those who came meanwhile.
+  if (entry->held == Mode::exclusive && entry->taken) entry->use.comes_back = comes_back_surely;
+}
+
 void ClerkCore::given_up(TimePoint now, LockName name, Effects& out) {
   Entry* entry = find(name);
   CHECK(entry != nullptr && entry->stage == Entry::Stage::giving_up);
+  if (!entry->waiters.empty()) will_be_missed(name);
   entry->stage = Entry::Stage::none;
-  if (entry->held == Mode::exclusive) {
-    const bool is_missed = entry->taken && !entry->waiters.empty();
-    linger_.given_up(entry->use, now - entry->give_up_began, is_missed);
-  }
+  if (entry->held == Mode::exclusive) linger_.given_up(now - entry->give_up_began);
   if (entry->taken && entry->keep == Mode::none) {
     habits_.remember(
         name, Habit{entry->use.usual_gap, entry->written_since_grant, entry->use.comes_back});

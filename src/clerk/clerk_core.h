@@ -113,6 +113,7 @@ class ClerkCore {
   // Answers of the shell.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
                 Effects& out);
+  void will_be_missed(LockName name);  // before given_up(): as if somebody waited for it
   void given_up(TimePoint now, LockName name, Effects& out);
 
   std::vector<lock::Hold> holds() const;

@@ -352,6 +352,18 @@ TEST_F(LingerTest, WhoDoesNotComeBackIsNotWaitedForUntilHeComesTooLate) {
   give_up(1ms);
 }
 
+TEST_F(LingerTest, NorUntilTheHandlerKeepsHimBack) {
+  use_and_revoke();
+  pass(200us);
+  give_up(1ms);
+  use_and_revoke();
+  ASSERT_TRUE(has(Effect::Kind::give_up));
+  core_.will_be_missed(name);
+  give_up(1ms);
+  use_and_revoke();
+  EXPECT_FALSE(has(Effect::Kind::give_up));
+}
+
 // It is given up when the last operation ends, not at the next look.
 TEST_F(LingerTest, AnOperationUnderWayIsAllThatIsWaitedFor) {
   use_and_revoke();

@@ -83,10 +83,8 @@ std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bo
   return std::nullopt;
 }
 
-void Linger::given_up(LockUse& use, Duration took, bool is_missed) {
+void Linger::given_up(Duration took) {
   give_up_cost_ = (7 * give_up_cost_ + std::min(took, options_.max)) / 8;
-  // It should have lingered for those who came meanwhile.
-  if (is_missed) use.comes_back = comes_back_surely;
 }
 
 }  // namespace plumeria::clerk

@@ -49,8 +49,7 @@ class Linger {
   // TimePoint::max() for the first. `is_idle`: nobody pins the lock or waits for it.
   std::optional<TimePoint> look(TimePoint now, LockUse& use, lock::Mode held, bool is_idle,
                                 TimePoint due) const;
-  // Of an exclusive lock. `is_missed`: it was revoked, and somebody here waits for it already.
-  void given_up(LockUse& use, Duration took, bool is_missed);
+  void given_up(Duration took);  // an exclusive lock
 
  private:
   Duration pause(const LockUse& use, lock::Mode held) const;

@@ -82,6 +82,11 @@ void KernelCache::release(fs::InodeNumber inode) {
   forget_gate_if_idle(inode);
 }
 
+bool KernelCache::keeps_write(fs::InodeNumber inode) const {
+  const PageGate* pages = gates_.find(inode);
+  return pages != nullptr && pages->keeps_write();
+}
+
 void KernelCache::answer(const std::vector<std::uint64_t>& uniques, fs::Access access) {
   for (const std::uint64_t unique : uniques) {
     const auto found = turns_.find(unique);

@@ -59,6 +59,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void hold(fs::InodeNumber inode) override;
   Task<void> drop(fs::InodeNumber inode, mount::What what) override;
   void release(fs::InodeNumber inode) override;
+  bool keeps_write(fs::InodeNumber inode) const override;
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;

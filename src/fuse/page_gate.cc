@@ -267,6 +267,13 @@ std::vector<std::uint64_t> PageGate::release() {
   return all;
 }
 
+bool PageGate::keeps_write() const {
+  return std::ranges::any_of(kept_, [](const DataRequest& request) {
+    return request.kind == DataKind::write || request.kind == DataKind::direct_write ||
+           request.waits;
+  });
+}
+
 void PageGate::replying(const DataRequest& request) {
   leaves(request);
   switch (request.kind) {

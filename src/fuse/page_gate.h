@@ -131,6 +131,7 @@ class PageGate {
   // Those of them that may be cached all the same: a WRITE locks its last page at most, and a
   // direct READ none.
   std::vector<Range> cached_under_requests() const;
+  bool keeps_write() const;  // or what asks to let one in
   // Everything that is still kept: it starts over.
   std::vector<std::uint64_t> release();
 

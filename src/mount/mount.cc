@@ -200,7 +200,11 @@ Task<void> Mount::State::give_up(LockName name, Mode keep) {
     }
     co_await front.mapped_writes().wait_for_late(inode);
   }
-  if (knows_file_system()) co_await session->file_system->give_up(name, keep);
+  if (!knows_file_system()) co_return;
+  co_await session->file_system->give_up(name, keep);
+  if (name.lock_class == LockClass::inode && kernel.keeps_write(fs::InodeNumber{name.number})) {
+    session->clerk->will_be_missed(name);
+  }
 }
 
 void Mount::State::revoke_ended(LockName name, Mode) {
