@@ -147,6 +147,40 @@ TEST(ReuseTest, InodesThatOthersRemovedComeBackManyAtATime) {
   EXPECT_LT(after.messages_sent - before.messages_sent, files / 20);
 }
 
+// Else they take the piece from each other for each file, and the locks of its free inodes too,
+// again and again before either has used one.
+TEST(ReuseTest, TwoMountsThatTakeFromOnePiecePart) {
+  constexpr std::uint64_t per_piece = format::units_per_piece(format::Unit::inode), count = 500;
+  ClusterOptions options;
+  options.mounts = 2;
+  options.cache_size = 128ull << 20;
+  options.log_size = 64ull << 20;
+  Cluster cluster(options);
+  cluster.start();
+  const auto piece_of = [&](const char* path) {
+    return raw(cluster.run(0, cluster.kernel(0).stat(path)).value().inode) / per_piece;
+  };
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "first", 1)));
+  ASSERT_TRUE(cluster.run(1, make_files(&cluster.kernel(1), "second", 2)));
+  // So the first has the piece of the second at hand when its own is full.
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).unlink("secondf0")));
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0))));
+  ASSERT_EQ(piece_of(absl::StrCat("f", files - 1).c_str()), piece_of("secondf1"));
+  ASSERT_TRUE(cluster.run(0, remove_files(&cluster.kernel(0))));
+
+  const std::uint64_t before = cluster.mount(1).status().clerk.requests;
+  int done = 0;
+  const auto make = [](Kernel* kernel, std::string prefix, int* ended) -> Task<void> {
+    EXPECT_TRUE(co_await make_files(kernel, std::move(prefix), count));
+    ++*ended;
+  };
+  cluster.spawn(0, make(&cluster.kernel(0), "a", &done));
+  cluster.spawn(1, make(&cluster.kernel(1), "b", &done));
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return done == 2; }, 1min));
+  EXPECT_LT(cluster.mount(1).status().clerk.requests - before, 8 * count);
+  EXPECT_NE(piece_of("af499"), piece_of("bf499"));
+}
+
 // Blocks must not be taken again before the record that freed them is durable. With more of them
 // than a piece has, no other piece may be taken for full.
 TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnPieceAlone) {

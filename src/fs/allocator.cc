@@ -143,7 +143,19 @@ Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
   auto piece = co_await load(number, std::move(pin));
   if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
   if (!piece || !has_room(*piece, needs)) co_return std::nullopt;
-  co_return std::move(*piece);
+  const auto before = current_ == number ? std::exchange(inodes_when_given_up_, {}) : std::nullopt;
+  if (!before || piece->view().used(Unit::inode) <= *before) co_return std::move(*piece);
+  piece->pin.drop();
+  leave(number);
+  co_return std::nullopt;
+}
+
+// To another mount that takes inodes from it.
+void Allocator::leave(std::uint64_t piece) {
+  rarely<"fs: a piece is left to another mount that takes from it">();
+  if (current_ == piece) current_.reset();
+  for (std::uint64_t& from : search_from_) from = std::max(from, piece + 1);
+  core_.clerk.give_back(piece_lock(piece));
 }
 
 // Requires: search_.
@@ -199,6 +211,8 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
       continue;
     }
     current_ = number;
+    inodes_when_given_up_.reset();
+    revoked_in_vain_ = false;
     inode_hint_ = number * format::units_per_piece(Unit::inode);
     co_return std::move(*piece);
   }
@@ -234,7 +248,7 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piec
       auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
       if (pin) {
         inode_hint_ = *number + 1;
-        may_take_known_ = false;
+        may_take_known_ = revoked_in_vain_ = false;
         return NewInode{inode, std::move(*pin)};
       }
       from = *number + 1;
@@ -296,6 +310,10 @@ Task<void> Allocator::refill() {
   if (!busy) {
     if (batches_refused_ < batches_passed_over) {
       inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
+      co_return;
+    }
+    if (std::exchange(revoked_in_vain_, true)) {  // They were taken back.
+      leave(piece->number);
       co_return;
     }
     rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
@@ -491,6 +509,9 @@ void Allocator::begin_again() {
 }
 
 void Allocator::given_up(std::uint64_t piece) {
+  const BlockRef block =
+      current_ == piece ? core_.cache.find(format::piece_block(piece)) : BlockRef();
+  if (block) inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
   // What was freed in it is durable by now, and its next owner knows nothing of our waiting list.
   const auto busy = busy_small_.find(piece);
   if (busy != busy_small_.end()) busy->second.freed.clear();

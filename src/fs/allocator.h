@@ -6,6 +6,9 @@
 // the record that freed it is durable: file data go to their place ahead of records, and must not
 // overwrite what the old owner gets back after a crash.
 //
+// Sharing     A mount that has freed something in another's piece has its lock at hand, and may
+// begin
+//             to take from it, too. Whichever of the two notices that moves on.
 // Damage      A piece whose block is damaged, or is empty while something of it was written, is
 //             named in the log and nothing is taken from it; other pieces serve.
 #pragma once
@@ -102,6 +105,7 @@ class Allocator {
   Task<Result<PinnedPiece>> load(std::uint64_t number, Pin pin);
   Task<Result<std::optional<PinnedPiece>>> pin_current(Needs needs);
   Task<Result<PinnedPiece>> find_piece(Needs needs);
+  void leave(std::uint64_t piece);
   Task<Status> find_pieces_with_small_blocks();
   Task<Status> discard_free_small_blocks(std::uint64_t piece);
   Task<Result<bool>> was_touched(std::uint64_t piece);
@@ -121,7 +125,9 @@ class Allocator {
   std::function<bool(InodeNumber)> is_known_;
   bool may_take_known_ = false;  // no others are left
   std::optional<std::uint64_t> current_;
-  Mutex search_;  // for a piece that becomes `current_`
+  std::optional<std::uint32_t> inodes_when_given_up_;  // in use in `current_`, if its lock has gone
+  bool revoked_in_vain_ = false;  // refill() has taken locks from others, and none is used yet
+  Mutex search_;                  // for a piece that becomes `current_`
   // No piece below has room for this unit, as far as is known. What is freed lowers it: else files
   // that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
