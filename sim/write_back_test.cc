@@ -409,5 +409,31 @@ TEST(WriteBackTest, ATruncationIsKeptThoughTheFileIsClosedMeanwhile) {
   EXPECT_EQ(cluster.run(1, Race::run(cluster.node(1).world(), &cluster.kernel(1))), rounds);
 }
 
+// A change of the times has logged all that the data would, so no record follows them, and no sync
+// of the log. Unflushed, they were sent to a restarted server again, over the next owner's.
+TEST(HandOverTest, DataThatNeedNoRecordAreFlushedBeforeTheLockGoes) {
+  constexpr std::uint32_t size = 100'000;
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  Kernel &first = cluster.kernel(0), &second = cluster.kernel(1);
+  const auto bytes = [](int value) { return Bytes(size, static_cast<std::byte>(value)); };
+  ASSERT_TRUE(cluster.run(0, write_file(&first, "other", {std::byte{1}})));
+  ASSERT_TRUE(cluster.run(0, write_file(&first, "f", bytes(1))));
+  ASSERT_TRUE(cluster.run(0, first.sync()));
+  const Descriptor other = cluster.run(0, first.open("other", {}, 0)).value();
+
+  ASSERT_TRUE(cluster.run(0, write_file(&first, "f", bytes(2))));
+  ASSERT_TRUE(cluster.run(0, first.truncate("f", size)));
+  ASSERT_TRUE(cluster.run(0, first.fsync(other)));
+  ASSERT_TRUE(cluster.run(1, write_file(&second, "f", bytes(3))));
+  ASSERT_TRUE(cluster.run(1, second.sync()));
+  cluster.crash_server();
+  cluster.start_server();
+  cluster.wait_until_all_up(10s);
+
+  const Descriptor file = cluster.run(0, first.open("f", {}, 0)).value();
+  EXPECT_TRUE(cluster.run(0, first.pread(file, 0, size)).value() == bytes(3));
+}
+
 }  // namespace
 }  // namespace plumeria::sim::write_back_test

@@ -265,8 +265,12 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
     core.allocator->unreserve_small(plan.numbers);
     co_return fail(std::move(written).error());
   }
+  const LogPosition end = core.log.end();
   auto position = log_places(core, file, block, plan, in_log, space, *reservation);
   core.allocator->unreserve_small(plan.numbers);
+  // Data are flushed with the record behind them, before the lock goes. There is none if a change
+  // of attributes has logged the times already.
+  if (position && *position == end && !flushes) CO_TRY_STATUS(co_await core.disk.flush_retained());
   co_return position;
 }
 
