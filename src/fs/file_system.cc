@@ -197,7 +197,8 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
     core_.clean_tails.erase(inode);  // Some may have been written.
   }
   note_lost(inode);
-  co_return Status();
+  // What did go out must not be sent again when the lock is somebody else's.
+  co_return co_await core_.disk.flush_retained();
 }
 
 // Until not all of the cache is taken by changed blocks.
