@@ -56,6 +56,31 @@ TEST(FullDiskTest, AWriteUnderARevokeIsRefusedOrKept) {
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
+TEST(FullDiskTest, WhatWentOutOfANewFileThatLosesItsDataIsGivenBack) {
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", {std::byte{7}})));
+  const Descriptor file = cluster.run(1, other.open("file", {}, 0)).value();
+  const std::uint64_t before = cluster.disk().used_bytes();
+  for (std::uint64_t offset = 0; offset < 4u << 20; offset += record_size) {
+    ASSERT_TRUE(
+        cluster.run(0, write_file(&kernel, "file", Bytes(record_size, std::byte{7}), offset)));
+  }
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(100, std::byte{7}), 4u << 20)));
+  ASSERT_GT(cluster.disk().used_bytes(), before + (3u << 20));
+  cluster.simulation().run_for(50ms);  // Nothing else is under way.
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  EXPECT_EQ(cluster.run(1, other.fstat(file)).value().size, 1u);
+  ASSERT_TRUE(cluster.run(1, other.close(file)));
+  cluster.simulation().run_for(5s);
+  EXPECT_EQ(cluster.mount(0).status().rejoins, 0u);
+  EXPECT_GT(cluster.mount(0).status().losses_of_changes, 0u);
+  EXPECT_LT(cluster.disk().used_bytes(), before + (1u << 20));
+  for (std::size_t i = 0; i < cluster.mounts(); ++i) EXPECT_TRUE(cluster.stop_mount(i));
+  EXPECT_THAT(cluster.check(), testing::IsEmpty());
+}
+
 class FilledDiskTest : public testing::Test {
  protected:
   FilledDiskTest() {

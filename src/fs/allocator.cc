@@ -144,7 +144,8 @@ Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
   if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
   if (!piece || !has_room(*piece, needs)) co_return std::nullopt;
   const auto before = current_ == number ? std::exchange(inodes_when_given_up_, {}) : std::nullopt;
-  if (!before || piece->view().used(Unit::inode) <= *before) co_return std::move(*piece);
+  if (!before || needs.stays || piece->view().used(Unit::inode) <= *before)
+    co_return std::move(*piece);
   piece->pin.drop();
   leave(number);
   co_return std::nullopt;
@@ -213,6 +214,7 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
     current_ = number;
     inodes_when_given_up_.reset();
     revoked_in_vain_ = false;
+    batches_refused_ = 0;
     inode_hint_ = number * format::units_per_piece(Unit::inode);
     co_return std::move(*piece);
   }
@@ -260,9 +262,9 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piec
 // Fetches the locks of the next free inodes, with one message for all, if none is here. The next
 // pick_inode() begins at one that it can have, however many there are before whose locks others
 // keep.
-Task<void> Allocator::refill() {
+Task<void> Allocator::refill(bool stays) {
   const Mutex::Guard alone = co_await refilling_.lock();  // One batch serves all who wait.
-  auto piece = co_await pin({.inodes = 1});
+  auto piece = co_await pin({.inodes = 1, .stays = stays});
   if (!piece) co_return;
   const std::uint64_t count = format::units_per_piece(Unit::inode);
   const std::uint64_t first = piece->number * count;
@@ -312,7 +314,7 @@ Task<void> Allocator::refill() {
       inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
       co_return;
     }
-    if (std::exchange(revoked_in_vain_, true)) {  // They were taken back.
+    if (std::exchange(revoked_in_vain_, true) && !stays) {  // They were taken back.
       leave(piece->number);
       co_return;
     }

@@ -33,6 +33,8 @@ using format::Unit;
 
 struct Needs {
   std::uint32_t inodes = 0, directory_blocks = 0, small_blocks = 0;
+  // The disk is full: a piece with inodes that have a place is not left to another mount.
+  bool stays = false;
 };
 
 // A piece that stays owned while this lives.
@@ -69,7 +71,7 @@ class Allocator {
     Pin pin;
   };
   std::optional<NewInode> pick_inode(const PinnedPiece& piece);
-  Task<void> refill();
+  Task<void> refill(bool stays);  // as in Needs
 
   // In a transaction. take() gives nothing when the piece is full.
   std::optional<std::uint64_t> take(Transaction& transaction, const PinnedPiece& piece, Unit unit);

@@ -195,6 +195,7 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
     file->forget_changes();
     core_.account(*file);
     core_.clean_tails.erase(inode);  // Some may have been written.
+    if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
   }
   note_lost(inode);
   // What did go out must not be sent again when the lock is somebody else's.
@@ -349,7 +350,10 @@ Task<Status> FileSystem::write_back_inode(InodeNumber inode, Mode keep) {
     }
     if (keep == Mode::none) CO_TRY_STATUS(co_await settle_data(inode));
     file = core_.find_file(inode);
-    const bool dirty = file != nullptr && file->is_dirty();
+    // A synchronous write under the revoke may have begun and ended meanwhile.
+    const bool dirty =
+        (file != nullptr && file->is_dirty()) ||
+        (core_.cache.is_dirty(inode_lock(inode)) && !planted(Fault::release_before_flush));
     if (under_revoke_.contains(inode) || dirty) continue;
     if (keep == Mode::none) core_.clean_tails.erase(inode);
     co_return Status();

@@ -264,6 +264,7 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     const XattrBlocks xattrs{{}, std::move(inherited.xattrs)};
     Needs needs;
     needs.inodes = 1;
+    needs.stays = !has_space;
     needs.directory_blocks = insert_blocks_max + xattrs.blocks_missing();
     auto piece = co_await allocator_.pin(needs);
     if (!piece) co_return fail(std::move(piece).error());
@@ -272,7 +273,7 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     if (!fresh) {
       piece->pin.drop();
       directory_pin->drop();
-      co_await allocator_.refill();
+      co_await allocator_.refill(needs.stays);
       continue;
     }
     if (!has_space) {

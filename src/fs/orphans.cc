@@ -114,6 +114,10 @@ void Orphans::look_at(Orphan orphan) {
   wake_.notify_all();
 }
 
+void Orphans::abandon(std::uint64_t segment) {
+  look_at(inherited_.emplace_back(Orphan{OrphanKind::pending_segment, segment}));
+}
+
 void Orphans::stop() {
   stopping_ = true;
   wake_.notify_all();

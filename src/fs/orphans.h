@@ -59,6 +59,8 @@ class Orphans {
 
   // Lets the background task look at `orphan` now.
   void look_at(Orphan orphan);
+  // A pending segment whose file has lost its changes: no inode will name it.
+  void abandon(std::uint64_t segment);
   // Runs until stop().
   Task<void> run();
   void stop();
@@ -99,7 +101,7 @@ class Orphans {
   std::map<Orphan, Place, Less> places_;
   std::vector<Place> free_places_;
   std::deque<Orphan> queue_;
-  std::vector<Orphan> inherited_;  // pending segments of a former owner of the slot
+  std::vector<Orphan> inherited_;  // pending segments of a former owner, or abandoned
   Event wake_;
   std::optional<TimePoint> reclaiming_since_;
   bool stopping_ = false;

@@ -209,7 +209,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   if (leaves_whiteout && !whiteout) {
     piece.reset();
     pins.clear();
-    co_await allocator_.refill();
+    co_await allocator_.refill(/*stays=*/false);
     co_return false;
   }
   const std::int64_t now = core_.now();
