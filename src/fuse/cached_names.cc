@@ -36,7 +36,10 @@ void CachedNames::moved(fs::InodeNumber from, fs::InodeNumber to) {
 bool CachedNames::lock_goes(TimePoint now, fs::InodeNumber directory) {
   const bool has_names = cached_.contains(directory);
   if (policy_ != NameCache::automatic) return has_names;
+  // Once it goes on a mount that is alone, too: for the first change after looking.
+  const bool is_first = !uncached_.contains(directory);
   Uncached& uncached = remember(directory);
+  if (is_first) return has_names;
   if (has_names) uncached.of = now - uncached.last < soon ? 4 * uncached.of : 0;
   uncached.of = std::clamp(uncached.of, uncached_least, uncached_max);
   uncached.left = uncached.of;

@@ -2,8 +2,8 @@
 //
 // Cached names can only be taken back all at once, by an epoch, which also hurts those that are in
 // use and have not changed (docs/kernel.md, "Names"). So none is raised for a directory without
-// any, and one whose lock has gone gets none for a while: it is likely to go again. That while is
-// counted in names, each of which costs a request.
+// any, and one whose lock has gone twice gets none for a while: it is likely to go again. That
+// while is counted in names, each of which costs a request.
 //
 // Invariant   A directory with a name that the kernel would use without asking is among those for
 //             which lock_goes() says true. Threads: one. No I/O.

@@ -31,10 +31,12 @@ TEST(CachedNamesTest, OnlyADirectoryWithCachedNamesTakesAnEpoch) {
   EXPECT_FALSE(names.lock_goes(now, own));
 }
 
-TEST(CachedNamesTest, ADirectoryThatKeepsGoingTakesOneEpoch) {
+TEST(CachedNamesTest, ADirectoryThatKeepsGoingTakesTwoEpochs) {
   CachedNames names(NameCache::automatic);
-  EXPECT_TRUE(names.grant(now, shared, 1));
-  take_away(names, shared);
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_TRUE(names.grant(now, shared, 1));
+    take_away(names, shared);
+  }
   for (int i = 0; i < 100; ++i) {
     EXPECT_TRUE(names.grant(now, own, 1));
     EXPECT_FALSE(names.grant(now, shared, 200));
@@ -44,7 +46,7 @@ TEST(CachedNamesTest, ADirectoryThatKeepsGoingTakesOneEpoch) {
 
 TEST(CachedNamesTest, EachEpochMakesTheWaitLongerUpToALimit) {
   CachedNames names(NameCache::automatic);
-  for (const std::uint32_t expected : {0, 256, 1024, 4096, 16384, 16384}) {
+  for (const std::uint32_t expected : {0, 0, 256, 1024, 4096, 16384, 16384}) {
     EXPECT_EQ(uncached_names(names, shared), expected);
     take_away(names, shared);
     names.forgotten(shared);
@@ -57,7 +59,7 @@ TEST(CachedNamesTest, EachEpochMakesTheWaitLongerUpToALimit) {
 
 TEST(CachedNamesTest, ADirectoryThatGoesNowAndThenHasTheShortestWait) {
   CachedNames names(NameCache::automatic);
-  for (int i = 0; i < 3; ++i) {
+  for (int i = 0; i < 4; ++i) {
     uncached_names(names, shared);
     take_away(names, shared);
   }
@@ -76,6 +78,7 @@ TEST(CachedNamesTest, AListingUnderWayOutlastsAnEpoch) {
 
 TEST(CachedNamesTest, ANameThatIsMovedTakesOneEpochWhereItArrives) {
   CachedNames names(NameCache::automatic);
+  take_away(names, shared);
   take_away(names, shared);
   EXPECT_TRUE(names.grant(now, own, 1));
   names.moved(own, shared);

@@ -36,7 +36,7 @@ class NameCache(harness.Case):
                 count += os.readlink(f"/proc/self/fd/{file.fileno()}").endswith("(deleted)")
         return count
 
-    def test_a_directory_that_keeps_changing_takes_one_epoch(self):
+    def test_a_directory_that_keeps_changing_takes_epochs_only_at_first(self):
         self.pair()
         self.assertFalse((self.a / "shared/x").exists())
         self.assertEqual(self.epochs_in(self.change_elsewhere), 1)
@@ -53,7 +53,7 @@ class NameCache(harness.Case):
             self.assertFalse((self.a / "shared/x").exists())
 
         self.pair()
-        self.assertLessEqual(self.epochs_in(hand_over), 2)
+        self.assertLessEqual(self.epochs_in(hand_over), 3)
 
     def test_a_cached_name_that_is_moved_to_where_none_is_cached_is_taken_back(self):
         self.pair()
