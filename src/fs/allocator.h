@@ -7,8 +7,8 @@
 // overwrite what the old owner gets back after a crash.
 //
 // Sharing     A mount that has freed something in another's piece has its lock at hand, and may
-// begin
-//             to take from it, too. Whichever of the two notices that moves on.
+//             begin to take from it, too. Whichever of the two notices that moves on, unless the
+//             disk is full.
 // Damage      A piece whose block is damaged, or is empty while something of it was written, is
 //             named in the log and nothing is taken from it; other pieces serve.
 #pragma once

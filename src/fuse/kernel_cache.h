@@ -68,6 +68,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 
+  // Nobody else changes the files: names stay right when a lock goes, unless the lease does.
+  void set_alone(bool is_alone) { is_alone_ = is_alone; }
   CachedNames& cached_names() { return cached_names_; }
   bool grant_names(fs::InodeNumber directory, std::size_t names) {
     return cached_names_.grant(executor_.now(), directory, names);
@@ -253,6 +255,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   const Device& device_;
   absl::AnyInvocable<void()> drain_;
   HeldUp held_up_;
+  bool is_alone_ = false;
   bool stopped_ = false;
 
   struct PackedGate {

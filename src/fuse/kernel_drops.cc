@@ -58,14 +58,15 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what) {
 
 Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_revoked) {
   if (stopped_ || planted(Fault::kernel_invalidation_left_out)) co_return;
+  const bool keeps_names = is_alone_ && is_revoked;
   if (inode == fs::all_owners) {
-    co_await drop_owners();
+    if (!keeps_names) co_await drop_owners();
     co_return;
   }
   // The operation whose pin was the last is yet to send its reply.
   co_await yield_to(executor_);
   if (untaken_creations_.any(inode)) co_await wait_until_creation_is_taken(inode);
-  if (what.names && lookups_.is_directory(inode)) co_await drop_names(inode);
+  if (what.names && !keeps_names && lookups_.is_directory(inode)) co_await drop_names(inode);
   drain_();                        // It may pack gates.
   PageGate& gate = gates_[inode];  // It stays where it is from begin_drop() to end_drop().
   // Under a shared lock there are no pages while this mount has a writer: none to give up, and none

@@ -419,6 +419,7 @@ void Session::initialize(Request request, Arguments& arguments) {
     replies_.failed(request, EPROTO);
     return;
   }
+  cache_.set_alone(options_.keeps_locks);
   if (in.minor < minor_with_epoch) {
     cache_.cached_names().never_cache();
     log_info("this kernel cannot drop all names at once (Linux 6.16 can): names are not cached");

@@ -97,6 +97,19 @@ class NameCache(harness.Case):
         self.assertErrno(errno.EROFS, os.unlink, self.a / "own/f")
         self.assertNotIn("detach", self.a.messages())
 
+    def test_so_it_does_in_an_embedded_mount_that_changes_what_it_had_only_read(self):
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        for name in ("own", "other"):
+            os.mkdir(mount / name)
+        mount.umount()
+        mount = self.world.mount(store, "m")
+        run("mount", "--bind", "-o", "ro", mount / "own", mount / "own")
+        self.assertFalse((mount / "other/f").exists())
+        (mount / "other/f").touch()
+        os.chown(mount / "other", NOBODY, NOBODY)
+        self.assertErrno(errno.EROFS, os.mkdir, mount / "own/d")
+
     def test_else_the_log_says_what_to_do(self):
         self.pair()
         self.protect_and_change_elsewhere()
