@@ -148,6 +148,8 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   if (reply.session != session) return;  // Of a session before.
   const auto found = under_way.find(reply.number);
   if (found == under_way.end()) return;  // It came twice.
+  last_reply = world.clock.now();
+  answered_up_to = std::max(answered_up_to, found->second->sent);
   const std::uint64_t order = found->second->order;
   const bool is_replay = !found->second->promise.has_value();
   under_way.erase(found);
@@ -217,7 +219,9 @@ void RemoteDisk::State::tick() {
   const bool connected = phase == Phase::ready || phase == Phase::replaying;
   if (connected && transport.queued(server) == 0) {
     for (auto& [number, call] : under_way) {
-      if (now - call->sent < call->patience) continue;
+      // While earlier ones are answered, its answer may queue behind theirs.
+      const bool is_overtaken = answered_up_to - call->sent >= call->patience;
+      if (!is_overtaken && now - std::max(call->sent, last_reply) < call->patience) continue;
       call->patience = std::min(2 * call->patience, options.resend_max);
       ++counters.resent;
       transmit(*call);

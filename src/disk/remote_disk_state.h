@@ -104,6 +104,8 @@ struct RemoteDisk::State {
   TimePoint asked{};
   Duration ask_patience{};
   std::uint64_t last_number = 0;  // of this session
+  TimePoint last_reply{};
+  TimePoint answered_up_to{};  // the latest Call::sent of those that were answered
 
   std::uint64_t last_order = 0;
   std::map<std::uint64_t, Call> calls;        // by order, unanswered

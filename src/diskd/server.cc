@@ -94,7 +94,10 @@ void put_register(Answer& answer, disk::Register&& found) {
 struct DiskServer::State {
   struct Client {
     Client(PeerId p, std::uint64_t n, TimePoint now, const DiskServerOptions& options)
-        : peer(p), nonce(n), last_used(now), session(options.requests_max, options.bytes_max) {}
+        : peer(p),
+          nonce(n),
+          last_used(now),
+          session(options.requests_max, options.answers_max, options.bytes_max) {}
     PeerId peer;  // who sent the last message of this session
     bool connected = true;
     std::uint64_t nonce;

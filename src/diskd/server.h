@@ -24,7 +24,8 @@ struct DiskServerOptions {
   bool allow_lease_control = false;      // admit and fence for clients; else Errc::not_permitted
   bool snapshots_only = false;           // else than looking at snapshots: Errc::not_permitted
   std::size_t sessions_max = 16'384;     // beyond, the one unused for longest is dropped
-  std::size_t requests_max = 1u << 14;   // per session: under way, and answers remembered
+  std::size_t requests_max = 1u << 14;   // per session: under way
+  std::size_t answers_max = 1u << 18;    // per session: remembered
   std::uint64_t bytes_max = 256u << 20;  // per session: memory of requests under way
   std::size_t queued_max = 256u << 20;   // bytes of answers that a client has not read
   Duration session_idle_max = 600s;      // then a session whose client is gone is dropped

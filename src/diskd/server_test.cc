@@ -303,6 +303,46 @@ TEST_P(FactTest, TheErrorOfAnOldFlushInTheBackgroundFailsNoLaterWrite) {
   wait_void(remote->stop());
 }
 
+TEST_P(FactTest, WritesGoOnPastASlowFlush) {
+  auto remote = connect({.retained_soft = 4096});
+  ASSERT_TRUE(wait(memory.admit(me)));
+  memory.delay_next_flush(60s);
+  for (std::size_t i = 0; i < DiskServerOptions().requests_max + 100; ++i) {
+    ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1, 1)));
+  }
+  EXPECT_LT(time.now().time_since_epoch(), 60s);
+  EXPECT_THAT(network.disconnected(), testing::IsEmpty());
+  wait_void(remote->stop());
+}
+
+TEST_P(FactTest, ReadsAreNotRepeatedWhileTheirAnswersQueueOnASlowLink) {
+  constexpr std::uint64_t count = 32, size = 10'000;
+  auto remote = connect();
+  network.set_losses({.answer_byte = 25us});
+  std::vector<Task<Result<Bytes>>> reads;
+  for (std::uint64_t i = 0; i < count; ++i) reads.push_back(remote->read({segment, 0}, size));
+  for (const auto& read : wait(gather(time, std::move(reads)))) EXPECT_TRUE(read);
+  EXPECT_EQ(server->status().bytes_read, count * size);
+}
+
+TEST_P(FactTest, ALostRequestIsRepeatedAlsoWhileOthersAreAnswered) {
+  auto remote = connect();
+  const auto read = [](RemoteDisk* from, bool* done) -> Task<void> {
+    *done = (co_await from->read({segment, 0}, 1)).has_value();
+  };
+  bool done = false;
+  TaskScope scope;
+  network.set_losses({.lost_percent = 100});
+  scope.spawn(read(remote.get(), &done));
+  time.run_for(1ms);
+  network.set_losses({});
+  for (int i = 0; i < 30; ++i) {
+    ASSERT_TRUE(wait(remote->usage()));
+    time.run_for(100ms);
+  }
+  EXPECT_TRUE(done);
+}
+
 TEST_P(FactTest, ClientsMayNotChangeLeasesUnlessAllowed) {
   auto remote = connect();
   EXPECT_TRUE(wait(remote->admit(me)));

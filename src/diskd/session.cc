@@ -14,9 +14,8 @@ Session::Arrival Session::arrive(std::uint64_t number, std::uint64_t answered_be
   }
   if (number < answered_below_ || under_way_.contains(number)) return Arrival::ignore;
   if (answers_.contains(number)) return Arrival::repeat;
-  if (under_way_.size() + answers_.size() >= requests_max_ || bytes > bytes_max_ - bytes_) {
-    return Arrival::too_many;
-  }
+  if (under_way_.size() >= requests_max_ || bytes > bytes_max_ - bytes_) return Arrival::too_many;
+  if (answers_.size() >= answers_max_ && number != answered_below_) return Arrival::ignore;
   under_way_.emplace(number, bytes);
   bytes_ += bytes;
   return Arrival::execute;

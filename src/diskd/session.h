@@ -18,12 +18,14 @@ class Session {
   enum class Arrival {
     execute,   // it is new: end it with answered() or forget()
     repeat,    // send answer() again
-    ignore,    // it is under way, or the client has its answer
-    too_many,  // more than the bounds allow: end the connection
+    ignore,    // it is under way, the client has its answer, or no more answers can be kept now
+    too_many,  // more under way than the bounds allow: end the connection
   };
 
-  Session(std::size_t requests_max, std::uint64_t bytes_max)
-      : requests_max_(requests_max), bytes_max_(bytes_max) {}
+  // One slow request keeps the answers of all later ones, so `answers_max` is no fault of the
+  // client: beyond it only the oldest request is taken, and he repeats the others.
+  Session(std::size_t requests_max, std::size_t answers_max, std::uint64_t bytes_max)
+      : requests_max_(requests_max), answers_max_(answers_max), bytes_max_(bytes_max) {}
 
   // `answered_below`: the client has the answers of all lower numbers. `bytes`: of memory that the
   // request needs while it is under way.
@@ -45,7 +47,7 @@ class Session {
  private:
   void end(std::uint64_t number);
 
-  const std::size_t requests_max_;
+  const std::size_t requests_max_, answers_max_;
   const std::uint64_t bytes_max_;
   std::uint64_t answered_below_ = 0;
   std::map<std::uint64_t, std::uint64_t> under_way_;  // number → bytes

@@ -8,7 +8,7 @@ namespace {
 using Arrival = Session::Arrival;
 
 TEST(SessionTest, ARequestIsExecutedOnceHoweverOftenItComes) {
-  Session session(100, 1000);
+  Session session(100, 100, 1000);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::ignore);  // It is under way.
   session.answered(1, Bytes(3));
@@ -20,7 +20,7 @@ TEST(SessionTest, ARequestIsExecutedOnceHoweverOftenItComes) {
 }
 
 TEST(SessionTest, RequestsMayOvertakeEachOther) {
-  Session session(100, 1000);
+  Session session(100, 100, 1000);
   EXPECT_EQ(session.arrive(3, 1, 10), Arrival::execute);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
   EXPECT_EQ(session.arrive(2, 1, 10), Arrival::execute);
@@ -32,7 +32,7 @@ TEST(SessionTest, RequestsMayOvertakeEachOther) {
 }
 
 TEST(SessionTest, TellsWhetherARequestHasEnded) {
-  Session session(100, 1000);
+  Session session(100, 100, 1000);
   EXPECT_FALSE(session.has_ended(1));
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
   EXPECT_TRUE(session.is_under_way(1));
@@ -44,21 +44,31 @@ TEST(SessionTest, TellsWhetherARequestHasEnded) {
 }
 
 TEST(SessionTest, AForgottenRequestMayRunAgain) {
-  Session session(100, 1000);
+  Session session(100, 100, 1000);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
   session.forget(1);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
 }
 
 TEST(SessionTest, BoundsAreKept) {
-  Session session(3, 1000);
+  Session session(2, 100, 1000);
   EXPECT_EQ(session.arrive(1, 1, 600), Arrival::execute);
   EXPECT_EQ(session.arrive(2, 1, 600), Arrival::too_many);
   EXPECT_EQ(session.arrive(2, 1, 400), Arrival::execute);
+  EXPECT_EQ(session.arrive(3, 1, 0), Arrival::too_many);
   session.answered(2, {});
   EXPECT_EQ(session.arrive(3, 1, 0), Arrival::execute);
-  EXPECT_EQ(session.arrive(4, 1, 0), Arrival::too_many);
-  EXPECT_EQ(session.arrive(4, 3, 0), Arrival::execute);  // The client has answers 1 and 2.
+}
+
+TEST(SessionTest, WithTooManyAnswersOnlyTheOldestRequestIsTaken) {
+  Session session(100, 1, 1000);
+  EXPECT_EQ(session.arrive(2, 1, 0), Arrival::execute);
+  session.answered(2, {});
+  EXPECT_EQ(session.arrive(3, 1, 0), Arrival::ignore);
+  EXPECT_EQ(session.arrive(1, 1, 0), Arrival::execute);  // Its first copy was lost.
+  session.answered(1, {});
+  EXPECT_EQ(session.arrive(3, 3, 0), Arrival::execute);
+  EXPECT_EQ(session.remembered(), 0u);
 }
 
 }  // namespace

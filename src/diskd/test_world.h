@@ -94,6 +94,7 @@ struct Losses {
   Duration delay_max = 50us;       // each message takes a time of its own, so they overtake
   std::uint64_t late_percent = 0;  // copies that come up to `late_max` later
   Duration late_max = 30s;
+  Duration answer_byte{};  // that each byte from the server takes, one after the other
 };
 
 // Clients of one server. The server's end can be taken away (server down) and put back.
@@ -173,7 +174,12 @@ class LossyNetwork {
   void deliver(net::PeerId from, net::PeerId to, std::shared_ptr<const Bytes> message,
                Duration delay_max) {
     const Duration delay(time_.below(static_cast<std::uint64_t>(delay_max.count()) + 1));
-    time_.at(time_.now() + delay, [this, from, to, message] {
+    TimePoint sent = time_.now();
+    if (from == server_id) {
+      sent = answers_sent_ = std::max(sent, answers_sent_) +
+                             losses_.answer_byte * static_cast<std::int64_t>(message->size());
+    }
+    time_.at(sent + delay, [this, from, to, message] {
       End& end = to == server_id ? server_ : *clients_.at(raw(to) - 2);
       if (to == server_id && !server_up_) return;
       if (end.message_) end.message_(from, *message);
@@ -182,6 +188,7 @@ class LossyNetwork {
 
   VirtualTime& time_;
   Losses losses_;
+  TimePoint answers_sent_{};
   bool server_up_ = true;
   End server_{*this, server_id};
   std::vector<std::unique_ptr<End>> clients_;
@@ -197,6 +204,7 @@ class MemoryDisk final : public disk::VirtualDisk {
   void cut_power() { current_ = durable_; }
   std::uint64_t writes_applied() const { return writes_; }
   void fail_next_flush(Error error) { flush_error_ = std::move(error); }
+  void delay_next_flush(Duration by) { flush_delay_ = by; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
     co_await pause();
@@ -232,6 +240,10 @@ class MemoryDisk final : public disk::VirtualDisk {
   Task<Status> flush() override {
     const Image covered = current_;
     co_await pause();
+    if (flush_delay_) {
+      const TimePoint until = time_.now() + *std::exchange(flush_delay_, std::nullopt);
+      co_await sleep_until(time_, until);
+    }
     if (flush_error_) {
       const Error error = *std::exchange(flush_error_, std::nullopt);
       co_return fail(error);
@@ -439,6 +451,7 @@ class MemoryDisk final : public disk::VirtualDisk {
   std::multiset<disk::LeaseNumber> under_way_;
   std::uint64_t writes_ = 0;
   std::optional<Error> flush_error_;
+  std::optional<Duration> flush_delay_;
 };
 
 }  // namespace plumeria::diskd
