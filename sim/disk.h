@@ -61,7 +61,7 @@ enum class Unflushed { by_chance, kept, dropped };
 // What lies where (format/layout.h), as far as it matters when power is cut.
 enum class Place { anywhere, log_header, log_ring, metadata, file_data };
 
-enum class DiskOperation { read, write, discard, flush, preallocate, register_update };
+enum class DiskOperation { read, write, discard, flush, preallocate, register_update, admit };
 
 class SimDisk {
  public:

@@ -201,6 +201,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Operation<Status> operation(*this);
     operation.answer([lease](SimDisk& disk) -> Status {
       if (disk.is_fenced(lease)) return fail(Errc::fenced, absl::StrCat("lease ", raw(lease)));
+      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::admit));
       disk.admitted_.insert(lease);
       return {};
     });

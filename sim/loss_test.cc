@@ -6,6 +6,8 @@
 
 #include <algorithm>
 
+#include "base/number.h"
+#include "format/block.h"
 #include "sim/cluster.h"
 
 namespace plumeria::sim::loss_test {
@@ -498,6 +500,60 @@ TEST(DiskErrorTest, WhoCannotWriteGivesUpItsLeaseAtOnceAndJoinsAnew) {
   ASSERT_TRUE(cluster.stop_mount(0));
   ASSERT_TRUE(cluster.stop_mount(1));
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
+}
+
+TEST(DiskErrorTest, ALeaseThatTheDiskDidNotAdmitRunsOut) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  const auto leases = [&] { return cluster.server().status().locks.leases.size(); };
+  ASSERT_TRUE(cluster.stop_mount(1));
+  const std::size_t before = leases();
+  cluster.disk().fail_next(DiskOperation::admit, Errc::io, 1000);
+  cluster.start_mount(1);
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return leases() > before; }, 5s));
+  cluster.simulation().run_for(100ms);
+  cluster.crash_mount(1);
+  EXPECT_TRUE(cluster.simulation().run_until([&] { return leases() == before; }, limit));
+
+  cluster.disk().fail_next(DiskOperation::admit, Errc::io);
+  cluster.start();
+  EXPECT_TRUE(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(1, 'a'))));
+}
+
+// As if the write of the file's inode to its place had ended before its last sector.
+void tear_inode(Cluster& cluster, const char* path) {
+  const fs::InodeNumber inode = cluster.run(0, cluster.kernel(0).stat(path)).value().inode;
+  const format::BlockId id = format::inode_block(raw(inode));
+  cluster.disk().poke({disk::Segment{id.segment}, id.offset() + format::block_size - 512},
+                      filled(512, 'x'));
+}
+
+TEST(DiskErrorTest, AnEmbeddedMountReplacesABlockThatWasTornWhenItsDiskBroke) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "old", 0, filled(9000, 'a'))));
+  tear_inode(cluster, "old");
+  cluster.disk().set_error_rates(0, 1'000'000, 1'000'000);
+  ASSERT_FALSE(cluster.run(0, write_file(&kernel, "new", 0, filled(9000, 'b'))));
+  cluster.disk().set_error_rates(0, 0, 0);
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return has_joined_again(cluster, 0); }, limit));
+  EXPECT_EQ(cluster.run(0, read_file(&kernel, "old", 9000)), filled(9000, 'a'));
+}
+
+// A server that is stopped does not wait for a replay to be flushed.
+TEST(DiskErrorTest, AServerThatEndedInARecoveryReplacesWhatThatHasTorn) {
+  Cluster cluster({.mounts = 1});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "old", 0, filled(9000, 'a'))));
+  tear_inode(cluster, "old");
+  cluster.crash_mount(0);
+  cluster.simulation().run_for(5s);
+  ASSERT_TRUE(cluster.stop_server());
+  cluster.start_server();
+  ASSERT_TRUE(cluster.simulation().run_until([&] { return cluster.server_is_up(); }, 5s));
+  cluster.start();
+  EXPECT_EQ(cluster.run(0, read_file(&cluster.kernel(0), "old", 9000)), filled(9000, 'a'));
 }
 
 class BrokenDiskTest : public testing::TestWithParam<bool> {

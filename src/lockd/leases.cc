@@ -100,7 +100,8 @@ Task<void> Leases::take_in(PeerId from, lock::Join join) {
   groups_.send_to_peer(from, record.lease, joined);
 }
 
-// Recorded live, then admitted at the disk, then minded. Repeating it does no harm.
+// Recorded live, then admitted at the disk, then minded: also if the disk refuses, so that it runs
+// out unless its clerk asks again. Repeating it does no harm.
 Task<Status> Leases::record_and_admit(lock::Join join) {
   Term::Change record_live = [join, in_process = options_.in_process](View& next) {
     if (next.leases.size() >= lock::leases_max) return;
@@ -121,16 +122,28 @@ Task<Status> Leases::record_and_admit(lock::Join join) {
                                                 " leases already; end some mounts or programs"));
   }
   const LeaseNumber lease = record == nullptr ? LeaseNumber::none : record->lease;
-  if (table_.renew(world_.clock.now(), lease)) co_return Status{};
-  if (record == nullptr || record->state != LeaseState::live || table_.known(lease)) {
-    co_return fail(Errc::lost, "join again: the lease of this instance is over");
+  const Error over{Errc::lost, "join again: the lease of this instance is over"};
+  const bool is_minded = table_.renew(world_.clock.now(), lease);
+  if (is_minded && !unadmitted_.contains(lease)) co_return Status{};
+  if (record == nullptr || record->state != LeaseState::live ||
+      (!is_minded && table_.known(lease))) {
+    co_return fail(over);
   }
   Task<Status> admitting = disk_.admit(lease);
   Status admitted = co_await admitting;
-  if (!admitted) co_return admitted;
-  table_.joined(world_.clock.now(), lease);
-  groups_.joined(lease);
-  members_.send_rolls();
+  if (!is_minded) {
+    table_.joined(world_.clock.now(), lease);
+    groups_.joined(lease);
+    members_.send_rolls();
+    rearm_();
+  } else if (!live(lease)) {
+    co_return fail(over);
+  }
+  if (!admitted) {
+    unadmitted_.insert(lease);
+    co_return admitted;
+  }
+  unadmitted_.erase(lease);
   const std::uint32_t slot = term_.view().find(lease)->slot;
   log_info(absl::StrCat(term_.describe(lease), " joined",
                         slot == lock::no_slot ? "" : absl::StrCat(" with slot ", slot)));
@@ -287,6 +300,7 @@ Task<void> Leases::dismiss(LeaseNumber lease) {
 }
 
 void Leases::drop(LeaseNumber lease) {
+  unadmitted_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);
   members_.send_rolls();

@@ -83,6 +83,7 @@ class Leases {
   Callback rearm_;
   LeaseTable table_;
   absl::btree_set<std::uint64_t> joining_;             // instances
+  absl::btree_set<LeaseNumber> unadmitted_;            // minded, but the disk has refused them
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::uint64_t expired_ = 0, recovered_ = 0;
 };

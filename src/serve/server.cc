@@ -73,7 +73,8 @@ Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
   recovery::ReplayOptions replay{
       .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = lock_server.slots_of_the_dead();
-  replay.all_logs = !counters.was_clean;
+  // A server that stops does not wait for a replay, whose writes may be torn since.
+  replay.all_logs = !counters.was_clean || !replay.trim.empty();
   std::vector<std::uint32_t> slots = replay.trim;
   if (replay.all_logs) slots = lock_server.slots_in_use();
   if (slots.empty()) co_return recovery::ReplayReport{};
@@ -118,6 +119,7 @@ Task<Status> Server::State::recover(lock::LeaseNumber dead, std::uint32_t slot) 
   recovery::ReplayOptions replay{
       .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = {slot};
+  replay.all_logs = options.in_process;  // There is no other mount.
   std::vector<std::uint32_t> slots = {slot};
   auto report = co_await recovery::replay(world, disk, std::move(slots), std::move(replay));
   if (!report) {
