@@ -58,7 +58,7 @@ class TreeRepair {
  private:
   Task<Status> make_sure_of_root();
   Task<Status> fill_lost_and_found();
-  Task<Result<std::uint64_t>> lost_and_found();
+  Task<Result<Entry>> lost_and_found();
   void tell_of_inode(const Node& node, std::uint32_t links, std::uint64_t parent);
   Task<Status> repair_inodes();
   Task<Status> free_inodes();
@@ -116,14 +116,14 @@ Task<Status> TreeRepair::make_sure_of_root() {
 
 // ---- lost+found ----
 
-// The directory's inode. A new one is made, with its entry in the root, if there is none.
-Task<Result<std::uint64_t>> TreeRepair::lost_and_found() {
+// The directory's entry in the root. A new one is made if there is none.
+Task<Result<Entry>> TreeRepair::lost_and_found() {
   std::string name = lost_and_found_name;
   const auto& taken = directories_.root_names();
   for (int i = 2; taken.contains(name); ++i) {
     const Node* there = parts_.inventory.find(taken.at(name));
     if (there != nullptr && there->is_directory() && there->is_for_root_alone) {
-      co_return there->number;
+      co_return Entry{0, there->number, directory_type >> 12, name};
     }
     name = absl::StrCat(lost_and_found_name, i);
   }
@@ -144,9 +144,9 @@ Task<Result<std::uint64_t>> TreeRepair::lost_and_found() {
   node.references = 1;
   parts_.inventory.add_node(node);
   parts_.account.repaired(absl::StrCat("/", name, " is new, directory ", node.number));
-  std::vector<Entry> entry{{0, node.number, directory_type >> 12, name}};
-  CO_TRY_STATUS(co_await directories_.add_entries(root_inode, std::move(entry)));
-  co_return node.number;
+  const Entry entry{0, node.number, directory_type >> 12, name};
+  CO_TRY_STATUS(co_await directories_.add_entries(root_inode, std::vector<Entry>(1, entry)));
+  co_return entry;
 }
 
 Task<Status> TreeRepair::fill_lost_and_found() {
@@ -161,11 +161,12 @@ Task<Status> TreeRepair::fill_lost_and_found() {
     entries.push_back({0, node.number, type, absl::StrCat("#", node.number)});
   }
   if (entries.empty()) co_return Status{};
-  CO_TRY(const std::uint64_t place, co_await lost_and_found());
+  CO_TRY(const Entry directory, co_await lost_and_found());
+  const std::uint64_t place = directory.inode;
   for (const Entry& entry : entries) {
     Node& node = *parts_.inventory.find(entry.inode);
     parts_.account.repaired(absl::StrCat(name_of(node), ", to which no entry leads, is in ",
-                                         lost_and_found_name, " as ", entry.name));
+                                         directory.name, " as ", entry.name));
     node.references = 1;
     node.place = place;
     node.is_found = true;

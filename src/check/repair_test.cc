@@ -281,6 +281,7 @@ TEST_F(RepairTest, ALostAndFoundThatOthersMayEnterIsNotUsed) {
   repair_all();
   EXPECT_THAT(names_in(names_in(root).at("lost+found2")),
               UnorderedElementsAre(testing::Pair("#6", small_file)));
+  EXPECT_THAT(lines, Contains(HasSubstr("is in lost+found2 as #6")));
 }
 
 // A mount takes it without reading it, and the replay of that mount's log would refuse it.
