@@ -116,6 +116,9 @@ struct Mounted {
     if (source) source->report_to(status);
     return status;
   }
+  void begins_to_end() {
+    if (!losses_before_end) losses_before_end = mount->status().losses_of_changes;
+  }
   std::string what() const {
     return snapshot.empty() ? target.text
                             : absl::StrCat("snapshot ", snapshot, " of ", target.text);
@@ -136,8 +139,8 @@ struct Mounted {
   Event changed;
   int signals = 0;
   bool ended = false;
-  bool writes_back = false;                       // already before it has ended
-  std::optional<std::uint64_t> losses_at_signal;  // MountStatus::losses_of_changes
+  bool writes_back = false;                        // already before it has ended
+  std::optional<std::uint64_t> losses_before_end;  // MountStatus::losses_of_changes
   int signals_after_end = 0;
   TaskScope tasks;
 };
@@ -194,6 +197,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
       mounted.source->lock_server(), mounted.session->kernel_cache(), std::move(options));
   CO_TRY_STATUS(co_await mounted.mount->start());
   mounted.session->start(mounted.mount->operations(), [&mounted] {
+    mounted.begins_to_end();
     mounted.ended = true;
     mounted.changed.notify_all();
   });
@@ -221,7 +225,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
 // After the first signal: unmounts, at once if nothing is open, else when the grace is over.
 Task<void> unmount_when_asked(Mounted& mounted) {
   while (mounted.signals == 0) co_await mounted.changed.next();
-  mounted.losses_at_signal = mounted.mount->status().losses_of_changes;
+  mounted.begins_to_end();
   if (!mounted.session->is_connected()) co_return;  // Its number may be another mount's by now.
   const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
   if (!mounted.session->is_connected()) co_return;
@@ -258,7 +262,7 @@ Task<Status> stop(Mounted& mounted) {
   CO_TRY_STATUS(co_await mounted.mount->stop());
   const std::uint64_t losses = mounted.mount->status().losses_of_changes;
   CO_TRY_STATUS(co_await mounted.source->stop());
-  if (losses <= mounted.losses_at_signal.value_or(losses)) co_return Status();
+  if (losses <= mounted.losses_before_end.value_or(losses)) co_return Status();
   co_return fail(Errc::io, "changes were lost while the mount ended; its log names the files");
 }
 
