@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <functional>
+
 #include "base/number.h"
 #include "format/inode.h"
 #include "sim/cluster.h"
@@ -31,6 +33,16 @@ class LimitsTest : public testing::Test {
     EXPECT_THAT(cluster_.check(), testing::IsEmpty());
   }
 
+  // While nothing runs.
+  void edit(fs::InodeNumber inode, const std::function<void(format::InodeEditor)>& change) {
+    const format::BlockId id = format::inode_block(raw(inode));
+    const disk::Address place{disk::Segment{id.segment}, id.offset()};
+    Bytes block = cluster_.disk().peek(place, format::block_size);
+    change(format::InodeEditor(block));
+    format::seal(block, id);
+    cluster_.disk().poke(place, block);
+  }
+
   Cluster cluster_{ClusterOptions{}};
 };
 
@@ -54,19 +66,48 @@ TEST_F(LimitsTest, TheLastByteOfTheLongestFileIsKept) {
 TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
   constexpr std::uint32_t links = 1u << 31;
   const Descriptor file = open();
-  const format::BlockId id = format::inode_block(raw(run(kernel().stat("file")).value().inode));
+  const fs::InodeNumber inode = run(kernel().stat("file")).value().inode;
   close_and_stop(file);
-  const disk::Address place{disk::Segment{id.segment}, id.offset()};
-  Bytes block = cluster_.disk().peek(place, format::block_size);
-  format::InodeEditor(block).links(links - 1);
-  format::seal(block, id);
-  cluster_.disk().poke(place, block);
+  edit(inode, [](format::InodeEditor editor) { editor.links(links - 1); });
   cluster_.start();
   ASSERT_TRUE(run(kernel().link("file", "last")));
   const Status refused = run(kernel().link("file", "more"));
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, Errc::too_many_links);
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("last")).value().links, links);
+}
+
+// Else rsync, git and backups take a changed file for the old one.
+TEST_F(LimitsTest, TimesThatAreAheadOfTheClockMoveWithEachChange) {
+  Descriptor file = open();
+  const fs::InodeNumber inode = run(kernel().stat("file")).value().inode;
+  close_and_stop(file);
+  for (const fs::InodeNumber ahead : {inode, fs::root_inode}) {
+    edit(ahead, [](format::InodeEditor editor) {
+      editor.mtime(std::int64_t{1} << 62);
+      editor.ctime(std::int64_t{1} << 62);
+    });
+  }
+  cluster_.start();
+  file = open();
+  fs::Operations& operations = cluster_.mount(0).operations();
+  const auto expect_later = [&](fs::InodeNumber of, bool modifies, auto change) {
+    const fs::Attributes before = run(operations.getattr(of)).value().value;
+    ASSERT_TRUE(run(std::move(change)));
+    const fs::Attributes after = run(operations.getattr(of)).value().value;
+    EXPECT_GT(after.ctime, before.ctime);
+    EXPECT_EQ(after.mtime > before.mtime, modifies);
+  };
+  expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
+  expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
+  expect_later(inode, false, operations.setattr(inode, {.mode = 0600}, {}, fs::Access::normal));
+  expect_later(inode, false, operations.setxattr(inode, "user.a", {}, 0, false));
+  expect_later(inode, false, kernel().link("file", "link"));
+  expect_later(inode, false, kernel().unlink("link"));
+  expect_later(inode, false, operations.rename(fs::root_inode, "file", fs::root_inode, "a", 0));
+  expect_later(fs::root_inode, true, kernel().mkdir("folder", 0755));
+  expect_later(fs::root_inode, true,
+               operations.rename(fs::root_inode, "a", fs::root_inode, "b", 0));
 }
 
 TEST(OlderStoreTest, GetsNothingThatItsProgramCouldNotRead) {

@@ -52,6 +52,48 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
 }
 
+TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
+  const Bytes old(8192, std::byte{1});
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  for (const char* name : {"kept", "removed"}) {
+    ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, old)));
+    ASSERT_TRUE(cluster.run(0, kernel.sync()));
+  }
+  const auto inode = cluster.run(0, kernel.stat("kept")).value().inode;
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("removed")));
+  cluster.simulation().run_for(12s);  // It is freed, under the piece's lock.
+  ASSERT_TRUE(cluster.stop_mount(1));
+  const auto piece = format::piece_block(format::piece_of(format::Unit::inode, raw(inode)));
+  cluster.disk().poke({Segment{piece.segment}, piece.offset()}, Bytes(format::block_size));
+
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "new", Bytes(60'000, std::byte{2}))));
+  ASSERT_TRUE(cluster.stop_mount(0));
+  cluster.start();
+  const Descriptor kept = cluster.run(0, cluster.kernel(0).open("kept", {}, 0)).value();
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pread(kept, 0, 10'000)).value() == old);
+}
+
+TEST(ReuseTest, NothingIsMovedIntoARemovedDirectoryWhoseParentIsFree) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  fs::Operations& operations = cluster.mount(0).operations();
+  for (const char* path : {"above", "above/gone", "moved"}) {
+    ASSERT_TRUE(cluster.run(0, kernel.mkdir(path, 0755)));
+  }
+  const auto above = cluster.run(0, kernel.stat("above")).value().inode;
+  const auto gone = cluster.run(0, kernel.stat("above/gone")).value().inode;
+  const auto kept = cluster.run(0, operations.keep(gone));
+  ASSERT_TRUE(cluster.run(0, operations.rmdir(above, "gone")));
+  ASSERT_TRUE(cluster.run(0, operations.rmdir(fs::root_inode, "above")));
+  cluster.simulation().run_for(1s);
+  const auto moved = cluster.run(0, operations.rename(fs::root_inode, "moved", gone, "new", 0));
+  ASSERT_FALSE(moved);
+  EXPECT_EQ(moved.error().code, Errc::no_entry);
+}
+
 TEST(ReuseTest, AfterAnHourAMountKeepsOnlyTheLocksOfWhatItsKernelKnows) {
   Cluster cluster({.mounts = 1, .lease = 60s});
   cluster.start();

@@ -171,6 +171,49 @@ TEST(WriteBackTest, ManyFsyncsDoNotKeepOtherChangesFromTheLog) {
   EXPECT_TRUE(cluster.simulation().run_until([&] { return done == 1; }, 500ms));
 }
 
+TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  fs::Operations& operations = cluster.mount(0).operations();
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "table", Bytes(100'000))));
+  ASSERT_TRUE(cluster.run(0, kernel.sync()));
+  const fs::InodeNumber table = cluster.run(0, kernel.stat("table")).value().inode;
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "table", Bytes(4096), 80'000)));
+  // Changes keep their room while they wait for a lock.
+  auto in_the_way = cluster.run(0, operations.getattr(fs::root_inode));
+  int changed = 0, synced = 0;
+  for (int i = 0; i < 20; ++i) {
+    cluster.spawn(
+        0, count_success(operations.setxattr(fs::root_inode, "user.a", {}, 0, false), &changed));
+  }
+  cluster.simulation().run_for(10ms);
+  cluster.spawn(0, count_success(operations.fsync(table, true), &synced));
+  EXPECT_TRUE(cluster.simulation().run_until([&] { return synced == 1; }, 500ms));
+  in_the_way->pins.clear();
+  EXPECT_TRUE(cluster.simulation().run_until([&] { return changed == 20; }, 5s));
+}
+
+// To take it apart needs more of the log than there is.
+TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
+  const auto come_and_go = [](Kernel* kernel) -> Task<Status> {
+    const auto name = [](int i) { return absl::StrCat("large/", std::string(245, 'n'), i); };
+    CO_TRY_STATUS(co_await kernel->mkdir("large", 0755));
+    CO_TRY_STATUS(co_await write_file(kernel, "file", Bytes(1)));
+    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->link("file", name(i)));
+    for (int i = 0; i < 100000; ++i) CO_TRY_STATUS(co_await kernel->unlink(name(i)));
+    co_return Status();
+  };
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, come_and_go(&cluster.kernel(0))));
+  const fs::InodeNumber large = cluster.run(0, cluster.kernel(0).stat("large")).value().inode;
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).rmdir("large")));
+  cluster.mount(0).operations().forget(large);
+  EXPECT_TRUE(cluster.stop_mount(0));
+  EXPECT_TRUE(cluster.check().empty());
+}
+
 TEST(WriteBackTest, AWriterOfALargeFileHearsOfADiskThatRefusesAndLosesNothing) {
   constexpr std::uint64_t step = 1u << 20;
   Cluster cluster({.mounts = 1, .embedded = true});

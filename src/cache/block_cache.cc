@@ -426,12 +426,25 @@ MutableByteView Transaction::edit(const BlockRef& block) {
     if (edit.block.block_ == block.block_) return edit.block.block_->bytes_;
   }
   CHECK(!block.block_->loading_ && !block.block_->dropped_);
-  edits_.push_back({block, BlockBytes(&cache_.memory_, &block.block_->bytes_)});
+  edits_.push_back({block, BlockBytes(&cache_.memory_, &block.block_->bytes_), {}});
   return block.block_->bytes_;
 }
 
+BlockRef Transaction::create(BlockId id, LockName lock) {
+  const BlockRef former = cache_.find(id);
+  const LockName free_under = former ? former->lock() : lock;
+  BlockRef block = cache_.create(id, lock);
+  const std::size_t before = edits_.size();
+  edit(block);
+  if (edits_.size() > before) edits_.back().free_under = free_under;
+  return block;
+}
+
 Transaction::~Transaction() {
-  for (Edit& edit : edits_) edit.block.block_->bytes_ = std::move(edit.before);
+  for (Edit& edit : edits_) {
+    edit.block.block_->bytes_ = std::move(edit.before);
+    if (edit.free_under) cache_.freed(edit.block, *edit.free_under);
+  }
 }
 
 Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {

@@ -256,6 +256,9 @@ class Transaction {
   // The block's bytes, to be changed until commit. The version grows by itself, unless the editor
   // formats the block anew.
   MutableByteView edit(const BlockRef& block);
+  // BlockCache::create() of a block that is free under one lock and used under another: without a
+  // commit it goes back to the former.
+  BlockRef create(BlockId id, LockName lock);
   bool edits_anything() const { return !edits_.empty(); }
   // The record holds the data of this small block as well, which were written to their place.
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
@@ -267,6 +270,7 @@ class Transaction {
   struct Edit {
     BlockRef block;
     BlockBytes before;
+    std::optional<LockName> free_under;  // of create()
   };
   static constexpr std::size_t usual_edits = 8;
   BlockCache& cache_;

@@ -111,5 +111,16 @@ TEST_F(BlockCacheTest, AFreedBlockThatIsUsedAgainIsWrittenOnlyForItsNewOwner) {
   EXPECT_EQ(cache.status().blocks, 0u) << "it is in place";
 }
 
+TEST_F(BlockCacheTest, ATransactionThatFailsLeavesFreeBlocksAsTheyWere) {
+  change(4, lock);
+  cache.freed(cache.find(id_of(4)), piece);
+  {
+    Transaction transaction(cache);
+    for (const std::uint64_t number : {4, 5}) transaction.create(id_of(number), other_lock);
+  }
+  EXPECT_TRUE(cache.is_dirty(piece));
+  EXPECT_EQ(cache.count(other_lock), 0u);
+}
+
 }  // namespace
 }  // namespace plumeria::cache

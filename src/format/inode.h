@@ -73,7 +73,7 @@ class InodeView {
   ByteView inline_area() const { return block_.subspan(inline_at, inline_room()); }
   ByteView inline_data() const { return block_.subspan(inline_at, inline_length()); }
 
-  // What the mtime of the next change must not fall below, whatever the clock says. One that is
+  // What the mtime of the next change must be above, whatever the clock says. One that is
   // ahead of the ctime was chosen by somebody, and does not count.
   std::int64_t mtime_floor() const { return std::min(mtime(), ctime()); }
 

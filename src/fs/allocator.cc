@@ -42,6 +42,11 @@ std::uint64_t wanted_of(const Needs& needs, Unit unit) {
   CHECK(false);
 }
 
+Error never_written(std::uint64_t piece) {
+  return {Errc::corrupt, absl::StrCat(format::to_string(format::piece_block(piece)),
+                                      " (never written, but in use)")};
+}
+
 }  // namespace
 
 bool Allocator::has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const {
@@ -67,6 +72,11 @@ Task<Result<PinnedPiece>> Allocator::load(std::uint64_t number, Pin pin) {
   auto block = co_await core_.cache.get(format::piece_block(number), piece_lock(number));
   if (!block) co_return fail(std::move(block).error());
   piece.block = std::move(*block);
+  if (!piece.block->never_written()) {
+    written_.insert(number);
+  } else if (written_.contains(number)) {
+    co_return fail(never_written(number));
+  }
   co_return piece;
 }
 
@@ -74,10 +84,7 @@ Task<Result<PinnedPiece>> Allocator::pin_number(std::uint64_t number) {
   auto pin = co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive);
   if (!pin) co_return fail(std::move(pin).error());
   auto piece = co_await load(number, std::move(*pin));
-  if (piece && piece->block->never_written()) {
-    co_return fail(Errc::corrupt, absl::StrCat(format::to_string(format::piece_block(number)),
-                                               " (never written, but in use)"));
-  }
+  if (piece && piece->block->never_written()) co_return fail(never_written(number));
   co_return piece;
 }
 
@@ -117,7 +124,7 @@ std::optional<PinnedPiece> Allocator::try_pin(std::uint64_t number) {
   auto pin = core_.clerk.try_local(piece_lock(number), Mode::exclusive);
   if (!pin) return std::nullopt;
   BlockRef block = core_.cache.find(format::piece_block(number));
-  if (!block) return std::nullopt;
+  if (!block || block->never_written()) return std::nullopt;
   return PinnedPiece{std::move(*pin), std::move(block), number};
 }
 
@@ -515,9 +522,10 @@ void Allocator::begin_again() {
 }
 
 void Allocator::given_up(std::uint64_t piece) {
-  const BlockRef block =
-      current_ == piece ? core_.cache.find(format::piece_block(piece)) : BlockRef();
-  if (block) inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
+  const BlockRef block = core_.cache.find(format::piece_block(piece));
+  if (block && !block->never_written()) written_.insert(piece);
+  if (block && current_ == piece)
+    inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
   // What was freed in it is durable by now, and its next owner knows nothing of our waiting list.
   const auto busy = busy_small_.find(piece);
   if (busy != busy_small_.end()) busy->second.freed.clear();

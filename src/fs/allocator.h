@@ -142,6 +142,7 @@ class Allocator {
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()
+  absl::flat_hash_set<std::uint64_t> written_;   // pieces: zeros in their place would be damage
   absl::flat_hash_set<std::uint64_t> unusable_;  // pieces that are damaged
   // Small blocks that are free in their piece and must not be taken yet: chosen, or freed by a
   // record that may not be durable.

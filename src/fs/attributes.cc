@@ -12,6 +12,17 @@
 namespace plumeria::fs {
 namespace {
 
+class UnprivilegedCaller final : public Unprivileged {
+ public:
+  explicit UnprivilegedCaller(const Caller& caller) : caller_(caller) {}
+  bool is_in_group(std::uint32_t gid) const override {
+    return caller_.uid == 0 || caller_.gid == gid || std::ranges::count(caller_.groups, gid) > 0;
+  }
+
+ private:
+  const Caller& caller_;
+};
+
 using format::InodeEditor;
 using format::InodeView;
 
@@ -26,9 +37,8 @@ std::uint32_t without_suid(std::uint32_t mode) {
 
 // The sgid that without_suid() leaves goes as well if the caller is not in the file's group.
 bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
-  if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0 || caller.uid == 0)
-    return false;
-  return caller.gid != view.gid() && std::ranges::count(caller.groups, view.gid()) == 0;
+  if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0) return false;
+  return !UnprivilegedCaller(caller).is_in_group(view.gid());
 }
 
 }  // namespace
@@ -145,10 +155,9 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
     const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
-    CO_TRY_STATUS(co_await truncate_data(core_, inode, *changes.size));
-    if (*changes.size == 0) lost_unsaid_.erase(inode);  // What it lacked would be gone now.
+    const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
+    CO_TRY_STATUS(co_await truncate(inode, *block, *changes.size, unprivileged));
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
-    changes.kill_capabilities = true;
     wake_.notify_all();
     wal::Reservation& room = change;
     CO_TRY(room, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
@@ -170,6 +179,17 @@ std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint6
 
 void FileSystem::end_promise(InodeNumber inode) {
   if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
+}
+
+// Requires: the inode is held exclusively.
+Task<Status> FileSystem::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
+                                  const Caller* unprivileged) {
+  std::optional<UnprivilegedCaller> by;
+  if (unprivileged != nullptr) by.emplace(*unprivileged);
+  CO_TRY_STATUS(co_await kill_privileges(inode, std::move(block), by ? &*by : nullptr));
+  CO_TRY_STATUS(co_await truncate_data(core_, inode, size));
+  if (size == 0) lost_unsaid_.erase(inode);  // What it lacked would be gone now.
+  co_return Status();
 }
 
 // Requires: the inode is held exclusively.
@@ -204,7 +224,7 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
     if (file != nullptr)
       file->mtime.reset();  // what was written before is older than what was asked for
   }
-  editor.ctime(std::max(now, view.ctime()));
+  editor.ctime(core_.next_ctime(view, now));
   auto position = transaction.commit(room);
   if (!position) co_return fail(std::move(position).error());
   if (file != nullptr) file->last = *position;

@@ -8,6 +8,7 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -138,6 +139,24 @@ struct Core {
   std::deque<DirtySince> dirty_order;
 
   std::int64_t now() const { return raw(world.clock.wall()) + clerk.membership().wall_offset; }
+  // The time stamps of a change at `at`: later than those before, also if the clock was set back.
+  std::int64_t next_mtime(const format::InodeView& view, std::int64_t at) {
+    return after(view.mtime_floor(), view, &FileState::mtime, at);
+  }
+  std::int64_t next_ctime(const format::InodeView& view, std::int64_t at) {
+    return after(view.ctime(), view, &FileState::ctime, at);
+  }
+  std::int64_t after(std::int64_t stored, const format::InodeView& view,
+                     std::optional<std::int64_t> FileState::*unstored, std::int64_t at) {
+    const FileState* state = view.is_regular() ? find_file(InodeNumber{view.number()}) : nullptr;
+    const std::int64_t before =
+        state == nullptr ? stored : std::max(stored, (state->*unstored).value_or(stored));
+    return std::max(at, before == INT64_MAX ? before : before + 1);
+  }
+  void touch_directory(MutableByteView block, std::int64_t at) {
+    format::InodeEditor(block).mtime(next_mtime(format::InodeView(block), at));
+    format::InodeEditor(block).ctime(next_ctime(format::InodeView(block), at));
+  }
   FileState* find_file(InodeNumber inode) {
     const auto entry = files.find(inode);
     return entry == files.end() ? nullptr : entry->second.get();

@@ -429,7 +429,7 @@ Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, Sha
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
     file.has_holes |= page_down(offset) > page_up(size_of(block.bytes(), &file));
   }
-  touch(core, file, InodeView(block.bytes()).mtime_floor());
+  touch(core, file, InodeView(block.bytes()));
   file.dirty.insert(offset, std::move(data));
   if (end > size_of(block.bytes(), &file)) file.size = end;
   core.account(file);
@@ -459,7 +459,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size) {
   const BlockRef block = std::move(*loaded);
   FileState& file = core.file(inode);
   // A clean file would be forgotten with its last handle, which may be closed meanwhile.
-  touch(core, file, InodeView(block.bytes()).mtime_floor());
+  touch(core, file, InodeView(block.bytes()));
   const std::uint64_t old = size_of(block.bytes(), &file);
   if (size < old) {
     CO_TRY_STATUS(co_await shrink_data(core, file, block, size));

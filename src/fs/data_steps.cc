@@ -18,11 +18,11 @@ void will_be_dirty(Core& core, FileState& file) {
   if (!file.is_dirty()) core.becomes_dirty(file);
 }
 
-void touch(Core& core, FileState& file, std::int64_t mtime_at_least) {
+void touch(Core& core, FileState& file, const InodeView& view) {
   will_be_dirty(core, file);
-  const std::int64_t now = std::max(core.now(), mtime_at_least);
-  file.mtime = now;
-  file.ctime = now;
+  const std::int64_t now = core.now();
+  file.mtime = core.next_mtime(view, now);
+  file.ctime = core.next_ctime(view, now);
 }
 
 void leave_inline(Core& core, FileState& file, ByteView inode_block) {

@@ -65,7 +65,7 @@ class Map {
 bool fits_inline(const format::InodeView& view, const FileState& file);
 // Before each change of the state that makes it dirty.
 void will_be_dirty(Core& core, FileState& file);
-void touch(Core& core, FileState& file, std::int64_t mtime_at_least);
+void touch(Core& core, FileState& file, const format::InodeView& view);
 // Moves inline data to where `dirty` data are, because the file no longer fits into its inode.
 void leave_inline(Core& core, FileState& file, ByteView inode_block);
 // Gives the file a data segment, if it has none, which the next commit records.

@@ -86,8 +86,8 @@ class Inserter {
     const MutableByteView inode = transaction_.edit(path_.inode);
     const std::uint64_t space = format::InodeView(inode).segment_bytes();
     format::InodeEditor(inode).segment_bytes(space + format::block_size);
-    return core_.cache.create(format::directory_block(*number),
-                              inode_lock(InodeNumber{directory()}));
+    return transaction_.create(format::directory_block(*number),
+                               inode_lock(InodeNumber{directory()}));
   }
 
   // Moves the entries out of the inode into a leaf, which becomes the root.

@@ -79,7 +79,11 @@ Task<Status> FileSystem::stop() {
   clean_.notify_all();  // The trimmer may end before it has made room for who waits for it.
   wake_.notify_all();
   wake_trimmer_.notify_all();
-  co_await wait_for_tasks();
+  while (tasks_.running() > 0) {
+    // One of them may wait for room in the log.
+    if (core_.log.is_scarce()) (void)co_await core_.cache.checkpoint();
+    co_await sleep_for(core_.world, 1ms);
+  }
   while (status) {
     status = co_await commit_everything();
     // Who gives up a lock after this must not find anything to log.

@@ -187,6 +187,8 @@ class FileSystem : public Operations {
   Task<Result<std::optional<Bytes>>> find_xattr(InodeNumber inode, std::string name);
   // What a change of a file's data takes away: its capabilities always, its set-id bits if
   // `by`.
+  Task<Status> truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
+                        const Caller* unprivileged);
   Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
   Task<Result<Inheritance>> inheritance(BlockRef parent, NewInode kind);
   // In one transaction. The edit may change attributes and mode, or fail, and then nothing changes.

@@ -338,16 +338,18 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
 Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(tell_of_loss(inode));
   if (const FileState* file = core_.find_file(inode); file != nullptr && file->is_dirty()) {
-    // Its room comes from the reserve, but it queues with the others, whom it would keep out.
-    CO_TRY(wal::Reservation turn, co_await wait_for_log_room());
-    auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
-    if (!pin) co_return fail(std::move(pin).error());
-    turn = {};
     bool written = false;
     if (data_only) {
+      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
       CO_TRY(written, co_await write_placed_data(core_, inode, options_.disk_is_remote));
     }
-    if (!written) CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
+    if (!written) {
+      // Its room comes from the reserve, but it queues with the others, whom it would keep out.
+      CO_TRY(wal::Reservation turn, co_await wait_for_log_room());
+      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+      turn = {};
+      CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
+    }
     clean_.notify_all();
   } else if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
     // Another mount may have changed it, and makes that durable before it gives the lock up.

@@ -53,7 +53,10 @@ Task<Status> LoggedData::settle() {
     CO_TRY(room, co_await core_.log.reserve(settle_bytes, /*for_revoke=*/true));
   }
   std::vector<disk::Segment> flushed(1, disk::Segment{format::small_segment});
-  CO_TRY_STATUS(co_await core_.disk.flush_segments(std::move(flushed)));
+  if (const Status done = co_await core_.disk.flush_segments(std::move(flushed)); !done) {
+    if (room_.left() < settle_bytes) room_ = std::move(room);  // A full log waits for the next try.
+    co_return done;
+  }
   format::RecordBuilder record;
   record.add_data_in_place(raw(last));
   CO_TRY(const LogPosition position, core_.log.append(record.view(), room));

@@ -40,11 +40,6 @@ Status check_parent(ByteView block) {
   return {};
 }
 
-void touch_directory(InodeEditor editor, const InodeView& view, std::int64_t now) {
-  editor.mtime(std::max(now, view.mtime_floor()));
-  editor.ctime(std::max(now, view.ctime()));
-}
-
 }  // namespace
 
 Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std::string name) {
@@ -297,9 +292,9 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     if (kind.has_name) {
       CO_TRY_STATUS(insert_name(core_, transaction, place->path, *piece, name, fresh->number,
                                 entry_type(kind.mode)));
-      InodeEditor editor(transaction.edit(*directory));
-      touch_directory(editor, parent_view, core_.now());
-      if (S_ISDIR(kind.mode)) editor.links(parent_view.links() + 1);
+      const MutableByteView bytes = transaction.edit(*directory);
+      core_.touch_directory(bytes, core_.now());
+      if (S_ISDIR(kind.mode)) InodeEditor(bytes).links(parent_view.links() + 1);
     } else {
       orphans_.add(transaction, Orphan{OrphanKind::inode, raw(fresh->number)});
     }
@@ -398,7 +393,8 @@ Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std
     if (!may) co_return fail(Errc::access);
     CO_TRY_STATUS(check_lost(inode));
     if ((flags & O_TRUNC) != 0) {
-      CO_TRY_STATUS(co_await truncate_data(core_, inode, 0));
+      const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
+      CO_TRY_STATUS(co_await truncate(inode, existing->child, 0, unprivileged));
     }
     CreateReply reply;
     reply.handle = add_handle(inode, view.generation(), flags);
@@ -445,10 +441,10 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   Transaction transaction(core_.cache);
   CO_TRY_STATUS(
       insert_name(core_, transaction, place->path, *piece, name, inode, entry_type(view.mode())));
-  touch_directory(InodeEditor(transaction.edit(*directory)), InodeView(directory->bytes()), now);
+  core_.touch_directory(transaction.edit(*directory), now);
   InodeEditor editor(transaction.edit(*target));
   editor.links(view.links() + 1);
-  editor.ctime(std::max(now, view.ctime()));
+  editor.ctime(core_.next_ctime(view, now));
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
@@ -476,7 +472,7 @@ Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool direc
   Transaction transaction(core_.cache);
   remove_name(transaction, child->name.path, child->name.found->cookie);
   MutableByteView bytes = transaction.edit(child->directory);
-  touch_directory(InodeEditor(bytes), InodeView(bytes), now);
+  core_.touch_directory(bytes, now);
   if (directory) InodeEditor(bytes).links(InodeView(bytes).links() - 1);
   drop_link(transaction, drop, 1, now);
   auto position = transaction.commit(*reservation);

@@ -225,6 +225,7 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
 // the inode is pinned exclusively.
 Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
   for (;;) {
+    if (stopping_) co_return fail(Errc::shut_down);  // The next mount goes on with it.
     auto block = co_await core_.load_inode(inode);
     if (!block) co_return fail(std::move(block).error());
     if (format::InodeView(block->bytes()).directory_levels() == 0) co_return Status();

@@ -71,6 +71,7 @@ Task<Result<FileSystem::RenamePeek>> FileSystem::peek_rename(const RenameRequest
     auto directory = co_await self.load_parent(parent);
     if (!directory) co_return fail(std::move(directory).error());
     if (!InodeView(directory->bytes()).is_directory()) co_return fail(Errc::not_directory);
+    if (InodeView(directory->bytes()).links() == 0) co_return fail(Errc::no_entry);
     auto found = co_await find_name(self.core_, *directory, name);
     if (!found) co_return fail(std::move(found).error());
     co_return found->found;
@@ -251,17 +252,17 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     const InodeView view(bytes);
     InodeEditor editor(bytes);
     editor.links(static_cast<std::uint32_t>(view.links() + change));
-    editor.mtime(std::max(now, view.mtime_floor()));
-    editor.ctime(std::max(now, view.ctime()));
   }
+  core_.touch_directory(transaction.edit(*from), now);
+  if (request.new_parent != request.parent) core_.touch_directory(transaction.edit(*to), now);
   MutableByteView source_bytes = transaction.edit(*source);
   InodeEditor source_editor(source_bytes);
-  source_editor.ctime(std::max(now, InodeView(source_bytes).ctime()));
+  source_editor.ctime(core_.next_ctime(InodeView(source_bytes), now));
   if (source_is_directory) source_editor.parent(raw(request.new_parent));
   if (target && exchange) {
     MutableByteView bytes = transaction.edit(target);
     InodeEditor editor(bytes);
-    editor.ctime(std::max(now, InodeView(bytes).ctime()));
+    editor.ctime(core_.next_ctime(InodeView(bytes), now));
     if (target_is_directory) editor.parent(raw(request.parent));
   }
   if (target && !exchange) drop_link(transaction, drop, 1, now);

@@ -200,7 +200,7 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState& file = core.file(inode);
   const std::uint64_t size = size_of(block.bytes(), &file);
-  touch(core, file, InodeView(block.bytes()).mtime_floor());
+  touch(core, file, InodeView(block.bytes()));
   if (size > InodeView(block.bytes()).inline_room()) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
   const auto zero = [&](std::uint64_t from, std::uint64_t to) {
@@ -244,7 +244,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
   const std::uint64_t before = size_of(block.bytes(), &file);
   const std::uint64_t inline_room = InodeView(block.bytes()).inline_room();
   const std::uint64_t after = keep_size ? before : std::max(before, end);
-  touch(core, file, InodeView(block.bytes()).mtime_floor());
+  touch(core, file, InodeView(block.bytes()));
   if (end > before) CO_TRY_STATUS(co_await clear_tail(core, file, block));
   if (std::max(end, before) > inline_room) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);

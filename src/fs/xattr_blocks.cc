@@ -40,7 +40,7 @@ Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint
   const auto number = core.allocator->take(transaction, piece, Unit::directory_block);
   if (!number) return fail(Errc::no_space, "no block left for extended attributes");
   BlockRef fresh =
-      core.cache.create(format::directory_block(*number), inode_lock(InodeNumber{inode}));
+      transaction.create(format::directory_block(*number), inode_lock(InodeNumber{inode}));
   format::format_block(transaction.edit(fresh), format::BlockType::xattrs, inode,
                        piece.next_version());
   return fresh;
