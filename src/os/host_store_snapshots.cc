@@ -138,19 +138,11 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
   const KeptSnapshotPointer to = snapshots.newest();
   CO_TRY(const SegmentFilePointer file, files.move_to(segment, to->whole_path(segment)));
   if (!file) co_return Status();
+  // What is kept elsewhere need not be kept here.
+  const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
   to->whole.insert(segment);
   dirty_files.erase(segment);
   segments_changed(segment);
-  std::vector<Range> had;  // What is kept elsewhere need not be kept here.
-  std::uint64_t at = 0;
-  const auto ranges = to->kept.find(segment);
-  if (ranges != to->kept.end()) {
-    for (const Range& gap : ranges->second.gaps(0, file->length)) {
-      if (at < gap.from) had.push_back({at, gap.from});
-      at = gap.end;
-    }
-    if (at < file->length) had.push_back({at, file->length});
-  }
   const std::string old_folder = segment_folder(path, folder_of(segment));
   const ChangeInPool moving(*this);  // It is for the new snapshot's flush, and not in dirty_files.
   Task<Status> syncing = pool.run([file, to, had, old_folder]() -> Status {

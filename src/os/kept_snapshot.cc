@@ -225,8 +225,13 @@ Result<std::vector<NowKept>> copy_round(KeptSnapshot& snapshot, const std::vecto
 void punch_if_possible(const std::string& path, const std::vector<Range>& ranges) {
   if (ranges.empty()) return;
   const auto file = open_file(path, O_RDWR);
-  if (!file) return;
-  for (const Range& range : ranges) {
+  const auto length = length_of(path);
+  if (!file || !length) return;
+  // A hole that ends beyond the host's longest file is refused as a whole (ext4: EFBIG).
+  const std::uint64_t page_end = (*length + host_page - 1) / host_page * host_page;
+  for (Range range : ranges) {
+    range.end = std::min(range.end, page_end);
+    if (range.from >= range.end) continue;
     (void)!::fallocate(file->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                        static_cast<off_t>(range.from), static_cast<off_t>(range.end - range.from));
   }

@@ -34,18 +34,6 @@ void remove_unlisted(const std::string& folder, const std::vector<KeptSnapshotPo
   }
 }
 
-// What of the range the snapshot keeps, too.
-std::vector<Range> common(const KeptSnapshot& snapshot, Segment segment, Range range) {
-  std::vector<Range> found;
-  std::uint64_t at = range.from;
-  for (const Range& gap : snapshot.gaps(segment, range)) {
-    if (at < gap.from) found.push_back({at, gap.from});
-    at = gap.end;
-  }
-  if (at < range.end) found.push_back({at, range.end});
-  return found;
-}
-
 }  // namespace
 
 Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, bool was_clean,
@@ -156,9 +144,10 @@ KeptSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
 }
 
 // What a rest keeps is for the older ones alone, and they need nothing that they have.
-std::vector<Range> SnapshotFiles::gaps(Segment segment, Range range) const {
+std::vector<Range> SnapshotFiles::gaps_before(std::size_t end, Segment segment, Range range) const {
   std::vector<Range> left{range};
-  for (auto it = chain_.rbegin(); it != chain_.rend() && !left.empty(); ++it) {
+  for (auto it = chain_.rend() - static_cast<std::ptrdiff_t>(end);
+       it != chain_.rend() && !left.empty(); ++it) {
     std::vector<Range> next;
     for (const Range& part : left) {
       const std::vector<Range> missing = (*it)->gaps(segment, part);
@@ -168,6 +157,18 @@ std::vector<Range> SnapshotFiles::gaps(Segment segment, Range range) const {
     if (!(*it)->is_rest) break;
   }
   return left;
+}
+
+std::vector<Range> SnapshotFiles::covered_before(std::size_t end, Segment segment,
+                                                 Range range) const {
+  std::vector<Range> found;
+  std::uint64_t at = range.from;
+  for (const Range& gap : gaps_before(end, segment, range)) {
+    if (at < gap.from) found.push_back({at, gap.from});
+    at = gap.end;
+  }
+  if (at < range.end) found.push_back({at, range.end});
+  return found;
 }
 
 void SnapshotFiles::kept(const std::vector<NowKept>& ranges) {
@@ -227,26 +228,22 @@ std::vector<Unneeded> SnapshotFiles::unneeded_parts() const {
   std::vector<Unneeded> all;
   for (std::size_t i = 1; i < chain_.size(); ++i) {
     if (!chain_[i]->is_rest) continue;
-    const KeptSnapshot& older = *chain_[i - 1];
     Unneeded unneeded;
     unneeded.rest = chain_[i];
     for (const auto& [segment, ranges] : chain_[i]->kept) {
       for (const auto& [range, place] : ranges.with_bytes()) {
-        for (const Range& part : common(older, segment, range)) {
+        for (const Range& part : covered_before(i, segment, range)) {
           const std::uint64_t from = place + (part.from - range.from);
           unneeded.of_data.push_back({from, from + (part.end - part.from)});
         }
       }
     }
     for (const Segment segment : chain_[i]->whole) {
-      const std::vector<Range> parts = common(older, segment, {0, no_end});
+      const std::vector<Range> parts = covered_before(i, segment, {0, no_end});
       if (parts == std::vector<Range>{{0, no_end}}) {
         unneeded.whole.push_back(segment);
-        continue;
-      }
-      for (Range part : parts) {
-        part.end = std::min(part.end, disk::segment_limit);
-        unneeded.parts_of_whole[segment].push_back(part);
+      } else {
+        unneeded.parts_of_whole[segment] = parts;
       }
     }
     all.push_back(std::move(unneeded));

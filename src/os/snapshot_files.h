@@ -10,8 +10,8 @@
 //
 // What a snapshot does not keep was not changed before the next newer one, and is to be found
 // there, or at last in the present. So one that is deleted while there are older ones stays as a
-// *rest*: it shows nothing, and gives its space back as far as the next older one has the same
-// range.
+// *rest*: it shows nothing, and gives its space back as far as the same range is kept before
+// it, back to the nearest one that is no rest.
 //
 // Invariants  The oldest is no rest. While anything is under way that changes the present, what it
 //             changes is kept.
@@ -60,7 +60,13 @@ class SnapshotFiles {
   bool needs(disk::Segment segment, Range range) const {
     return any() && !gaps(segment, range).empty();
   }
-  std::vector<Range> gaps(disk::Segment segment, Range range) const;
+  std::vector<Range> gaps(disk::Segment segment, Range range) const {
+    return gaps_before(chain_.size(), segment, range);
+  }
+  // All of the range but its gaps: no snapshot reads that from the present.
+  std::vector<Range> covered(disk::Segment segment, Range range) const {
+    return covered_before(chain_.size(), segment, range);
+  }
   void kept(const std::vector<NowKept>& ranges);
 
   // Where the byte of a snapshot is, and all that follow it up to `end`.
@@ -91,6 +97,9 @@ class SnapshotFiles {
  private:
   Status read_list(bool read_only, bool was_clean, const Salvage& salvage);
   Status read_snapshots(bool was_clean, const Salvage& salvage);
+  // As if the chain ended before chain_[end].
+  std::vector<Range> gaps_before(std::size_t end, disk::Segment segment, Range range) const;
+  std::vector<Range> covered_before(std::size_t end, disk::Segment segment, Range range) const;
 
   std::string folder_;
   std::optional<SlotFile> list_;  // none before the first snapshot

@@ -11,6 +11,7 @@
 
 #include "base/async.h"
 #include "base/check.h"
+#include "os/host_file.h"
 #include "os/host_store.h"
 
 namespace plumeria::os {
@@ -81,6 +82,9 @@ class SnapshotsTest : public testing::Test {
   std::string folder_of(SnapshotId id) const {
     return absl::StrCat(path, "/snapshots/",
                         absl::Hex(static_cast<std::uint64_t>(id), absl::kZeroPad16));
+  }
+  std::uint64_t space_of(SnapshotId id) const {
+    return *space_in(folder_of(id)) + *space_in(folder_of(id) + "/segments");
   }
   std::string format() const {
     std::ifstream identity(path + "/store");
@@ -164,6 +168,51 @@ TEST_F(SnapshotsTest, TheOneInTheMiddleGivesBackWhatOnlyItNeeds) {
   ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
   EXPECT_FALSE(std::filesystem::exists(folder_of(b)));
   EXPECT_EQ(folders(), 1u);
+}
+
+TEST_F(SnapshotsTest, NeighboursThatAreDeletedGiveBackWhatNoOlderOneNeeds) {
+  constexpr std::uint64_t size = 1u << 20;
+  write({file, 0}, filled(2 * size, 1));
+  const SnapshotId first = make("first");
+  write({file, size}, filled(size, 2));  // Of the second half a needs more than the first one.
+  const SnapshotId a = make("a");
+  write({file, 0}, filled(size, 3));
+  write({gone, 0}, filled(size, 3));
+  const SnapshotId b = make("b"), c = make("c");
+  write({file, 0}, filled(2 * size, 4));
+  ASSERT_TRUE(wait(store->discard({gone, 0}, to_the_end, me)));
+  ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+  ASSERT_TRUE(wait(store->delete_snapshot(c, me)));
+  for (int life = 0; life < 2; ++life) {
+    EXPECT_LT(space_of(c), size + size / 2);
+    EXPECT_TRUE(read(first, {file, 0}, 2 * size) == filled(2 * size, 1));
+    EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
+    EXPECT_TRUE(read(a, {file, size}, size) == filled(size, 2));
+    EXPECT_TRUE(all_zero(read(a, {gone, 0}, size)));
+    ASSERT_TRUE(reopen(false));
+  }
+}
+
+TEST_F(SnapshotsTest, WhatWasAppendedGoesWithItsFileAndTheSnapshotThatShowsIt) {
+  constexpr std::uint64_t size = 1u << 20;
+  for (const bool file_goes_first : {true, false}) {
+    write({file, 0}, filled(size, 1));
+    const SnapshotId a = make("a");
+    write({file, size}, filled(size, 2));
+    const SnapshotId b = make("b");
+    if (!file_goes_first) {
+      ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+    }
+    ASSERT_TRUE(wait(store->discard({file, 0}, to_the_end, me)));
+    if (file_goes_first) {
+      ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
+    }
+    EXPECT_LT(space_of(b), size + size / 2) << file_goes_first;
+    ASSERT_TRUE(reopen(false));
+    EXPECT_TRUE(read(a, {file, 0}, size) == filled(size, 1));
+    EXPECT_TRUE(all_zero(read(a, {file, size}, size)));
+    ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
+  }
 }
 
 TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
