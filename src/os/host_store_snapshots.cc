@@ -31,18 +31,21 @@ std::uint64_t HostStore::State::snapshot_reserve() const {
 }
 
 Task<Status> HostStore::State::keep(Segment segment, Range range) {
+  // A round may fail for what others want, or for what lies ahead: then the range is tried alone.
+  bool alone = false;
   while (snapshots.needs(segment, range)) {
-    to_keep.emplace_back(segment, range);
+    if (!alone) to_keep.emplace_back(segment, range);
     if (keeping) {
       co_await keep_ended.next();
       continue;
     }
     keeping = true;
-    const Status kept = co_await keep_round(std::exchange(to_keep, {}));
+    std::vector<std::pair<Segment, Range>> wanted{{segment, range}};
+    if (!alone) wanted = std::exchange(to_keep, {});
+    const Status kept = co_await keep_round(std::move(wanted), /*looks_ahead=*/!alone);
     keeping = false;
     keep_ended.notify_all();
-    if (!kept && kept.error().code == Errc::io) co_return break_down(kept.error());
-    if (!kept) co_return kept;
+    if (!kept && (broken || std::exchange(alone, true))) co_return kept;
   }
   if (broken) co_return fail(*broken);
   co_return Status();
@@ -61,7 +64,8 @@ std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
   return end;
 }
 
-Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted) {
+Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
+                                          bool looks_ahead) {
   std::vector<ToKeep> round;
   std::uint64_t bytes = 0;
   std::map<Segment, KeptRanges> planned;
@@ -71,7 +75,7 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
     Range whole{range.from / host_page * host_page,
                 range.end > no_end - host_page ? no_end : range.end};
     if (whole.end < no_end) whole.end = (whole.end + host_page - 1) / host_page * host_page;
-    if (whole.from < length && whole.end < length) whole.end = look_ahead(segment, whole);
+    if (looks_ahead && whole.end < length) whole.end = look_ahead(segment, whole);
     // There was nothing behind the end: then all of that is settled.
     if (whole.end >= length) whole.end = no_end;
     if (whole.from > length) whole.from = (length + host_page - 1) / host_page * host_page;
@@ -93,8 +97,11 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
   const KeptSnapshotPointer to = snapshots.newest();
   Task<Result<std::vector<NowKept>>> copying =
       pool.run([to, round = std::move(round)] { return copy_away(*to, round); });
-  CO_TRY(const std::vector<NowKept> done, co_await copying);
-  for (const NowKept& one : done) to->kept[one.segment].insert(one.range, one.place);
+  const Result<std::vector<NowKept>> done = co_await copying;
+  if (!done && done.error().code == Errc::io) co_return break_down(done.error());
+  if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);
+  if (!done) co_return fail(done.error());
+  for (const NowKept& one : *done) to->kept[one.segment].insert(one.range, one.place);
   co_return Status();
 }
 

@@ -116,7 +116,7 @@ struct HostStore::State {
   // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
   // a new snapshot may need it, so he asks again.
   Task<Status> keep(Segment segment, Range range);
-  Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted);
+  Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
   std::uint64_t look_ahead(Segment segment, Range range);
   // Of the beginning of the range; returns where that ends.
   Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,

@@ -153,13 +153,17 @@ struct DataFile {
   std::uint64_t end = 0;
 };
 
+// Told apart from a failure of the snapshot's own files, see copy_away().
+Error unreadable(Error error) { return Error{Errc::corrupt, std::move(error.what)}; }
+
 // Of a part that has data in its file.
 Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t place) {
   Bytes buffer(std::min<std::uint64_t>(copy_size, run.end - run.from));
   for (std::uint64_t at = run.from; at < run.end;) {
     const std::uint64_t part = std::min<std::uint64_t>(buffer.size(), run.end - at);
     const MutableByteView bytes = MutableByteView(buffer).first(part);
-    TRY_STATUS(read_at(from.file->file.get(), from.file->path, at, bytes));
+    const Status read = read_at(from.file->file.get(), from.file->path, at, bytes);
+    if (!read) return fail(unreadable(read.error()));
     TRY_STATUS(write_at(to.file.get(), to.path, place + (at - run.from), bytes));
     at += part;
   }
@@ -177,12 +181,14 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
   while (at < stored) {
     const int fd = part.file->file.get();
     const off_t found = ::lseek(fd, static_cast<off_t>(at), SEEK_DATA);
-    if (found < 0 && errno != ENXIO) return fail(host_error(errno, "seek", part.file->path));
+    if (found < 0 && errno != ENXIO) {
+      return fail(unreadable(host_error(errno, "seek", part.file->path)));
+    }
     const auto begin = found < 0 ? stored : std::min(static_cast<std::uint64_t>(found), stored);
     are_zeros(begin);
     if (begin == stored) break;
     const off_t hole = ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
-    if (hole < 0) return fail(host_error(errno, "seek", part.file->path));
+    if (hole < 0) return fail(unreadable(host_error(errno, "seek", part.file->path)));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
     const std::uint64_t place =
         (data.end + host_page - 1) / host_page * host_page + run.from % host_page;

@@ -69,7 +69,8 @@ Status read_registers(KeptSnapshot& snapshot);  // The same, for what it alone n
 // What a round of copying has left that did not come to its end must never count. Blocks.
 Status cut_off_unfinished(const KeptSnapshot& snapshot);
 
-// Copies all of it, durably. What fails is not kept. Blocks.
+// Copies all of it, durably. After an error nothing of it is kept. Errc::corrupt: the present
+// cannot be read, which does no harm to the snapshot; Errc::io: its files are in doubt. Blocks.
 Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all);
 // The files of a new snapshot, durably, but not in the list. Blocks.
 Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,

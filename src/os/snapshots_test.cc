@@ -1,6 +1,7 @@
 // Snapshots of a host store as files: what the contract of all disks (disk/contract_test.h) does
 // not say.
 #include <absl/strings/str_cat.h>
+#include <fcntl.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/stat.h>
@@ -13,6 +14,7 @@
 #include "base/check.h"
 #include "os/host_file.h"
 #include "os/host_store.h"
+#include "os/store_directory.h"
 
 namespace plumeria::os {
 namespace {
@@ -99,6 +101,15 @@ class SnapshotsTest : public testing::Test {
       count += entry.is_directory() ? 1 : 0;
     }
     return count;
+  }
+  // Until the store is opened anew: its descriptor of the file is one for writing only.
+  void make_unreadable(Segment segment) const {
+    const std::string name = segment_path(path, segment);
+    const FileDescriptor for_writing = *open_file(name, O_WRONLY);
+    for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd")) {
+      if (!std::filesystem::equivalent(entry, name)) continue;
+      CHECK(::dup2(for_writing.get(), std::stoi(entry.path().filename())) >= 0);
+    }
   }
   static void flip_bit(const std::string& name, std::streamoff at) {
     std::fstream stream(name, std::ios::in | std::ios::out | std::ios::binary);
@@ -402,6 +413,25 @@ TEST_F(SnapshotsTest, OneIsDeletedWhileAFileGoesToIt) {
     ASSERT_TRUE(done) << done.error().message();
   }
   EXPECT_EQ(folders(), 0u);
+}
+
+TEST_F(SnapshotsTest, WhatCannotBeReadFailsOnlyTheChangeThatNeedsIt) {
+  for (const Segment segment : {region, file, gone}) write({segment, 0}, filled(4096, 1));
+  const SnapshotId id = make("a");
+  make_unreadable(gone);
+  std::vector<Task<Status>> writes;  // The last two wait for the first, and share a round.
+  for (const Segment segment : {region, file, gone}) {
+    writes.push_back(
+        store->write({segment, 0}, SharedBytes(filled(4096, 2)), me, disk::Durability::retain));
+  }
+  const std::vector<Status> done = wait(gather(executor, std::move(writes)));
+  EXPECT_TRUE(done[0] && done[1]);
+  ASSERT_FALSE(done[2]);
+  EXPECT_EQ(done[2].error().code, Errc::io);
+  ASSERT_TRUE(reopen(true));
+  for (const Segment segment : {region, file, gone}) {
+    EXPECT_EQ(read(id, {segment, 0}, 4096), filled(4096, 1));
+  }
 }
 
 TEST_F(SnapshotsTest, AReaderOfTheStoreSeesThem) {
