@@ -139,12 +139,6 @@ Status sync_data(int fd, const std::string& path) {
   return {};
 }
 
-Status sync_host_file_system(const std::string& directory) {
-  TRY(const FileDescriptor root, open_file(directory, O_RDONLY | O_DIRECTORY));
-  if (::syncfs(root.get()) != 0) return fail(host_error(errno, "sync", directory));
-  return {};
-}
-
 void drop_cached(const std::string& path) {
   const auto file = open_file(path, O_RDONLY);
   if (file) (void)::posix_fadvise(file->get(), 0, 0, POSIX_FADV_DONTNEED);

@@ -48,7 +48,6 @@ Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByt
 Status write_at(int fd, const std::string& path, std::uint64_t offset, ByteView data);
 Status sync_data(int fd, const std::string& path);
 Status sync_directory(const std::string& path);
-Status sync_host_file_system(const std::string& directory);  // that has it
 // The next read is from the disk, but for what is still to be written. Errors are ignored.
 void drop_cached(const std::string& path);
 Result<std::uint64_t> length_of(const std::string& path);  // bytes

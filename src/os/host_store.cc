@@ -122,10 +122,11 @@ std::uint64_t longest_file(const std::string& folder) {
 // A store that was not closed: the host's cache may have what is not on its disk. What a killed
 // process has left to be written no flush of ours would cover; and pages whose write has failed
 // stay readable, as if they were clean.
-Status go_by_the_disk(const std::string& store, const HostStore::Options& options) {
+Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
+                      const HostStore::Options& options) {
   // The first one also tells of errors that are over.
-  if (!options.read_only && !options.had_broken && !sync_host_file_system(store)) {
-    TRY_STATUS(sync_host_file_system(store));
+  if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
+    TRY_STATUS(directory.sync_host_file_system());
   }
   std::vector<std::string> folders{segment_folder(store, regions_folder)};
   const std::string snapshots = store + "/snapshots/";
@@ -236,7 +237,7 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
                                                                 ThreadPool& pool, std::string path,
                                                                 Options options) {
   TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only));
-  if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, options));
+  if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, directory, options));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
   if (!options.read_only) {
@@ -263,8 +264,8 @@ Task<Status> HostStore::reopen() {
   CHECK(old.broken && !old.options.read_only);
   // What the pool still changes belongs to before.
   while (!old.under_way.empty()) co_await old.change_ended.next();
-  while (old.flushing) co_await old.flush_ended.next();
   while (old.keeping) co_await old.keep_ended.next();
+  while (old.flushing) co_await old.flush_ended.next();  // Last: one may begin, and use the lock.
   const std::uint64_t identity = old.directory.identity();
   old.directory.release();
   CO_TRY(std::unique_ptr<State> fresh, open_state(old.executor, old.pool, old.path, old.options));
@@ -497,7 +498,7 @@ Task<Status> HostStore::State::sync_dirty() {
   const auto synced_folders = dirty_folders;
   const bool all = std::exchange(too_many_dirty, false);
   if (all || synced_files.size() + synced_folders.size() > files_synced_singly) {
-    Task<Status> syncing = pool.run([store = path] { return sync_host_file_system(store); });
+    Task<Status> syncing = pool.run([at = &directory] { return at->sync_host_file_system(); });
     CO_TRY_STATUS(co_await std::move(syncing));
     for (const auto& [folder, version] : synced_folders) folder_is_durable(folder, version);
     co_return Status();

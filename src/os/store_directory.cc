@@ -285,6 +285,13 @@ Status StoreDirectory::still_there() const {
               absl::StrCat(path_, " is not there any more (removed, moved or unmounted)"));
 }
 
+// Through the lock: a descriptor that is opened now would not be told of an error that some other
+// process has already seen.
+Status StoreDirectory::sync_host_file_system() const {
+  if (::syncfs(lock_.get()) != 0) return fail(host_error(errno, "sync", path_));
+  return {};
+}
+
 Status StoreDirectory::check_slots(SlotFile& file, ByteView value, bool read_only) const {
   if (!file.one_slot_damaged()) return {};
   // Nobody was writing: the damaged slot may have been the newer one.

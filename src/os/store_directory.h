@@ -68,6 +68,9 @@ class StoreDirectory {
   const std::string& half_damaged() const { return half_damaged_; }
   // Errc::io if somebody has removed, moved or unmounted it: then what is written goes nowhere.
   Status still_there() const;
+  // Syncs all of the host's file system. Fails if a write to that has failed since open() or the
+  // last call, whoever else was told; the first call may also tell of one before. Any thread.
+  Status sync_host_file_system() const;
   // What those who find the store held are told ends with ending_mark from now on.
   void say_ending();
   // Whoever writes does so after a clean end. Requires: everything is flushed.
