@@ -129,6 +129,9 @@ Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
     TRY_STATUS(directory.sync_host_file_system());
   }
   std::vector<std::string> folders{segment_folder(store, regions_folder)};
+  for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
+    folders.push_back(segment_folder(store, folder));
+  }
   const std::string snapshots = store + "/snapshots/";
   for (const std::string& name : names_in(snapshots).value_or(std::vector<std::string>())) {
     folders.push_back(snapshots + name);

@@ -178,6 +178,31 @@ class PowerCut(harness.Case):
         disk.power_on()
         self.assertEqual((self.world.mount(store, "m") / "file").read_bytes().count(b"n"), seen)
 
+    def test_what_a_breakdown_left_in_the_hosts_cache_is_covered_by_an_fsync(self):
+        disk = HostDisk(self.world)
+        store = self.world.mkfs("disk/store", "--lease", "2")
+        server = self.world.serve(store)
+        writer = self.world.mount(server, "writer")
+        (writer / "file").write_bytes(b"o" * (2 << 20))
+        sync(writer / "file")
+        os.rename(store, disk.path / "away")
+        with open(writer / "file", "r+b", buffering=0) as file:
+            file.write(b"n" * (2 << 20))  # So much goes to the store at once.
+        writer.kill()  # Else it would send that again.
+        writer.detach()
+        self.eventually(lambda: "beginning anew" in server.messages(), 30, "the store breaks down")
+        os.rename(disk.path / "away", store)
+        mount = self.world.mount(server, "m")
+        seen = (mount / "file").read_bytes().count(b"n")
+        self.assertGreater(seen, 0)
+        sync(mount / "file")
+        disk.cut_power()
+        mount.kill()
+        mount.detach()
+        server.kill()
+        disk.power_on()
+        self.assertEqual((self.world.mount(store, "m") / "file").read_bytes().count(b"n"), seen)
+
     def test_of_a_server_and_its_mount(self):
         def start(store):
             server = self.world.serve(store)
