@@ -266,6 +266,7 @@ Task<Status> HostStore::reopen() {
   State& old = *state_;
   CHECK(old.broken && !old.options.read_only);
   // What the pool still changes belongs to before.
+  const Mutex::Guard leases_are_written = co_await old.leases_mutex.lock();
   while (!old.under_way.empty()) co_await old.change_ended.next();
   while (old.keeping) co_await old.keep_ended.next();
   while (old.flushing) co_await old.flush_ended.next();  // Last: one may begin, and use the lock.
@@ -276,6 +277,11 @@ Task<Status> HostStore::reopen() {
     co_return fail(Errc::io, absl::StrCat(path(), " holds another store now"));
   }
   fresh->broken_handler = std::move(old.broken_handler);
+  // Else a file that is removed later keeps its space, and descriptors run out.
+  old.dirty_files.clear();
+  old.files.forget_all();
+  old.snapshots.close_list();
+  old.directory.close_files();
   former_.push_back(std::exchange(state_, std::move(fresh)));
   co_return Status();
 }

@@ -356,6 +356,22 @@ TEST_F(HostStoreTest, AStoreThatIsGoneFromItsPlaceIsNotWrittenAnyMore) {
   }
 }
 
+TEST_F(HostStoreTest, AFileFromBeforeABreakdownIsNotKeptOpen) {
+  auto store = create_with_me();
+  ASSERT_TRUE(wait(store->write_register("a", 0, Bytes(1), me)));
+  ASSERT_TRUE(wait(store->create_snapshot("a", WallTime{1}, me)));
+  const auto descriptors = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
+  };
+  const auto with_no_segment = descriptors();
+  ASSERT_TRUE(write(*store, {Segment{1ull << 63}, 0}, Bytes(4096, std::byte{1})));
+  std::filesystem::rename(path, directory / "elsewhere");
+  ASSERT_FALSE(wait(store->flush()));
+  std::filesystem::rename(directory / "elsewhere", path);
+  ASSERT_TRUE(wait(store->reopen()));
+  EXPECT_EQ(descriptors(), with_no_segment);
+}
+
 TEST_F(HostStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
   {
     auto store = create_with_me();

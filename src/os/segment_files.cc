@@ -78,6 +78,11 @@ Result<SegmentFilePointer> SegmentFiles::move_to(disk::Segment segment, const st
   return file;
 }
 
+void SegmentFiles::forget_all() {
+  entries_.clear();
+  recent_.clear();
+}
+
 void SegmentFiles::forget(disk::Segment segment) {
   const auto entry = entries_.find(segment);
   recent_.erase(entry->second.place);

@@ -53,6 +53,8 @@ class SegmentFiles {
   Result<SegmentFilePointer> unlink(disk::Segment segment);
   // Moves the file to `path`, of the same host file system. Null: there is none.
   Result<SegmentFilePointer> move_to(disk::Segment segment, const std::string& path);
+  // Each is closed when nobody holds it any more. Requires: nothing is changed from now on.
+  void forget_all();
 
  private:
   struct Entry {

@@ -38,6 +38,7 @@ class SlotFile {
   // Durable when it returns; the sequence number is one higher. After an error either value may be
   // found by the next open().
   Status write(ByteView value);
+  void close() { file_.reset(); }  // Writes fail from then on.
 
  private:
   SlotFile(std::string directory, std::string name)

@@ -93,6 +93,9 @@ class SnapshotFiles {
   Bytes encode_list(const KeptSnapshotPointer& added = {},
                     const KeptSnapshotPointer& deleted = {}) const;
   Status write_list(ByteView list);
+  void close_list() {
+    if (list_) list_->close();
+  }
 
  private:
   Status read_list(bool read_only, bool was_clean, const Salvage& salvage);

@@ -274,6 +274,12 @@ Status StoreDirectory::mark_clean() {
   return {};
 }
 
+void StoreDirectory::close_files() {
+  state_->close();
+  leases_->close();
+  for (auto& [name, stored] : registers) stored.file.close();
+}
+
 Status StoreDirectory::still_there() const {
   struct stat named {
   }, held{};

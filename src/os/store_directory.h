@@ -77,6 +77,8 @@ class StoreDirectory {
   Status mark_clean();
   // Lets go of the store without a word, so that it can be opened anew.
   void release() { lock_.reset(); }
+  // After that, for good. Requires: none of them is being written.
+  void close_files();
   // Durable when it returns. host_store_format_far is never left.
   Status set_format(std::uint32_t format);
 
