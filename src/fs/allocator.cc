@@ -15,7 +15,7 @@
 namespace plumeria::fs {
 namespace {
 
-constexpr std::uint64_t prefetch_batch = 256, batches_passed_over = 4;
+constexpr std::uint64_t prefetch_batch = 256, batches_passed_over = 4, looks_per_known_inode = 32;
 // Operations that may be between pin() and the transaction that takes directory blocks.
 constexpr std::uint32_t operations_side_by_side = 32;
 // Free small blocks that the log holds data of: more of them are not looked at for one file.
@@ -221,7 +221,7 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
     current_ = number;
     inodes_when_given_up_.reset();
     revoked_in_vain_ = false;
-    batches_refused_ = 0;
+    batches_refused_ = known_to_take_ = 0;
     inode_hint_ = number * format::units_per_piece(Unit::inode);
     co_return std::move(*piece);
   }
@@ -235,7 +235,7 @@ bool Allocator::inode_usable(InodeNumber inode) const {
   }
   // Who is about to open the file that was removed would open the new one, and whoever has a
   // descriptor of its path (O_PATH) would get EIO.
-  return may_take_known_ || !is_known_(inode);
+  return known_to_take_ > 0 || !is_known_(inode);
 }
 
 std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piece) {
@@ -257,7 +257,8 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piec
       auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
       if (pin) {
         inode_hint_ = *number + 1;
-        may_take_known_ = revoked_in_vain_ = false;
+        if (known_to_take_ > 0) --known_to_take_;
+        revoked_in_vain_ = false;
         return NewInode{inode, std::move(*pin)};
       }
       from = *number + 1;
@@ -299,9 +300,11 @@ Task<void> Allocator::refill(bool stays) {
     if (names.empty()) inode_hint_ = first;
   }
   if (names.empty() && !busy) {
-    if (!std::exchange(may_take_known_, true)) co_return;
+    // Several, or each new file would look at all free inodes again.
+    const std::uint64_t some = 1 + (count - view.used(Unit::inode)) / looks_per_known_inode;
+    if (std::exchange(known_to_take_, some) == 0) co_return;
     // What is free are files whose creation was lost, and that are open here all the same.
-    may_take_known_ = false;
+    known_to_take_ = 0;
     current_.reset();
     search_from(Unit::inode) = piece->number + 1;
     co_return;
