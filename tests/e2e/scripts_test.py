@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""./test, without the tests: what it asks for, whoever starts it."""
+"""The scripts around the tests, with stand-ins for the programs that they start."""
 import os
 import re
 import shutil
@@ -25,16 +25,20 @@ exec env -i PATH="$PATH" $kept "$@"
 }
 
 
+def install(folder, programs):
+    folder.mkdir(parents=True)
+    for name, text in programs.items():
+        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+        (folder / name).chmod(0o755)
+
+
 class Test(harness.Case):
     def told_to_the_tests(self, user, *arguments):
         """The variables that ctest gets from ./test when this user starts it."""
         tree = self.world.folder / f"of-{user}"
-        (tree / "bin").mkdir(parents=True)
+        install(tree / "bin", PROGRAMS)
         shutil.copy(TREE / "test", tree)
         shutil.copytree(TREE / "tools", tree / "tools")
-        for name, text in PROGRAMS.items():
-            (tree / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
-            (tree / "bin" / name).chmod(0o755)
         for folder in (tree, tree.parent, tree.parent.parent):
             folder.chmod(0o711)
         os.chown(tree, user, user)
@@ -50,6 +54,30 @@ class Test(harness.Case):
             self.assertEqual(told["PLUMERIA_SEED"], "7")
             self.assertEqual("PLUMERIA_STRESS_SECONDS" in told, bool(arguments))
             self.world.end_round()
+
+
+class Stress(harness.Case):
+    def ends_with(self, asleep):
+        """tests/stress/run.sh, if a thread is in state D at each $look for which this holds."""
+        folder = self.world.folder / "bin"
+        install(folder, {
+            "plumeria-fake-mounts": "trap '' USR1; echo ready; exec sleep 60",
+            "plumeria-coherence-stress": "exit 0",
+            "ps": f"""
+[ "$1" = -L ] || {{ echo 1; exit; }}
+echo >>{folder}/looks
+look=$(wc -l <{folder}/looks)
+if [ {asleep} ]; then echo 77 D sleeper; fi"""})
+        return run(TREE / "tests/stress/run.sh", folder, "1", check=False,
+                   env={**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"})
+
+    def test_a_thread_that_stays_asleep_is_named(self):
+        ended = self.ends_with("$look -gt 0")
+        self.assertEqual(ended.returncode, 4)
+        self.assertIn("left sleeping in the kernel: 77 D sleeper", ended.stdout)
+
+    def test_one_that_sleeps_for_a_moment_as_in_umount_is_not(self):
+        self.assertEqual(self.ends_with("$look = 2").returncode, 0)
 
 
 if __name__ == "__main__":

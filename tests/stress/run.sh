@@ -110,9 +110,14 @@ sleeping() {
   ps -o pid=,stat=,comm= --sid "$session" 2>/dev/null | awk '$2 ~ /^D/'
   ps -L -o lwp=,stat=,comm= -p "$host" 2>/dev/null | awk '$2 ~ /^D/'
 }
-for _ in $(seq 20); do [ -z "$(sleeping)" ] && break; sleep 0.1; done
-if [ -n "$(sleeping)" ]; then
-  echo "left sleeping in the kernel: $(sleeping)"
+# Who is left asleep is seen at every look. Others are for a moment: umount(2) sleeps, for one.
+for _ in $(seq 20); do
+  asleep=$(sleeping)
+  [ -z "$asleep" ] && break
+  sleep 0.1
+done
+if [ -n "$asleep" ]; then
+  echo "left sleeping in the kernel: $asleep"
   result=4
 fi
 kill -USR1 "$host" 2>/dev/null && sleep 0.2
