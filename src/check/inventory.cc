@@ -220,7 +220,11 @@ void Inventory::see_directory_block(BlockId id, ByteView block) {
   const std::uint64_t piece = format::piece_of(Unit::directory_block, id.number);
   untouched_piece_ = std::max(untouched_piece_, piece + 1);
   // What is free, or of a piece that does not tell, may be of an earlier life of the directory.
-  if (!is_marked(Unit::directory_block, id.number) && pieces_.contains(piece)) return;
+  if (!is_marked(Unit::directory_block, id.number) && pieces_.contains(piece)) {
+    // take() marks a block before it is written: if we end there, its old names would count again.
+    if (format::type_of(block) == format::BlockType::directory_leaf) use_directory_block(id.number);
+    return;
+  }
   const Result<ByteView> good = whole(id, block);
   if (!good || !is_marked(Unit::directory_block, id.number)) return;
   if (format::type_of(*good) == format::BlockType::directory_leaf) {

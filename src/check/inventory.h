@@ -90,7 +90,8 @@ class Inventory {
 
   // Blocks in use, for take(): the trees of directories are added as they are read.
   void use_directory_block(std::uint64_t number) { used_directory_blocks_.insert(number); }
-  // A number that nothing uses and no piece has marked; it is marked then. Each only once.
+  // A number that nothing uses and no piece has marked; it is marked then. Each only once, and no
+  // block that was a leaf in an earlier life.
   Result<std::uint64_t> take(format::Unit unit);
   // Makes the marks of what was taken durable, and everything else. To be called before anything
   // leads there: a mount of a store that is only half repaired must not take it once more.

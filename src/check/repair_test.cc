@@ -692,6 +692,32 @@ TEST_F(RepairTest, TheNamesOfALostRootAreFoundWhereverItWasEndedBefore) {
   }
 }
 
+TEST_F(RepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefore) {
+  // So long that they do not fit into the inode.
+  for (char letter = 'a'; letter < 'q'; ++letter) {
+    edit(letter % 2 == 0 ? left_leaf : right_leaf, [letter](MutableByteView block) {
+      add(format::leaf_area(block), std::string(255, letter), linked, file_mode);
+    });
+  }
+  const Names before = names_in(directory);
+  edit(format::directory_block(4), [](MutableByteView block) {
+    format::format_leaf(block, directory, 1, 0);
+    add(format::leaf_area(block), "removed", file, file_mode);
+  });
+  edit_piece([](auto& piece) { piece.raise_floor(1); });
+  fill_with_noise(inner);
+  const wal::TestDisk::Contents damaged = disk.visible();
+  bool ended = true;
+  for (std::uint64_t patience = 0; ended; ++patience) {
+    disk.visible() = damaged;
+    ImpatientObserver observer(patience);
+    ended = !try_repair(&observer);
+    repair_all();
+    EXPECT_FALSE(names_in(directory).contains("removed")) << patience;
+    EXPECT_EQ(names_in(directory).size(), before.size()) << patience;
+  }
+}
+
 // ---- Pure parts ----
 
 TEST(SortEntries, GiveEachNameACookieOfItsOwn) {

@@ -88,6 +88,14 @@ class TestStore : public wal::TestWorld {
     wal::TestDisk::put(disk.visible(), {disk::Segment{id.segment}, id.offset()}, block);
   }
 
+  static void add(MutableByteView area, const std::string& name, std::uint64_t inode,
+                  std::uint32_t mode) {
+    const std::uint64_t base = format::cookie_base(name, hash_seed);
+    const auto cookie = format::free_cookie(area, base);
+    CHECK(cookie && format::insert_entry(
+                        area, {*cookie, inode, static_cast<std::uint8_t>(mode >> 12), name}));
+  }
+
   Report check() {
     auto report = wait_for(run(world, disk, {}));
     EXPECT_TRUE(report) << report.error().message();
@@ -226,14 +234,6 @@ class TestStore : public wal::TestWorld {
       editor.links(links);
       change(editor);
     });
-  }
-
-  static void add(MutableByteView area, const std::string& name, std::uint64_t inode,
-                  std::uint32_t mode) {
-    const std::uint64_t base = format::cookie_base(name, hash_seed);
-    const auto cookie = format::free_cookie(area, base);
-    CHECK(cookie && format::insert_entry(
-                        area, {*cookie, inode, static_cast<std::uint8_t>(mode >> 12), name}));
   }
 
   void make_inodes() {
