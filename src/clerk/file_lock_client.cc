@@ -62,8 +62,14 @@ void FileLockClient::cancel(TimePoint now, std::uint64_t request, Messages& out)
 
 std::optional<CallNumber> FileLockClient::answered(const lock::FileLockAnswer& answer,
                                                    Messages& out) {
+  if (!calls_.contains(answer.call)) return {};
+  if (const auto before = calls_.find(answer.after); before != calls_.end()) {
+    before->second.answered_next = answer.call;
+    return {};
+  }
   auto ended = calls_.extract(answer.call);
-  if (ended.empty()) return {};
+  const auto next = calls_.find(std::exchange(ended.mapped().answered_next, {}));
+  if (next != calls_.end()) send(next->second, out);
   const lock::FileLockCall& call = ended.mapped().message;
   const bool ok = answer.result == FileLockResult::ok;
   // A flock conversion has given the old lock up even if it was refused.

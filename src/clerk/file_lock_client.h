@@ -26,7 +26,8 @@ class FileLockClient {
   CallNumber begin(TimePoint now, lock::FileLockKind kind, const FileLock& lock, bool wait,
                    std::uint64_t request, Messages& out);
   void cancel(TimePoint now, std::uint64_t request, Messages& out);
-  // The number that begin() gave, if this ends a call that is under way.
+  // The number that begin() gave, if this ends a call that is under way. Calls end in the server's
+  // order: an answer that comes early is asked for again when its turn has come.
   std::optional<CallNumber> answered(const lock::FileLockAnswer& answer, Messages& out);
   // Whether this owner holds nothing here and asks for nothing: then there is nothing to drop.
   bool nothing_to_drop(const FileLock& lock) const;
@@ -49,7 +50,8 @@ class FileLockClient {
     CallNumber begun_as{};
     std::uint64_t request = 0;
     bool cancelled = false;
-    bool is_renewed = false;  // it is cancelled only to be made again, with a new number
+    bool is_renewed = false;     // it is cancelled only to be made again, with a new number
+    CallNumber answered_next{};  // if that answer has come before this one's
   };
   struct Key {
     std::uint64_t inode = 0;

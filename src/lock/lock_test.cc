@@ -141,7 +141,7 @@ std::vector<Item> server_items() {
           Revoke{some_name, Sequence{4}, Mode::none, false, 0, Range{3, 4}},
           ReportReceived{4},
           Ready{},
-          FileLockAnswer{CallNumber{3}, FileLockResult::deadlock, some_file_lock},
+          FileLockAnswer{CallNumber{3}, FileLockResult::deadlock, some_file_lock, CallNumber{4}},
           Pong{},
           Roll{3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}, 30s},
           Dismissed{8, "out of reach"}};

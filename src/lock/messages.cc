@@ -13,7 +13,7 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t magic = 0x314b4c50;  // "PLK1"
-constexpr std::uint16_t layout_version = 5;
+constexpr std::uint16_t layout_version = 6;
 constexpr std::size_t header_size = 32;
 constexpr std::size_t usual_item_size = 128;  // so that most are encoded with one allocation
 constexpr std::size_t text_size_max = program_name_max;  // bytes of a name, label or reason
@@ -297,6 +297,7 @@ void fields(Coder& coder, T& item) {
     coder.field(item.page);
   } else if constexpr (std::is_same_v<I, FileLockAnswer>) {
     coder.field(item.call), coder.field(item.result), coder.field(item.lock);
+    coder.field(item.after);
   } else {
     static_assert(std::is_empty_v<I>);
   }

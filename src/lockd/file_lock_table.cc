@@ -1,6 +1,7 @@
 #include "lockd/file_lock_table.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 
@@ -77,8 +78,9 @@ void FileLockTable::change(LeaseNumber from, const FileLock& lock) {
   if (file->second.empty()) files_.erase(file);
 }
 
-void FileLockTable::finish(LeaseNumber from, const lock::FileLockAnswer& answer, Answers& out) {
+void FileLockTable::finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out) {
   Client& client = clients_[from];
+  answer.after = std::exchange(client.answered_last, answer.call);
   client.waiting.erase(answer.call);
   client.answered.emplace(answer.call, answer);
   out.push_back({from, answer});

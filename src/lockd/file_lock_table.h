@@ -62,7 +62,7 @@ class FileLockTable {
     FileLock lock;
   };
   struct Client {
-    CallNumber done_below{};
+    CallNumber done_below{}, answered_last{};
     std::map<CallNumber, lock::FileLockAnswer> answered;  // those that the client may ask again
     std::set<CallNumber> waiting;
   };
@@ -76,7 +76,7 @@ class FileLockTable {
   void set(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
   void drop(LeaseNumber from, const FileLock& lock);
   void cancel(LeaseNumber from, CallNumber call, Answers& out);
-  void finish(LeaseNumber from, const lock::FileLockAnswer& answer, Answers& out);
+  void finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out);
   void wake(File file, Answers& out);
 
   std::map<File, Owners> files_;

@@ -18,8 +18,8 @@ import harness
 from harness import PLUMERIA, TREE, run
 
 fork = multiprocessing.get_context("fork")
-VERSION = 6
-GREETING_CHECKSUM = "e4a7286e71046073"  # XXH3 of the 40 bytes before it
+VERSION = 7
+GREETING_CHECKSUM = "378af9e5e7c730b8"  # XXH3 of the 40 bytes before it
 
 
 def greeting(version=VERSION):
@@ -307,11 +307,12 @@ class Errors(harness.Case):
         it is certain that it is the wrong one nobody tries for longer."""
         point = self.world.folder / "m"
         point.mkdir()
-        newer = greeting(version=7)
+        newer = greeting(version=VERSION + 1)
         for answer, words, is_certain in (
                 (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak", True),
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
-                (newer, "version 7|version 6", True), (b"", "did not greet|at this port", False),
+                (newer, f"version {VERSION + 1}|version {VERSION}", True),
+                (b"", "did not greet|at this port", False),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))
@@ -435,7 +436,7 @@ class Errors(harness.Case):
         self.assertLess(resident_size(server) - before, 100 << 20)
         for peer in idle:
             peer.close()
-        self.assertIn("speaks protocol version 1, this program speaks version 6",
+        self.assertIn(f"speaks protocol version 1, this program speaks version {VERSION}",
                       server.messages())
         self.assertTrue(server.alive() and a.alive() and b.alive())
         for mount in (a, b):
