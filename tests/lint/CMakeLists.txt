@@ -11,3 +11,7 @@ add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plume
 add_program_test(NAME lint.headers LABELS lint TIMEOUT 1800 COST 400
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
     ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)
+# Whether this machine has a ccache or not: the rules that name the compiler themselves do without.
+add_program_test(NAME lint.without_ccache LABELS lint
+  COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/bare
+    --build-generator Ninja --build-target tests/fuzz/src.base.check.cc.o --build-options -DCCACHE=OFF)
