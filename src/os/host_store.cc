@@ -129,9 +129,6 @@ Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
     TRY_STATUS(directory.sync_host_file_system());
   }
   std::vector<std::string> folders{segment_folder(store, regions_folder)};
-  for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
-    folders.push_back(segment_folder(store, folder));
-  }
   const std::string snapshots = store + "/snapshots/";
   for (const std::string& name : names_in(snapshots).value_or(std::vector<std::string>())) {
     folders.push_back(snapshots + name);
@@ -149,6 +146,18 @@ Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
     }
   }
   return {};
+}
+
+// The same for the data of large files after a breakdown. They may be many: so one sync for all,
+// and only when the disk takes writes again.
+void drop_cached_data(const std::string& store, const StoreDirectory& directory) {
+  (void)directory.sync_host_file_system();  // It tells of what has failed, and writes the rest.
+  for (int number = 0; number < regions_folder; ++number) {
+    const std::string folder = segment_folder(store, number);
+    for (const std::string& name : names_in(folder).value_or(std::vector<std::string>())) {
+      drop_cached(absl::StrCat(folder, "/", name));
+    }
+  }
 }
 
 Result<std::vector<Segment>> scan_segments(const std::string& store) {
@@ -248,6 +257,7 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
     // store that was left in peace for what a power cut may have torn.
     TRY_STATUS(snapshots.write_decisions());
     TRY_STATUS(directory.begin_incarnation());
+    if (options.had_broken) drop_cached_data(path, directory);
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
     if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));
   }

@@ -13,6 +13,7 @@
 
 #include "base/number.h"
 #include "disk/contract_test.h"
+#include "os/slot_file.h"
 #include "os/store_directory.h"
 
 namespace plumeria::os {
@@ -187,6 +188,15 @@ TEST_F(HostStoreTest, NobodyUsesAStoreThatIsClosed) {
   auto store = create_with_me();
   ASSERT_TRUE(wait(store->close()));
   EXPECT_EQ(write(*store, {Segment{2}, 0}, Bytes(1)).error().code, Errc::shut_down);
+}
+
+TEST(SlotFile, OneThatIsClosedDoesNotReplaceItsSuccessor) {
+  const TemporaryDirectory directory;
+  auto old = *SlotFile::create(directory.path(), "value", Bytes(1), 1);
+  old.close();
+  ASSERT_TRUE(SlotFile::open(directory.path(), "value", false)->write(Bytes(2)));
+  EXPECT_FALSE(old.write(Bytes(1 << 20)));
+  EXPECT_EQ(SlotFile::open(directory.path(), "value", true)->take_value().size(), 2u);
 }
 
 TEST_F(HostStoreTest, ASecondOpenerIsToldWhoHoldsIt) {

@@ -89,6 +89,7 @@ Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool re
 }
 
 Status SlotFile::write(ByteView value) {
+  if (file_.get() < 0) return fail(Errc::io, path_);  // A larger one would replace another's file.
   if (header_size + value.size() > slot_size_) {
     slot_size_ = 0;  // If this fails, our file may have lost its name all the same.
     TRY(SlotFile larger, create(directory_, name_, value, sequence_ + 1));

@@ -119,7 +119,7 @@ Task<Status> Server::State::recover(lock::LeaseNumber dead, std::uint32_t slot) 
   recovery::ReplayOptions replay{
       .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = {slot};
-  replay.all_logs = options.in_process;  // There is no other mount.
+  replay.all_logs = options.in_process;  // No other mount can have written since.
   std::vector<std::uint32_t> slots = {slot};
   auto report = co_await recovery::replay(world, disk, std::move(slots), std::move(replay));
   if (!report) {
