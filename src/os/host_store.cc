@@ -119,6 +119,20 @@ std::uint64_t longest_file(const std::string& folder) {
   return possible;
 }
 
+// After a breakdown each file is synced by itself: to sync all of a host's file system whose disk
+// still fails can make it read-only for good. What cannot be written is dropped all the same.
+Status drop_cached_in(const std::string& folder, bool had_broken) {
+  TRY(const std::vector<std::string> names, names_in(folder));
+  for (const std::string& name : names) {
+    const std::string path = absl::StrCat(folder, "/", name);
+    if (const auto file = open_file(path, O_RDONLY); file && had_broken) {
+      (void)sync_data(file->get(), path);
+    }
+    drop_cached(path);
+  }
+  return {};
+}
+
 // A store that was not closed: the host's cache may have what is not on its disk. What a killed
 // process has left to be written no flush of ours would cover; and pages whose write has failed
 // stay readable, as if they were clean.
@@ -128,36 +142,12 @@ Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
   if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
     TRY_STATUS(directory.sync_host_file_system());
   }
-  std::vector<std::string> folders{segment_folder(store, regions_folder)};
+  TRY_STATUS(drop_cached_in(segment_folder(store, regions_folder), options.had_broken));
   const std::string snapshots = store + "/snapshots/";
   for (const std::string& name : names_in(snapshots).value_or(std::vector<std::string>())) {
-    folders.push_back(snapshots + name);
-  }
-  for (const std::string& folder : folders) {
-    const auto names = names_in(folder);
-    if (!names && folder == folders.front()) return fail(names.error());
-    for (const std::string& name : names.value_or(std::vector<std::string>())) {
-      const std::string path = absl::StrCat(folder, "/", name);
-      // What cannot be written is dropped, and a replay writes it again.
-      if (const auto file = open_file(path, O_RDONLY); file && options.had_broken) {
-        (void)sync_data(file->get(), path);
-      }
-      drop_cached(path);
-    }
+    (void)drop_cached_in(snapshots + name, options.had_broken);
   }
   return {};
-}
-
-// The same for the data of large files after a breakdown. They may be many: so one sync for all,
-// and only when the disk takes writes again.
-void drop_cached_data(const std::string& store, const StoreDirectory& directory) {
-  (void)directory.sync_host_file_system();  // It tells of what has failed, and writes the rest.
-  for (int number = 0; number < regions_folder; ++number) {
-    const std::string folder = segment_folder(store, number);
-    for (const std::string& name : names_in(folder).value_or(std::vector<std::string>())) {
-      drop_cached(absl::StrCat(folder, "/", name));
-    }
-  }
 }
 
 Result<std::vector<Segment>> scan_segments(const std::string& store) {
@@ -257,7 +247,10 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
     // store that was left in peace for what a power cut may have torn.
     TRY_STATUS(snapshots.write_decisions());
     TRY_STATUS(directory.begin_incarnation());
-    if (options.had_broken) drop_cached_data(path, directory);
+    // The data of large files may be many, so not at each attempt while the disk takes no writes.
+    for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
+      (void)drop_cached_in(segment_folder(path, folder), true);
+    }
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
     if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));
   }
