@@ -36,10 +36,10 @@ def blocks_by_kind(store):
             content = file.read()
         for offset in range(0, len(content), BLOCK):
             block = content[offset:offset + BLOCK]
-            if block[:4] == MAGIC and int(name, 16) != 4:
+            if is_log and offset >= 2 * BLOCK and any(block):
+                kind = "log chunk"  # even if the image of a block happens to begin here
+            elif block[:4] == MAGIC and int(name, 16) != 4:
                 kind = KINDS[struct.unpack_from("<H", block, 4)[0]]
-            elif is_log and offset >= 2 * BLOCK and any(block):
-                kind = "log chunk"
             else:
                 continue
             found.setdefault(kind, []).append((path, offset))
