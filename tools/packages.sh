@@ -4,11 +4,11 @@
 packages_build="g++ cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libspdlog-dev
   libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
-packages_test="clang-14 clang-format-14 dpkg-dev e2fsprogs fio gcc iproute2 libclang-rt-14-dev
+packages_test="clang-14 clang-format-14 dpkg-dev e2fsprogs file fio gcc iproute2 libclang-rt-14-dev
   libeatmydata1 libsqlite3-dev make man-db mount perl-modules-5.36 procps psmisc python3 spin
   sqlite3 strace stress-ng systemd tar util-linux xz-utils"
 
-packages_package="dpkg-dev"
+packages_package="dpkg-dev file"
 
 # Where there is a ccache, it knows a file again in another clone.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1
