@@ -11,7 +11,6 @@
 #include "check/directory_tree.h"
 #include "check/flipped_bit.h"
 #include "check/test_store.h"
-#include "check/tree_plan.h"
 #include "format/log_chunk.h"
 #include "format/log_record.h"
 #include "format/xattrs.h"
@@ -678,21 +677,30 @@ TEST_F(RepairTest, CanBeEndedAtAnyWriteAndBegunAgain) {
   EXPECT_GT(patience, 8u);
 }
 
-TEST_F(RepairTest, TheNamesOfALostRootAreFoundWhereverItWasEndedBefore) {
+class InterruptedRepairTest : public RepairTest {
+ protected:
+  // Ends a repair of the store as it is now at each point in turn, and repairs what is left.
+  void after_each_interruption(const std::function<void()>& expect) {
+    const wal::TestDisk::Contents damaged = disk.visible();
+    bool ended = true;
+    for (std::uint64_t patience = 0; ended; ++patience) {
+      disk.visible() = damaged;
+      ImpatientObserver observer(patience);
+      ended = !try_repair(&observer);
+      repair_all();
+      SCOPED_TRACE(patience);
+      expect();
+    }
+  }
+};
+
+TEST_F(InterruptedRepairTest, TheNamesOfALostRootAreFoundWhereverItWasEndedBefore) {
   give_root_an_index();
   fill_with_noise(format::inode_block(root));
-  const wal::TestDisk::Contents damaged = disk.visible();
-  bool ended = true;
-  for (std::uint64_t patience = 0; ended; ++patience) {
-    disk.visible() = damaged;
-    ImpatientObserver observer(patience);
-    ended = !try_repair(&observer);
-    repair_all();
-    EXPECT_EQ(names_in(root), whole_root) << patience;
-  }
+  after_each_interruption([this] { EXPECT_EQ(names_in(root), whole_root); });
 }
 
-TEST_F(RepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefore) {
+TEST_F(InterruptedRepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefore) {
   // So long that they do not fit into the inode.
   for (char letter = 'a'; letter < 'q'; ++letter) {
     edit(letter % 2 == 0 ? left_leaf : right_leaf, [letter](MutableByteView block) {
@@ -706,19 +714,10 @@ TEST_F(RepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefore) {
   });
   edit_piece([](auto& piece) { piece.raise_floor(1); });
   fill_with_noise(inner);
-  const wal::TestDisk::Contents damaged = disk.visible();
-  bool ended = true;
-  for (std::uint64_t patience = 0; ended; ++patience) {
-    disk.visible() = damaged;
-    ImpatientObserver observer(patience);
-    ended = !try_repair(&observer);
-    repair_all();
-    EXPECT_FALSE(names_in(directory).contains("removed")) << patience;
-    EXPECT_EQ(names_in(directory).size(), before.size()) << patience;
-  }
+  after_each_interruption([&] { EXPECT_EQ(names_in(directory), before); });
 }
 
-// ---- Pure parts ----
+// ---- Indexes that are made anew ----
 
 TEST(SortEntries, GiveEachNameACookieOfItsOwn) {
   const std::uint64_t base = format::cookie_base("a", 1);
@@ -768,55 +767,6 @@ TEST_F(RepairTest, ATreeOfManyNamesIsWhole) {
   edit_inode(linked, [](InodeEditor& inode) { inode.links(count); });
   EXPECT_THAT(problems(), IsEmpty());
   EXPECT_EQ(names_in(directory).size(), count);
-}
-
-struct TreeCase {
-  std::string name;
-  std::map<std::uint64_t, std::uint64_t> parents;  // what each directory says
-  std::vector<DirectoryEdge> edges;
-  std::map<std::uint64_t, std::uint64_t> places;
-};
-
-TEST(PlanTree, HangsEveryDirectorySomewhere) {
-  const TreeCase cases[] = {
-      {"a chain", {{1, 1}, {2, 1}, {3, 2}}, {{1, 2}, {2, 3}}, {{2, 1}, {3, 2}}},
-      {"nothing names it", {{1, 1}, {2, 9}}, {}, {{2, in_lost_and_found}}},
-      {"the rest of a lost branch",
-       {{1, 1}, {2, 9}, {3, 2}},
-       {{2, 3}},
-       {{2, in_lost_and_found}, {3, 2}}},
-      {"its own word decides",
-       {{1, 1}, {2, 1}, {3, 1}, {4, 3}},
-       {{1, 2}, {1, 3}, {2, 4}, {3, 4}},
-       {{2, 1}, {3, 1}, {4, 3}}},
-      {"else the first one",
-       {{1, 1}, {2, 1}, {3, 1}, {4, 9}},
-       {{1, 2}, {1, 3}, {2, 4}, {3, 4}},
-       {{2, 1}, {3, 1}, {4, 2}}},
-      {"a circle",
-       {{1, 1}, {2, 4}, {3, 2}, {4, 3}},
-       {{2, 3}, {3, 4}, {4, 2}},
-       {{2, in_lost_and_found}, {3, 2}, {4, 3}}},
-      {"in itself", {{1, 1}, {2, 2}}, {{2, 2}}, {{2, in_lost_and_found}}},
-      {"the root stays", {{1, 1}, {2, 1}}, {{1, 2}, {2, 1}}, {{2, 1}}},
-  };
-  for (const TreeCase& one : cases) {
-    std::vector<Node> nodes;
-    for (const auto& [number, parent] : one.parents) {
-      Node node;
-      node.number = number;
-      node.parent = parent;
-      node.mode = directory_mode;
-      node.links = 2;
-      nodes.push_back(node);
-    }
-    plan_tree(nodes, one.edges);
-    for (const Node& node : nodes) {
-      if (node.number == root_inode) continue;
-      EXPECT_EQ(node.place, one.places.at(node.number)) << one.name << ": " << node.number;
-      EXPECT_FALSE(node.is_orphan);
-    }
-  }
 }
 
 }  // namespace

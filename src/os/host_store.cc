@@ -125,8 +125,8 @@ Status drop_cached_in(const std::string& folder, bool had_broken) {
   TRY(const std::vector<std::string> names, names_in(folder));
   for (const std::string& name : names) {
     const std::string path = absl::StrCat(folder, "/", name);
-    if (const auto file = open_file(path, O_RDONLY); file && had_broken) {
-      (void)sync_data(file->get(), path);
+    if (had_broken) {
+      if (const auto file = open_file(path, O_RDONLY)) (void)sync_data(file->get(), path);
     }
     drop_cached(path);
   }

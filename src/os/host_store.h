@@ -17,7 +17,7 @@
 //             The host goes on showing what it has not written, until it forgets it: so after an
 //             unclean end what it caches of logs and metadata is dropped before anything is read.
 //             What a killed process has left to the host to write is synced first. After a
-//             breakdown the data are synced, as far as that works, and dropped, too.
+//             breakdown each segment file is synced, as far as that works, and dropped.
 // Ownership   Borrows executor and pool, which outlive it. The destructor waits until the pool is
 //             idle.
 // Threads     The executor's; open() and create() block and may be called before it runs.

@@ -1,4 +1,4 @@
-// A clerk's file locks and the server's, with messages lost and out of order between them.
+// A clerk's file locks and the server's, with messages lost and repeated between them.
 #include <gtest/gtest.h>
 
 #include <utility>
