@@ -114,8 +114,7 @@ Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
   fuse_open_out out{};
   out.fh = raw(*handle);
   out.open_flags = open_flags_for(flags);
-  cache_.writers().opened(request.inode, flags);
-  cache_.new_files().forget(request.inode);
+  cache_.opened(request.inode, flags);
   // Writers may have been left in when the last handle was closed.
   if (is_writable(flags) && (out.open_flags & FOPEN_DIRECT_IO) == 0) {
     cache_.let_writers_in(request.inode);

@@ -114,6 +114,15 @@ bool KernelCache::executing_any(fs::InodeNumber inode) const {
   return found != answering_.end() && found->second.executing > 0;
 }
 
+void KernelCache::opened(fs::InodeNumber inode, std::uint32_t flags) {
+  PageGate* pages = gate(inode);
+  if (pages != nullptr && drops_before_direct_write_ && !writers_.any(inode)) {
+    pages->direct_writes_will_drop();
+  }
+  writers_.opened(inode, flags);
+  new_files_.forget(inode);
+}
+
 // A new file has no handle now, so nobody who waits for us has one of its pages locked.
 void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
   writers_.closed(inode, flags);

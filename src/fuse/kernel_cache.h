@@ -70,6 +70,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
 
   // Nobody else changes the files: names stay right when a lock goes, unless the lease does.
   void set_alone(bool is_alone) { is_alone_ = is_alone; }
+  // The kernel drops the pages of every direct write before it sends the WRITE.
+  void set_drops_before_direct_write(bool drops) { drops_before_direct_write_ = drops; }
   CachedNames& cached_names() { return cached_names_; }
   bool grant_names(fs::InodeNumber directory, std::size_t names) {
     return cached_names_.grant(executor_.now(), directory, names);
@@ -126,7 +128,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void count_unsure_read() { ++statistics_.unsure_reads; }
   Writers& writers() { return writers_; }
   NewFiles& new_files() { return new_files_; }
-  // RELEASE, before its reply; `flags` are those of open(2).
+  // OPEN and RELEASE, before their replies; `flags` are those of open(2).
+  void opened(fs::InodeNumber inode, std::uint32_t flags);
   void closed(fs::InodeNumber inode, std::uint32_t flags);
   void let_writers_in(fs::InodeNumber inode);
   // The barrier of writers has its reply: whoever comes after it waits for the next lock.
@@ -255,7 +258,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   const Device& device_;
   absl::AnyInvocable<void()> drain_;
   HeldUp held_up_;
-  bool is_alone_ = false;
+  bool is_alone_ = false, drops_before_direct_write_ = false;
   bool stopped_ = false;
 
   struct PackedGate {

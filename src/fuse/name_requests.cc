@@ -241,8 +241,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   const bool only_fills = !must_open && is_new && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
   out.open.open_flags = data_.open_flags_for(in.flags) | (only_fills ? FOPEN_DIRECT_IO : 0);
   cache_.sizes().inode_told(inode, made->entry.value.size, is_new);
-  cache_.writers().opened(inode, in.flags);
-  cache_.new_files().forget(inode);
+  cache_.opened(inode, in.flags);
   if (validity.attributes) cache_.attributes_told(inode);
   if (replies_.with(request, out) == 0) {
     if (validity.attributes) cache_.creation_sent(inode, request.thread);

@@ -64,7 +64,7 @@ bool RangeSet::overlaps(Range range) const {
                      [&](const Range& r) { return r.begin < range.end && range.begin < r.end; });
 }
 
-PageGate::PageGate(const Memory& memory) : disturbed_(memory.disturbed) {
+PageGate::PageGate(const Memory& memory) : disturbed_(memory.disturbed), filled_(memory.filled) {
   cached_.add({memory.first * page_size, memory.end * page_size});
 }
 
@@ -73,7 +73,7 @@ std::optional<PageGate::Memory> PageGate::memory() const {
   const Range cached = cached_.empty() ? Range{0, 0} : cached_.ranges().front();
   if (cached.end / page_size > UINT32_MAX) return {};
   return Memory{static_cast<std::uint32_t>(cached.begin / page_size),
-                static_cast<std::uint32_t>(cached.end / page_size), disturbed_};
+                static_cast<std::uint32_t>(cached.end / page_size), disturbed_, filled_};
 }
 
 bool PageGate::keeps_back() const {
@@ -227,6 +227,7 @@ void PageGate::end_forgetting() {
   if (dropping_everything_) {
     disturbed_ = true;
     cached_ = touched_;
+    filled_ = true;
   }
   dropping_everything_ = false;
   touched_.clear();
@@ -281,14 +282,14 @@ void PageGate::replying(const DataRequest& request) {
       return;
     case DataKind::read:
       read_late_ = holds_ > 0;
-      cached_.add(pages_touched(request.range));
+      fill(pages_touched(request.range));
       break;
     case DataKind::write:
-      cached_.add(pages_covered(request.range));
+      fill(pages_covered(request.range));
       disturbed_ = drops_ > 0;
       break;
     case DataKind::writepage:
-      cached_.add(pages_touched(request.range));
+      fill(pages_touched(request.range));
       break;
     case DataKind::direct_write:
     case DataKind::truncate:
@@ -306,7 +307,8 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
                                                                   Range where_it_went) {
   std::vector<OwnRange> result;
   if (request.kind == DataKind::direct_write) {
-    // The kernel drops these pages itself, but only when the writer runs again after our reply;
+    if (!filled_ && where_it_went.begin == request.range.begin) return result;
+    // The kernel drops these pages once more, but only when the writer runs again after our reply;
     // until then others may find the old bytes in them, or zeros beyond the old end.
     const Range pages = pages_touched(where_it_went);
     if (!planted(Fault::fuse_append_not_invalidated) && cached_.overlaps(pages)) {
@@ -343,8 +345,13 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
 }
 
 void PageGate::failed(const DataRequest& request) {
-  cached_.add(pages_covered(request.range));
+  fill(pages_covered(request.range));
   disturbed_ = true;
+}
+
+void PageGate::fill(Range pages) {
+  cached_.add(pages);
+  filled_ = true;
 }
 
 std::string PageGate::description() const {

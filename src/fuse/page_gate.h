@@ -79,7 +79,7 @@ class PageGate {
   // What a quiet gate knows, if it is no more than this: pages [first, end) may be cached.
   struct Memory {
     std::uint32_t first = 0, end = 0;
-    bool disturbed = false;
+    bool disturbed = false, filled = false;
   };
 
   PageGate() = default;
@@ -138,7 +138,7 @@ class PageGate {
   // A request's reply is about to be sent. Every request that arrived is told here once.
   void replying(const DataRequest& request);
   // The kernel is given these bytes without having asked. Requires: quiet().
-  void stored(Range range) { cached_.add(pages_touched(range)); }
+  void stored(Range range) { fill(pages_touched(range)); }
   // A WRITE is done and its reply not yet sent: the pages that must be invalidated before that. The
   // kernel keeps the last one locked if it was not cached and is written in part only;
   // `may_wait_for_reply` says so.
@@ -154,6 +154,9 @@ class PageGate {
   void disturb() { disturbed_ = true; }
   // No write(2) has begun before now, so none has met an invalidation that is over.
   void no_write_has_begun() { disturbed_ = drops_ > 0; }
+  // Nor a direct one, and the kernel is one that drops the pages of such a write before it sends
+  // the WRITE: what it has been given until now will be gone there.
+  void direct_writes_will_drop() { filled_ = false; }
 
   std::string description() const;  // for a log line
 
@@ -181,6 +184,7 @@ class PageGate {
   std::vector<std::uint64_t> take(std::optional<DataKind> kind);  // nothing: all
   bool is_after_a_write(const DataRequest& request) const;
   void leaves(const DataRequest& request);
+  void fill(Range pages);
 
   std::vector<DataRequest> kept_;
   std::vector<DataRequest> writes_;  // arrived and not yet done
@@ -196,6 +200,7 @@ class PageGate {
   std::uint64_t passing_bytes_ = 0;           // that may still be written
   bool read_late_ = false;
   bool disturbed_ = false;  // a page invalidation began or ended since the last WRITE's reply
+  bool filled_ = false;     // the kernel got pages since direct_writes_will_drop()
 };
 
 }  // namespace plumeria::fuse

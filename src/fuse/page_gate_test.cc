@@ -347,6 +347,20 @@ TEST(PageGateTest, DirectWriteDropsThePagesWhereItWent) {
   EXPECT_THAT(gate.invalidate_before_reply(write, {20000, 20100}), IsEmpty());
 }
 
+TEST(PageGateTest, DirectWriteLeavesPagesOfBeforeItsHandleToTheKernel) {
+  PageGate gate;
+  gate.stored({0, 9000});
+  const DataRequest write = request(1, DataKind::direct_write, 9000, 9100);
+  EXPECT_EQ(gate.invalidate_before_reply(write, write.range).size(), 1u);
+  gate.direct_writes_will_drop();
+  EXPECT_THAT(gate.invalidate_before_reply(write, write.range), IsEmpty());
+  EXPECT_EQ(gate.invalidate_before_reply(write, {4000, 4100}).size(), 1u);
+  const DataRequest read = request(2, DataKind::read, 8192, 12288);
+  gate.arrives(read);
+  gate.replying(read);
+  EXPECT_EQ(PageGate(*gate.memory()).invalidate_before_reply(write, write.range).size(), 1u);
+}
+
 TEST(PageGateTest, RelocatedAppendDropsBothPlaces) {
   PageGate gate;
   const DataRequest read = request(1, DataKind::read, 0, 4096);

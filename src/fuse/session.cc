@@ -438,6 +438,7 @@ void Session::initialize(Request request, Arguments& arguments) {
   const bool direct_may_map =
       (in.flags & FUSE_INIT_EXT) != 0 && (in.flags2 & direct_io_allow_mmap_2) != 0;
   parts_->data.set_direct_may_map(direct_may_map);
+  cache_.set_drops_before_direct_write(direct_may_map);  // Both came with Linux 6.6.
   if (direct_may_map) out.flags2 = direct_io_allow_mmap_2;
   out.max_background = 65535;
   out.congestion_threshold = 49151;

@@ -52,6 +52,19 @@ class NewFiles(harness.SharedCase):
             os.pwrite(self.open(self.b / "f"), b"new", len(CONTENT) - 3)
         self.both_show(CONTENT[:-3] + b"new")
 
+    def test_appends_to_its_cached_last_page_are_seen(self):
+        (self.a / "f").write_bytes(CONTENT)
+        content = CONTENT
+        reader = self.open(self.a / "f", os.O_RDONLY)
+        with mmap.mmap(reader, 0, prot=mmap.PROT_READ) as mapping:
+            for folder in (self.a, self.a, self.b, self.a):
+                self.assertEqual(mapping[:], CONTENT)
+                with open(folder / "f", "ab", buffering=0) as file:
+                    for part in (b"first", b"second"):
+                        file.write(part)
+                        content += part
+                        self.assertEqual(os.pread(reader, 2 * len(CONTENT), 0), content)
+
     def test_another_handle_changes_it_before_it_is_closed(self):
         with self.being_made():
             os.pwrite(self.open(self.a / "f"), b"new", len(CONTENT) - 3)
