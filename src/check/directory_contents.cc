@@ -48,6 +48,16 @@ class Collector final : public DirectoryVisitor {
   std::set<std::uint64_t> used_, listed_;
 };
 
+// A repair that was ended while it made the index anew has left each entry in two leaves.
+void drop_copies(DirectoryContents& contents) {
+  std::set<std::pair<std::uint64_t, std::string>> seen;
+  for (DirectoryContents::List& list : contents.lists) {
+    std::erase_if(list.entries, [&seen](const Entry& entry) {
+      return !seen.emplace(entry.inode, entry.name).second;
+    });
+  }
+}
+
 }  // namespace
 
 Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Inventory& inventory,
@@ -73,6 +83,7 @@ Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Invent
     const ListPlace leaf{number, 0, ~std::uint64_t{0}};
     collector.list(leaf, format::leaf_area(block));
   }
+  drop_copies(collector.contents);
   co_return std::move(collector.contents);
 }
 

@@ -20,7 +20,7 @@ struct DirectoryContents {
   std::vector<List> lists;
   std::vector<std::uint64_t> blocks;  // of the index, in use
   // What is wrong with the index. Then it must be made anew, and `lists` also has the leaves that
-  // it does not lead to any more.
+  // it does not lead to any more, and no name twice for one inode.
   std::vector<std::string> faults;
 };
 

@@ -687,6 +687,7 @@ class InterruptedRepairTest : public RepairTest {
       disk.visible() = damaged;
       ImpatientObserver observer(patience);
       ended = !try_repair(&observer);
+      lines.clear();
       repair_all();
       SCOPED_TRACE(patience);
       expect();
@@ -714,7 +715,10 @@ TEST_F(InterruptedRepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefo
   });
   edit_piece([](auto& piece) { piece.raise_floor(1); });
   fill_with_noise(inner);
-  after_each_interruption([&] { EXPECT_EQ(names_in(directory), before); });
+  after_each_interruption([&] {
+    EXPECT_EQ(names_in(directory), before);
+    EXPECT_THAT(lines, testing::Not(testing::Contains(testing::StartsWith("lost:"))));
+  });
 }
 
 // ---- Indexes that are made anew ----
