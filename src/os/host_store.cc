@@ -194,6 +194,7 @@ Status HostStore::State::break_down(Error error) {
                            "; what no flush has covered may be lost. It is opened again as soon as "
                            "that works"));
     broken = Error{Errc::io, error.what};
+    files.drop_cached_pages();  // Whoever opens the store next may not know of this.
     if (broken_handler) broken_handler(*broken);
   }
   return fail(*broken);

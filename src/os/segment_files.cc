@@ -83,6 +83,10 @@ void SegmentFiles::forget_all() {
   recent_.clear();
 }
 
+void SegmentFiles::drop_cached_pages() const {
+  for (const disk::Segment segment : recent_) drop_cached(entries_.at(segment).file->path);
+}
+
 void SegmentFiles::forget(disk::Segment segment) {
   const auto entry = entries_.find(segment);
   recent_.erase(entry->second.place);

@@ -55,6 +55,8 @@ class SegmentFiles {
   Result<SegmentFilePointer> move_to(disk::Segment segment, const std::string& path);
   // Each is closed when nobody holds it any more. Requires: nothing is changed from now on.
   void forget_all();
+  // Of those that are open: as drop_cached().
+  void drop_cached_pages() const;
 
  private:
   struct Entry {

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """System calls on the files of a store that fail; strace(1) makes them."""
 import contextlib
+import ctypes
+import mmap
 import os
 import subprocess
 
@@ -14,6 +16,15 @@ def failing(call, path, when="1+"):
     """Options of strace. `when` is counted for each thread."""
     return ["-f", "-P", str(path), "-e", f"trace={call}",
             "-e", f"inject={call}:error=EIO:when={when}"]
+
+
+def cached_pages(path):
+    """mincore(2), of a mapping that is not touched."""
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE) as mapping:
+        pages = (ctypes.c_ubyte * -(-len(mapping) // mmap.PAGESIZE))()
+        start = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapping)))
+        assert ctypes.CDLL(None).mincore(start, ctypes.c_size_t(len(mapping)), pages) == 0
+    return sum(page & 1 for page in pages)
 
 
 class FailingCalls(harness.Case):
@@ -80,6 +91,23 @@ class FailingCalls(harness.Case):
         other.mkdir()
         run("mount", "--bind", mount.path, other)
         self.is_told_that_nothing_is_durable(mount, store, "umount", mount.path)
+
+    def test_a_breakdown_drops_data_from_the_hosts_cache_at_once(self):
+        """Pages whose write has failed stay readable there, also for another process."""
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        with open(mount / "f", "wb", buffering=0) as file:
+            file.write(b"x" * (1 << 19))
+            os.fsync(file.fileno())
+            data, = (path for path in store.glob("segments/*/*") if path.parent.name != "regions")
+            self.assertGreater(cached_pages(data), 100)
+            with self.fails_in(mount, "fdatasync", data), self.assertRaises(OSError):
+                os.pwrite(file.fileno(), b"y", 0)
+                os.fdatasync(file.fileno())
+            mount.kill()
+            with contextlib.suppress(OSError):
+                file.close()
+        self.assertLess(cached_pages(data), 32)
 
     def test_a_folder_that_cannot_be_listed_is_not_empty(self):
         store = self.world.mkfs()
