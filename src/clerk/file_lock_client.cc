@@ -73,16 +73,19 @@ std::optional<CallNumber> FileLockClient::answered(const lock::FileLockAnswer& a
   const lock::FileLockCall& call = ended.mapped().message;
   const bool ok = answer.result == FileLockResult::ok;
   // A flock conversion has given the old lock up even if it was refused.
-  const bool cleared =
-      call.kind == FileLockKind::drop || (call.kind == FileLockKind::set && call.lock.is_flock);
-  if (cleared) held_.erase(key_of(call.lock));
+  const bool converts = call.kind == FileLockKind::set && call.lock.is_flock;
+  if (converts || call.kind == FileLockKind::drop) held_.erase(key_of(call.lock));
   if (call.kind == FileLockKind::set && ok) {
     auto& held = held_[key_of(call.lock)];
     lock::apply(held, call.lock);
     if (held.empty()) held_.erase(key_of(call.lock));
   }
-  if (answer.result == FileLockResult::interrupted && !ended.mapped().cancelled &&
-      std::exchange(ended.mapped().is_renewed, false)) {
+  // But it may not have arrived; or the owner was given another lock while this call waited.
+  const bool interrupted = answer.result == FileLockResult::interrupted;
+  if (converts && interrupted && answer.lock.mode != lock::Mode::none) {
+    held_[key_of(call.lock)] = {answer.lock};
+  }
+  if (interrupted && !ended.mapped().cancelled && std::exchange(ended.mapped().is_renewed, false)) {
     start(ended.mapped(), out);
     return {};
   }

@@ -231,7 +231,8 @@ enum class FileLockResult : std::uint8_t { ok = 1, again = 2, deadlock = 3, inte
 struct FileLockAnswer {
   CallNumber call{};
   FileLockResult result = FileLockResult::ok;
-  FileLock lock;       // of a test: the first conflicting lock, or mode none
+  // Of a test the first conflicting lock; if interrupted, the owner's first; or mode none.
+  FileLock lock;
   CallNumber after{};  // the call of this client that was answered just before; 0: none
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
 };

@@ -97,7 +97,7 @@ void FileLockTable::call(LeaseNumber from, const lock::FileLockCall& call, Answe
     return;
   }
   if (call.kind == FileLockKind::cancel) {
-    cancel(from, call.call, out);
+    cancel(from, call, out);
     return;
   }
   if (client.waiting.contains(call.call)) return;
@@ -160,16 +160,13 @@ void FileLockTable::drop(LeaseNumber from, const FileLock& lock) {
   if (file->second.empty()) files_.erase(file);
 }
 
-void FileLockTable::cancel(LeaseNumber from, CallNumber call, Answers& out) {
-  lock::FileLockAnswer answer{call, FileLockResult::interrupted, {}};
-  auto at = std::find_if(waiting_.begin(), waiting_.end(), [&](const Waiting& waiting) {
-    return waiting.lease == from && waiting.call == call;
+// The answer is also for a call that is still on its way: it will find it.
+void FileLockTable::cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
+  std::erase_if(waiting_, [&](const Waiting& waiting) {
+    return waiting.lease == from && waiting.call == call.call;
   });
-  if (at != waiting_.end()) {
-    answer.lock = at->lock;
-    waiting_.erase(at);
-  }
-  finish(from, answer, out);  // Also of a call that is still on its way: it will find this answer.
+  const FileLock* held = own(from, call.lock);
+  finish(from, {call.call, FileLockResult::interrupted, held != nullptr ? *held : FileLock{}}, out);
 }
 
 void FileLockTable::wake(File file, Answers& out) {

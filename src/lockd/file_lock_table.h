@@ -75,7 +75,7 @@ class FileLockTable {
   void change(LeaseNumber from, const FileLock& lock);
   void set(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
   void drop(LeaseNumber from, const FileLock& lock);
-  void cancel(LeaseNumber from, CallNumber call, Answers& out);
+  void cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
   void finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out);
   void wake(File file, Answers& out);
 

@@ -16,13 +16,21 @@ constexpr std::uint64_t bytes = 4;
 
 class Conversation {
  public:
-  explicit Conversation(std::uint64_t seed) : random_(seed) {}
+  Conversation(std::uint64_t seed, bool is_flock) : random_(seed), is_flock_(is_flock) {}
 
   void begin_call() {
-    FileLock lock{.inode = 1, .owner = random_.below(2), .start = random_.below(bytes)};
-    lock.end = lock.start + random_.below(bytes - lock.start);
-    lock.mode = static_cast<Mode>(random_.below(3));
-    client_.begin(TimePoint{}, FileLockKind::set, lock, random_.below(2) == 0, 0, calls_);
+    FileLock lock = lock_of(0, bytes - 1, static_cast<Mode>(random_.below(3)));
+    lock.owner = random_.below(2);
+    if (!is_flock_) {
+      lock.start = random_.below(bytes);
+      lock.end = lock.start + random_.below(bytes - lock.start);
+    }
+    client_.begin(TimePoint{}, FileLockKind::set, lock, random_.below(2) == 0, ++requests_, calls_);
+    if (random_.below(4) == 0) client_.cancel(TimePoint{}, 1 + random_.below(requests_), calls_);
+  }
+  // Until then the clerk does not know that a flock which waits has given the old one up.
+  void cancel_all() {
+    for (std::uint64_t i = 1; i <= requests_; ++i) client_.cancel(TimePoint{}, i, calls_);
   }
   // What is under way in both directions; `lost` of four messages are.
   void exchange(std::uint64_t lost) {
@@ -50,7 +58,7 @@ class Conversation {
   std::vector<Mode> by_the_server() {
     std::vector<Mode> modes;
     for (std::uint64_t byte = 0; byte < bytes; ++byte) {
-      const FileLock lock{.inode = 1, .start = byte, .end = byte, .mode = Mode::exclusive};
+      const FileLock lock = lock_of(byte, byte, Mode::exclusive);
       lockd::FileLockTable::Answers answers;
       table_.call(onlooker,
                   {.call = CallNumber{++looks_}, .kind = FileLockKind::test, .lock = lock},
@@ -61,21 +69,30 @@ class Conversation {
   }
 
  private:
+  FileLock lock_of(std::uint64_t start, std::uint64_t end, Mode mode) const {
+    FileLock lock{.inode = 1, .start = start, .end = end, .mode = mode};
+    lock.is_flock = is_flock_;
+    return lock;
+  }
+
   SeededRandom random_;
+  const bool is_flock_;
   clerk::FileLockClient client_;
   clerk::FileLockClient::Messages calls_;
   lockd::FileLockTable table_;
-  std::uint64_t looks_ = 0;
+  std::uint64_t looks_ = 0, requests_ = 0;
 };
 
 TEST(FileLockOrder, ClerkAndServerAgreeWhicheverAnswersWereLost) {
-  for (std::uint64_t seed = 1; seed <= 500; ++seed) {
-    Conversation conversation(seed);
+  for (std::uint64_t seed = 1; seed <= 1000; ++seed) {
+    const bool is_flock = seed % 2 == 0;
+    Conversation conversation(seed, is_flock);
     for (int round = 0; round < 5; ++round) {
       for (int call = 0; call < 4; ++call) {
         conversation.begin_call();
         conversation.exchange(seed % 3);
       }
+      if (is_flock) conversation.cancel_all();
       conversation.settle();
       ASSERT_EQ(conversation.by_the_clerk(), conversation.by_the_server()) << "seed " << seed;
     }
