@@ -134,6 +134,16 @@ TEST_F(RefusedDataTest, AlsoIfAReaderWasTold) {
   EXPECT_TRUE(syncs());
 }
 
+TEST_F(RefusedDataTest, TheFileCanStillBeUnlocked) {
+  Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
+  const Descriptor locked = cluster.run(0, kernel.open("file", to_write(true), 0644)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.flock(locked, lock::Mode::exclusive, false)));
+  have_data_refused(cluster, false);
+  EXPECT_EQ(cluster.run(0, kernel.flock(locked, lock::Mode::none, false)).error().code, Errc::io);
+  const Descriptor theirs = cluster.run(1, other.open("file", to_write(), 0)).value();
+  EXPECT_TRUE(cluster.run(1, other.flock(theirs, lock::Mode::exclusive, false)));
+}
+
 TEST_F(RefusedDataTest, AWriterWhoWasToldIsNotToldAgain) {
   const Descriptor file = have_data_refused(cluster, true);
   EXPECT_FALSE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1, 'c'))));

@@ -23,6 +23,9 @@ CallNumber FileLockClient::done_below() const {
 }
 
 void FileLockClient::send(const Call& call, Messages& out) const {
+  const auto drop = drops_.lower_bound({key_of(call.message.lock), CallNumber{}});
+  const bool is_dropped = drop != drops_.end() && drop->first == key_of(call.message.lock);
+  if (is_dropped && drop->second < call.message.call) return;
   lock::FileLockCall message = call.message;
   message.done_below = done_below();
   out.push_back(message);
@@ -33,6 +36,9 @@ void FileLockClient::send(const Call& call, Messages& out) const {
 
 void FileLockClient::start(Call call, Messages& out) {
   call.message.call = CallNumber{++last_call_};
+  if (call.message.kind == FileLockKind::drop) {
+    drops_.emplace(key_of(call.message.lock), call.message.call);
+  }
   send(calls_[call.message.call] = call, out);
 }
 
@@ -71,6 +77,11 @@ std::optional<CallNumber> FileLockClient::answered(const lock::FileLockAnswer& a
   const auto next = calls_.find(std::exchange(ended.mapped().answered_next, {}));
   if (next != calls_.end()) send(next->second, out);
   const lock::FileLockCall& call = ended.mapped().message;
+  if (drops_.erase({key_of(call.lock), answer.call}) > 0) {
+    for (auto later = calls_.upper_bound(answer.call); later != calls_.end(); ++later) {
+      if (key_of(later->second.message.lock) == key_of(call.lock)) send(later->second, out);
+    }
+  }
   const bool ok = answer.result == FileLockResult::ok;
   // A flock conversion has given the old lock up even if it was refused.
   const bool converts = call.kind == FileLockKind::set && call.lock.is_flock;
@@ -129,6 +140,7 @@ std::vector<CallNumber> FileLockClient::lose() {
   std::vector<CallNumber> numbers;
   for (const auto& [number, call] : calls_) numbers.push_back(call.begun_as);
   calls_.clear();
+  drops_.clear();
   held_.clear();
   again_at_ = TimePoint::max();
   return numbers;

@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
+#include <utility>
 #include <vector>
 
 #include "base/time.h"
@@ -22,7 +24,8 @@ class FileLockClient {
   using Messages = std::vector<lock::FileLockCall>;
 
   // Begins a call; its answer comes through answered(). `request` names it for cancel(); 0 if it
-  // cannot be cancelled.
+  // cannot be cancelled. It is not sent while an earlier drop of its owner has no answer: that may
+  // be repeated, and the kernel gives the number of an owner who is gone to the next one.
   CallNumber begin(TimePoint now, lock::FileLockKind kind, const FileLock& lock, bool wait,
                    std::uint64_t request, Messages& out);
   void cancel(TimePoint now, std::uint64_t request, Messages& out);
@@ -65,7 +68,8 @@ class FileLockClient {
   void start(Call call, Messages& out);
 
   std::map<CallNumber, Call> calls_;
-  std::map<Key, std::vector<FileLock>> held_;  // disjoint ranges, by start
+  std::set<std::pair<Key, CallNumber>> drops_;  // among them
+  std::map<Key, std::vector<FileLock>> held_;   // disjoint ranges, by start
   std::uint64_t last_call_ = 0;
   TimePoint again_at_ = TimePoint::max();
 };

@@ -4,15 +4,17 @@
 namespace plumeria::fs {
 
 Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
-  CO_TRY_STATUS(check_lost(InodeNumber{lock.inode}));
   const Mode mode = lock.mode;
+  // It is unlocked all the same: others wait for that.
+  const Status is_whole = check_lost(InodeNumber{lock.inode});
+  if (mode != Mode::none) CO_TRY_STATUS(is_whole);
   Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
   if (status && mode != Mode::none) {
     locked_files_.insert(InodeNumber{lock.inode});
   } else {
     file_locks_dropped(InodeNumber{lock.inode});  // A conversion that was refused drops, too.
   }
-  co_return status;
+  co_return status ? is_whole : status;
 }
 
 // Else a lost lease would fail whoever has a file open that was locked long ago.

@@ -140,11 +140,12 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
   if (cache_.forgets_pages_at_close(request.inode)) {
     co_await cache_.wait_until_pages_are_forgotten(request.inode);
   }
-  if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
-    (void)co_await operations_.drop_file_locks(request.inode, true, in.lock_owner);
-  }
   cache_.closed(request.inode, in.flags);
-  co_await locks_.released(request.inode, in.fh);
+  co_await locks_.released(request.inode,
+                           in.fh);  // First: a new handle may get its owner's number.
+  if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
+    (void)co_await operations_.drop_file_locks(request.inode, true, in.fh);
+  }
   auto done = co_await operations_.release(fs::HandleId{in.fh});
   replies_.status(request, done);
 }

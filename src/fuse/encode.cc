@@ -173,7 +173,7 @@ clerk::FileLock decode_lock(std::uint64_t inode, const fuse_lk_in& in) {
   clerk::FileLock lock;
   lock.inode = inode;
   lock.is_flock = (in.lk_flags & FUSE_LK_FLOCK) != 0;
-  lock.owner = in.owner;
+  lock.owner = lock.is_flock ? in.fh : in.owner;  // The latter is used again before RELEASE ends.
   lock.start = in.lk.start;
   lock.end = in.lk.end >= static_cast<std::uint64_t>(INT64_MAX) ? ~0ull : in.lk.end;
   lock.mode = in.lk.type == F_RDLCK   ? lock::Mode::shared

@@ -79,7 +79,9 @@ TEST(EncodeTest, LocksToTheEnd) {
   in.lk.end = INT64_MAX;
   in.lk.type = F_WRLCK;
   in.lk_flags = FUSE_LK_FLOCK;
+  in.fh = 7;
   const clerk::FileLock lock = decode_lock(3, in);
+  EXPECT_EQ(lock.owner, 7u);
   EXPECT_EQ(lock.end, ~0ull);
   EXPECT_EQ(lock.mode, lock::Mode::exclusive);
   EXPECT_TRUE(lock.is_flock);

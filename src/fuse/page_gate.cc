@@ -308,8 +308,8 @@ std::vector<PageGate::OwnRange> PageGate::invalidate_before_reply(const DataRequ
   std::vector<OwnRange> result;
   if (request.kind == DataKind::direct_write) {
     if (!filled_ && where_it_went.begin == request.range.begin) return result;
-    // The kernel drops these pages once more, but only when the writer runs again after our reply;
-    // until then others may find the old bytes in them, or zeros beyond the old end.
+    // If the kernel drops these pages again, then only when the writer runs after our reply; until
+    // then others may find the old bytes in them, or zeros beyond the old end.
     const Range pages = pages_touched(where_it_went);
     if (!planted(Fault::fuse_append_not_invalidated) && cached_.overlaps(pages)) {
       result.push_back({pages, false});

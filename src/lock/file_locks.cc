@@ -7,10 +7,9 @@
 namespace plumeria::lock {
 namespace {
 
-// Adjacent or overlapping, and equal in all that matters.
+// Adjacent or overlapping, and of one mode. As on Linux, whichever process of the owner took them.
 bool mergeable(const FileLock& left, const FileLock& right) {
-  return left.mode == right.mode && left.pid == right.pid &&
-         (left.end == ~0ull || left.end + 1 >= right.start);
+  return left.mode == right.mode && (left.end == ~0ull || left.end + 1 >= right.start);
 }
 
 }  // namespace

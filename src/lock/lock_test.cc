@@ -260,5 +260,13 @@ TEST(FileLocksTest, RangesSplitMergeAndChangeMode) {
   }
 }
 
+TEST(FileLocksTest, RangesOfOneOwnerMergeWhicheverProcessTookThem) {
+  std::vector<FileLock> held{range(0, 9, Mode::shared)};
+  FileLock of_child = range(10, 19, Mode::shared);
+  of_child.pid = 2;
+  lock::apply(held, of_child);
+  EXPECT_EQ(held, std::vector{range(0, 19, Mode::shared)});
+}
+
 }  // namespace
 }  // namespace plumeria::lock

@@ -28,6 +28,9 @@ class Conversation {
     client_.begin(TimePoint{}, FileLockKind::set, lock, random_.below(2) == 0, ++requests_, calls_);
     if (random_.below(4) == 0) client_.cancel(TimePoint{}, 1 + random_.below(requests_), calls_);
   }
+  void begin(FileLockKind kind, Mode mode) {
+    client_.begin(TimePoint{}, kind, lock_of(0, bytes - 1, mode), false, 0, calls_);
+  }
   // Until then the clerk does not know that a flock which waits has given the old one up.
   void cancel_all() {
     for (std::uint64_t i = 1; i <= requests_; ++i) client_.cancel(TimePoint{}, i, calls_);
@@ -97,6 +100,19 @@ TEST(FileLockOrder, ClerkAndServerAgreeWhicheverAnswersWereLost) {
       ASSERT_EQ(conversation.by_the_clerk(), conversation.by_the_server()) << "seed " << seed;
     }
   }
+}
+
+// The kernel names an open file description by its address, which the next one may get.
+TEST(FileLockOrder, ADropThatWasLostDoesNotTakeALaterLockOfTheSameOwner) {
+  Conversation conversation(1, false);
+  conversation.begin(FileLockKind::set, Mode::shared);
+  conversation.exchange(0);
+  conversation.begin(FileLockKind::drop, Mode::none);
+  conversation.exchange(4);
+  conversation.begin(FileLockKind::set, Mode::exclusive);
+  conversation.exchange(0);
+  conversation.settle();
+  EXPECT_EQ(conversation.by_the_server(), std::vector<Mode>(bytes, Mode::exclusive));
 }
 
 }  // namespace
