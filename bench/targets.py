@@ -3,7 +3,8 @@
 
     bench/targets.py OUT.jsonl...      of plumeria-embedded, plumeria, passthrough and ext4
 
-Ratios are of medians; those that fall short are bold.
+Ratios are of medians; those that fall short are bold. The last two columns say how near they come
+to the ceiling of FUSE.
 """
 import sys
 
@@ -32,6 +33,14 @@ TARGETS = [(workload, f"t{threads}.{metric}", factor, peer)
     ("dbench", "throughput_4", 1.5, "passthrough"),
     ("postmark", "transactions_over_wall", 1.5, "passthrough"),
 ]
+# What a file system reached that is all in memory (libfuse 3.14 on Linux 6.18, on one processor
+# with its one caller), in the units of the figures.
+CEILINGS = {
+    "meta t1.create": 43_000, "meta t1.mkdir": 54_000, "meta t1.rename": 56_000,
+    "meta t1.unlink": 84_000, "meta t1.stat": 650_000, "meta4k t1.create+write": 24_000,
+    "meta4k t1.read": 46_000, "seq write_1M_fsync": 3300, "seq read_cold": 2300,
+    "seq read_warm": 6500, "rand write4k_end_fsync": 107_000,
+}
 TIMES = {"andrew"}  # Less is better.
 
 
@@ -45,6 +54,9 @@ def cells(target, by_name):
         ratio = by_name[name] / by_name[peer]
         reached = ratio <= factor if workload in TIMES else ratio >= factor
         yield f"{ratio:.2f}" if reached else f"**{ratio:.2f}**"
+    ceiling = CEILINGS.get(f"{workload} {metric}")
+    yield plot.number(ceiling) if ceiling else ""
+    yield ", ".join(f"{100 * by_name[name] / ceiling:.0f}" for name in OURS) if ceiling else ""
 
 
 def main():
@@ -52,8 +64,9 @@ def main():
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     medians = plot.read(sys.argv[1:])
-    print("| | embedded | served | passthrough | ext4 | wanted | embedded | served |")
-    print("|---|---:|---:|---:|---:|---|---:|---:|")
+    print("| | embedded | served | passthrough | ext4 | wanted | embedded | served | ceiling "
+          "| % of it |")
+    print("|---|---:|---:|---:|---:|---|---:|---:|---:|---:|")
     for target in TARGETS:
         by_name = medians.get(target[:2], {})
         if missing := set(COLUMNS) - set(by_name):
