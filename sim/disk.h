@@ -89,6 +89,11 @@ class SimDisk {
 
   // The next `times` operations of this kind fail with `code` and have happened in part at most.
   void fail_next(DiskOperation kind, Errc code, std::uint32_t times = 1);
+  // After `operations` more, of whatever kind, one fails with Errc::io. `done`: a change has been
+  // made all the same.
+  void fail_after(std::uint64_t operations, bool done) { planned_failure_ = {operations, done}; }
+  // That has not happened yet, and will not any more.
+  bool call_failure_off() { return std::exchange(planned_failure_, {}).has_value(); }
   // The rates of errors by chance; to be zeroed to let a run heal.
   void set_error_rates(std::uint32_t reads, std::uint32_t writes, std::uint32_t flushes);
   void set_capacity(std::uint64_t bytes) { options_.capacity = bytes; }
@@ -203,6 +208,11 @@ class SimDisk {
     Place place{};
   };
   std::optional<PlannedCut> planned_cut_;
+  struct PlannedFailure {
+    std::uint64_t operations = 0;  // that still come before it
+    bool done = false;
+  };
+  std::optional<PlannedFailure> planned_failure_;
   std::function<void(Place)> on_change_;
   bool power_is_on_ = true;
   std::uint64_t power_cuts_ = 0;

@@ -283,6 +283,13 @@ class SimDisk::Handle final : public disk::VirtualDisk {
 
   template <class T>
   Task<T> run(DiskOperation kind, Operation<T> operation) {
+    if (disk_.planned_failure_ && disk_.planned_failure_->operations-- == 0) {
+      const bool done = std::exchange(disk_.planned_failure_, {})->done;
+      operation.steps.resize(done ? operation.steps.size() - 1 : 0);  // The last one answers.
+      operation.answer([](SimDisk& disk) -> T {
+        return fail(Errc::io, absl::StrCat(disk.name_, ": planned error"));
+      });
+    }
     disk_.begin(node_, kind, std::move(operation.steps));
     co_return co_await operation.reply.promise.future();
   }

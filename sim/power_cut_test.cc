@@ -1,11 +1,13 @@
 // Cuts the power after 0, 1, 2, … changes of the disk during one operation. Each time recovery must
-// find the tree from before or from after, and nothing else, and fsck nothing wrong.
+// find the tree from before or from after, and nothing else, and fsck nothing wrong. The same with
+// an error of the disk instead of the cut.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <linux/falloc.h>
 #include <linux/fs.h>
 
+#include "base/log.h"
 #include "base/number.h"
 #include "format/directory.h"
 #include "format/piece.h"
@@ -301,6 +303,34 @@ TEST_P(PowerCutTest, LeavesOneOfTheTwoTreesWhenServerAndMountDieTogether) {
     expect_clean(cluster);
   }
   EXPECT_FALSE(cut) << "the operation never ends";
+}
+
+TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
+  find_before_and_after();
+  const LogSink sink = set_log_sink([](Severity, std::string_view) {});
+  for (const bool embedded : {true, false}) {
+    std::uint64_t failures = 0;
+    bool struck = true;
+    for (std::uint64_t round = 0; struck && !HasFailure(); ++round) {
+      SCOPED_TRACE(absl::StrCat("embedded=", embedded, " round=", round));
+      Cluster cluster(options(embedded, round + 1));
+      prepare(cluster);
+      ASSERT_TRUE(cluster.stop_mount(0));  // So that the operation has to read, too.
+      cluster.start();
+      cluster.disk().fail_after(round / 2, round % 2 == 0);
+      const Status result = cluster.run(0, GetParam().operation(&cluster.kernel(0)));
+      EXPECT_TRUE(result || result.error().code == Errc::io) << result.error().message();
+      failures += !result;
+      cluster.simulation().run_for(background);
+      (void)cluster.stop_mount(0);
+      struck = !cluster.disk().call_failure_off();
+      cluster.start();
+      EXPECT_THAT(tree(cluster, cluster.mounts() - 1), AnyOf(result ? after_ : before_, after_));
+      expect_clean(cluster);
+    }
+    EXPECT_GE(failures, 4u);
+  }
+  set_log_sink(sink);
 }
 
 // The first piece is with mount 1, so the first file of mount 0 takes another one into use.

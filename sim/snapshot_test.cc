@@ -178,6 +178,35 @@ TEST_P(SnapshotTest, IsWholeOrGoneAfterAPowerCutAtAnyChangeOfItsDeletion) {
   EXPECT_FALSE(cut) << "the operation never ends";
 }
 
+TEST_P(SnapshotTest, IsWholeOrNotThereAfterAnErrorOfTheDiskAtAnyPoint) {
+  std::uint64_t failures = 0;
+  bool struck = true;
+  for (std::uint64_t round = 0; struck && !HasFailure(); ++round) {
+    SCOPED_TRACE(absl::StrCat("round=", round));
+    Cluster cluster(options(round + 1));
+    cluster.start();
+    expect_ok(cluster.run(0, make_tree(&cluster.kernel(0), 1)));
+    expect_ok(cluster.run(0, cluster.kernel(0).sync()));
+    const std::string before = tree(cluster, 0);
+    cluster.disk().fail_after(round / 2, round % 2 == 0);
+    const bool made = cluster.run(0, cluster.mount(0).create_snapshot("first")).has_value();
+    const bool deleted = made && cluster.run(0, cluster.mount(0).delete_snapshot("first"));
+    failures += !deleted;
+    struck = !cluster.disk().call_failure_off();
+    cluster.simulation().run_for(5s);
+    EXPECT_EQ(tree(cluster, last(cluster)), before);
+    for (const disk::Snapshot& left : list(cluster)) {
+      EXPECT_FALSE(deleted);
+      EXPECT_EQ(look(cluster, left.id).tree, before);
+    }
+    // Nobody is left behind the barrier.
+    expect_ok(cluster.run(last(cluster), destroy_tree(&cluster.kernel(last(cluster)))));
+    EXPECT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("second")));
+    expect_clean(cluster);
+  }
+  EXPECT_GE(failures, 4u);
+}
+
 constexpr std::uint64_t turns = 120;
 
 // Whoever's turn it is makes the next file: on one mount after the other.
