@@ -80,10 +80,6 @@ bool names_a_block(const std::string& text, const Damage& damage) {
     std::string name = to_string(id);
     if (absl::StrContains(name, "log of slot")) name = name.substr(0, name.find(','));
     if (absl::StrContains(text, name)) return true;
-    // A directory says which of its blocks is missing.
-    if (id.segment == format::directory_segment && absl::StrContains(text, "directory")) {
-      return true;
-    }
   }
   return false;
 }

@@ -5,6 +5,7 @@ import errno
 import fcntl
 import mmap
 import os
+import pathlib
 import random
 import signal
 import struct
@@ -204,6 +205,21 @@ class Locks(harness.SharedCase):
         workers[1][0].result(5)
         workers[1][0].do(fcntl.lockf, workers[1][1], UNLOCK)
         workers[0][0].result(5)
+
+    def test_an_embedded_mount_ends_waits_and_refuses_deadlocks_too(self):
+        mount = self.world.mount(self.world.mkfs("own"), "embedded")
+        (mount / "f").touch()
+        (one, mine), (other, theirs) = self.worker(mount), self.worker(mount)
+        one.do(fcntl.lockf, mine, EXCLUSIVE, 8, 0)
+        self.assertTrue(other.do(wait_for_alarm, fcntl.lockf, theirs))
+        other.do(fcntl.lockf, theirs, EXCLUSIVE, 8, 8)
+        one.begin(fcntl.lockf, mine, EXCLUSIVE, 8, 8)
+        self.eventually(lambda: "->" in pathlib.Path("/proc/locks").read_text(), 10, "one waits")
+        self.assertErrno(errno.EDEADLK, other.do, fcntl.lockf, theirs, EXCLUSIVE, 8, 0)
+        other.kill()
+        one.result(5)
+        one.kill()
+        mount.umount()
 
     def test_a_flock_is_that_of_the_open_file(self):
         """It is kept by a second descriptor of the same open."""

@@ -34,6 +34,13 @@ def store(path, flags):
         mapped.flush()
 
 
+APPENDING = os.O_DSYNC | os.O_APPEND
+DURABLE_WRITES = ((write, os.O_SYNC), (write, os.O_DSYNC), (write, APPENDING),
+                  (write, os.O_SYNC | os.O_APPEND), (write_directly, os.O_DSYNC),
+                  (write_directly, APPENDING), (write_with_flag, 0),
+                  (write_with_flag, os.O_APPEND), (store, 0))
+
+
 class Durability(harness.Case):
     seconds = 180
 
@@ -53,11 +60,7 @@ class Durability(harness.Case):
         self.assertEqual((mount / "program").stat().st_mode & 0o7777, 0o777)
 
     def test_writes_that_are_durable_by_themselves(self):
-        appending = os.O_DSYNC | os.O_APPEND
-        for call, flags in ((write, os.O_SYNC), (write, os.O_DSYNC), (write, appending),
-                            (write, os.O_SYNC | os.O_APPEND), (write_directly, os.O_DSYNC),
-                            (write_directly, appending), (write_with_flag, 0),
-                            (write_with_flag, os.O_APPEND), (store, 0)):
+        for call, flags in DURABLE_WRITES:
             with self.subTest(call=call.__name__, flags=oct(flags)):
                 store_folder = self.world.mkfs(f"{call.__name__}-{flags:o}")
                 mount = self.world.mount(store_folder, "m")
@@ -69,6 +72,21 @@ class Durability(harness.Case):
                 self.assertEqual((mount / name).read_bytes(), DATA)
                 mount.umount()
                 self.world.fsck(store_folder)
+
+    def test_the_same_through_a_server(self):
+        server = self.world.serve(self.world.mkfs(), lease=LEASE)
+        mount = self.world.mount(server, "m")
+        for i in range(len(DURABLE_WRITES)):
+            os.mkdir(mount / str(i))
+        mount.umount()
+        for i, (call, flags) in enumerate(DURABLE_WRITES):
+            mount = self.world.mount(server, f"m{i}")
+            call(mount / f"{i}/file", flags)
+            mount.kill()
+            mount.detach()
+        mount = self.world.mount(server, "m")
+        for i, way in enumerate(DURABLE_WRITES):
+            self.assertEqual((mount / f"{i}/file").read_bytes(), DATA, way)
 
     def test_what_another_mount_has_synced(self):
         server, a, b = self.world.served_pair(lease=LEASE)
