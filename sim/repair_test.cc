@@ -263,7 +263,7 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
   ASSERT_FALSE(base.kinds[kind].empty());
   RepairedStore whole(base, 1);
   const check::Report before = whole.report();
-  std::uint64_t refused = 0, with_loss = 0;
+  std::uint64_t with_loss = 0;
   for (std::uint64_t round = 0; round < rounds() && !HasFailure(); ++round) {
     RandomStream random(round);
     RepairedStore store(base, round + 1);
@@ -274,12 +274,7 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
     SCOPED_TRACE(absl::StrCat("round ", round, ": ", damage(store.disk(), id, random)));
     const auto repaired = store.repair();
     SCOPED_TRACE(absl::StrCat("told:\n", absl::StrJoin(store.told(), "\n").substr(0, 3000)));
-    if (!repaired) {
-      ++refused;
-      EXPECT_EQ(kind, "superblock") << repaired.error().message();
-      EXPECT_TRUE(absl::StrContains(repaired.error().message(), "superblock"));
-      continue;
-    }
+    ASSERT_TRUE(repaired) << repaired.error().message();
     with_loss += repaired->losses > 0;
     const check::Report after = store.report();
     EXPECT_THAT(after.problems, IsEmpty());
@@ -299,12 +294,12 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
                       [](const auto& a, const auto& b) { return a.size() < b.size(); });
     }
     EXPECT_THAT(best, IsEmpty());
-    if (kind == "piece" || kind == "directory inner block" || kind == "orphan list") {
+    if (kind == "superblock" || kind == "piece" || kind == "directory inner block" ||
+        kind == "orphan list") {
       EXPECT_FALSE(store.has_told("lost:") && clean) << "nothing has to be lost";
     }
   }
-  std::printf("%s: %llu with losses, %llu refused\n", kind_name,
-              static_cast<unsigned long long>(with_loss), static_cast<unsigned long long>(refused));
+  std::printf("%s: %llu with losses\n", kind_name, static_cast<unsigned long long>(with_loss));
 }
 
 INSTANTIATE_TEST_SUITE_P(OfEachKind, RepairTest,

@@ -11,9 +11,9 @@
 #include "check/entry_checker.h"
 #include "check/findings.h"
 #include "check/store_reader.h"
+#include "check/superblocks.h"
 #include "format/directory.h"
 #include "format/layout.h"
-#include "format/superblock.h"
 #include "format/xattrs.h"
 #include "lock/view.h"
 #include "recovery/replay.h"
@@ -34,7 +34,7 @@ class Checker {
         census_(findings_) {}
 
   Task<Result<Report>> run() {
-    CO_TRY_STATUS(co_await read_superblock());
+    CO_TRY_STATUS(co_await read_superblocks());
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
@@ -50,10 +50,12 @@ class Checker {
     if (observer_ != nullptr) observer_->progress(phase, done);
   }
 
-  Task<Status> read_superblock() {
-    const disk::Address where{disk::Segment{format::superblock_segment}, 0};
-    CO_TRY(const Bytes block, co_await disk_.read(where, format::block_size));
-    CO_TRY(superblock_, format::decode_superblock(block));
+  Task<Status> read_superblocks() {
+    CO_TRY(superblock_, co_await read_superblock(disk_));
+    if (!superblock_.has_spare) co_return Status{};
+    const auto spare = co_await read_superblock_at(disk_, format::spare_superblock_id);
+    if (!spare && !is_damage(spare.error())) co_return fail(spare.error());
+    if (!spare) findings_.problem("spare superblock: damaged");
     co_return Status{};
   }
 

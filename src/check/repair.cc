@@ -16,8 +16,8 @@
 #include "check/sole_owner.h"
 #include "check/space_repair.h"
 #include "check/store_reader.h"
+#include "check/superblocks.h"
 #include "format/inode.h"
-#include "format/superblock.h"
 
 namespace plumeria::check {
 namespace {
@@ -246,24 +246,29 @@ Task<Status> TreeRepair::free_inodes() {
 
 // ---- All of it ----
 
-Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk) {
-  const BlockId id = format::superblock_id;
-  const disk::Address from{disk::Segment{id.segment}, id.offset()};
-  CO_TRY(const Bytes block, co_await disk.read(from, format::block_size));
-  auto superblock = format::decode_superblock(block);
-  if (!superblock && superblock.error().code == Errc::corrupt) {
-    if (const auto right = without_flipped_bit(block, id)) {
-      superblock = format::decode_superblock(*right);
-    }
+// One after the other, and only what is damaged: so there is a whole one at any moment.
+Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblock& superblock,
+                                 Account& account, SoleOwner& owner) {
+  CO_TRY_STATUS(co_await owner.put_flipped_bit_right(format::superblock_id));
+  if (!superblock.has_spare) co_return Status{};
+  const SharedBytes block(format::encode_superblock(superblock));
+  for (const BlockId id : {format::superblock_id, format::spare_superblock_id}) {
+    const auto found = co_await read_superblock_at(disk, id);
+    if (found) continue;
+    if (!is_damage(found.error())) co_return fail(found.error());
+    account.repaired(absl::StrCat(to_string(id), ": written again from the other copy"));
+    const disk::Address to{disk::Segment{id.segment}, id.offset()};
+    CO_TRY_STATUS(co_await disk.write(to, block, owner.lease(), disk::Durability::retain));
+    CO_TRY_STATUS(co_await disk.flush());
   }
-  co_return superblock;
+  co_return Status{};
 }
 
 Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Superblock& superblock,
                          Observer* observer, Account& account, SoleOwner& owner,
                          RepairReport& report) {
   CO_TRY_STATUS(co_await owner.claim());
-  CO_TRY_STATUS(co_await owner.put_flipped_bit_right(format::superblock_id));
+  CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, account, owner));
   if (observer != nullptr) observer->progress("logs", 0);
   CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
   StoreReader reader(world, disk, superblock.geometry, {});
@@ -280,7 +285,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
 }  // namespace
 
 Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOptions options) {
-  CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
+  CO_TRY(const format::Superblock superblock, co_await salvage_superblock(disk));
   Account account(std::move(options.tell));
   SoleOwner owner(world, disk, superblock.geometry, account);
   RepairReport report;

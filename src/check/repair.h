@@ -17,9 +17,8 @@
 // and relies on nothing but the disk. A block that was whole is never lost by a write that a power
 // cut tears (block_writer.h).
 //
-// Cannot repair  The superblock (but for a single bit), the registers, and data of files: these
-// have
-//                no checksums.
+// Cannot repair  A superblock whose spare is damaged too, or that has none (but for a single bit);
+//                the registers; and data of files, which have no checksums.
 // Requires       Nobody else has the disk.
 // Memory         See inventory.h, and the entries of the largest directory twice.
 // Errors         Errc::interrupted when the observer wants the end; Errc::corrupt, not_a_store and

@@ -146,7 +146,7 @@ TEST_F(RepairTest, WhatIsNoStoreIsLeftAlone) {
   EXPECT_EQ(disk.writes, 0u);
 }
 
-TEST_F(RepairTest, ADamagedSuperblockCannotBeRepaired) {
+TEST_F(RepairTest, ADamagedSuperblockWithoutASpareCannotBeRepaired) {
   fill_with_noise(format::superblock_id);
   const auto report = try_repair();
   ASSERT_FALSE(report);

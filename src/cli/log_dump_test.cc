@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "check/superblocks.h"
 #include "cli/runtime.h"
 #include "cli/store.h"
 #include "format/log_record.h"
@@ -36,7 +37,7 @@ class LogDumpTest : public testing::Test {
     options.lease = lease;
     EXPECT_TRUE(run(store->admit(lease)));
     EXPECT_TRUE(run(mount::format_store(*store, options)));
-    superblock = *run(read_superblock(*store));
+    superblock = *run(check::read_superblock(*store));
   }
   ~LogDumpTest() override {
     store.reset();

@@ -3,19 +3,13 @@
 #include <utility>
 
 #include "base/async.h"
+#include "check/superblocks.h"
 #include "format/layout.h"
 #include "lock/server_end.h"
 #include "lock/view.h"
 #include "os/store_directory.h"
 
 namespace plumeria::cli {
-
-Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk) {
-  const disk::Address place{disk::Segment{format::superblock_id.segment},
-                            format::superblock_id.offset()};
-  CO_TRY(const Bytes block, co_await disk.read(place, format::block_size));
-  co_return format::decode_superblock(block);
-}
 
 // The first lease is in the view before it writes anything else, and before it is fenced.
 Task<Status> check_view(os::HostStore& disk) {
@@ -55,7 +49,7 @@ Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool rea
   TRY(store.disk,
       open_when_free(runtime, path, {.read_only = read_only, .had_broken = had_broken}));
   TRY_STATUS(runtime.executor.run_until_done(check_view(*store.disk)));
-  auto superblock = runtime.executor.run_until_done(read_superblock(*store.disk));
+  auto superblock = runtime.executor.run_until_done(check::read_superblock(*store.disk));
   if (!superblock) {
     Error error = superblock.error();
     error.what = path + (error.what.empty() ? "" : ": " + error.what);

@@ -22,7 +22,4 @@ Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool rea
 // Errc::corrupt if the store has had leases, and its view is missing; then it is of no more use.
 Task<Status> check_view(os::HostStore& disk);
 
-// The superblock of any disk.
-Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk);
-
 }  // namespace plumeria::cli

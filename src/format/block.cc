@@ -48,6 +48,8 @@ std::string to_string(BlockId id) {
   switch (id.segment) {
     case superblock_segment:
       return "superblock";
+    case spare_superblock_segment:
+      return "spare superblock";
     case piece_segment:
       return absl::StrCat("piece ", id.number);
     case inode_segment:

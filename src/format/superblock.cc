@@ -21,6 +21,7 @@ Bytes encode_superblock(const Superblock& superblock) {
   store(block.data() + 80, superblock.uuid);
   store(block.data() + 96, static_cast<std::uint8_t>(superblock.label.size()));
   std::memcpy(block.data() + 97, superblock.label.data(), superblock.label.size());
+  store(block.data() + 160, std::uint8_t{superblock.has_spare});
   seal(block, superblock_id);
   return block;
 }
@@ -60,6 +61,7 @@ Result<Superblock> decode_superblock(ByteView block) {
     return fail(Errc::corrupt, "superblock (impossible parameters)");
   }
   superblock.label = std::string(as_text(block.subspan(97, label_size)));
+  superblock.has_spare = load<std::uint8_t>(block.data() + 160) != 0;
   return superblock;
 }
 

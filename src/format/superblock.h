@@ -9,6 +9,7 @@
 //  72  i64 created               ns since 1970-01-01 UTC
 //  80  u8[16] uuid
 //  96  u8 label length, then up to 63 bytes of label
+// 160  u8 has_spare              1: these very bytes are also at spare_superblock_id
 #pragma once
 
 #include <array>
@@ -44,9 +45,11 @@ struct Superblock {
   std::array<std::uint64_t, 2> uuid{};
   std::string label;
   Geometry geometry;
+  bool has_spare = false;
 };
 
 constexpr BlockId superblock_id{superblock_segment, 0};
+constexpr BlockId spare_superblock_id{spare_superblock_segment, 0};
 
 Bytes encode_superblock(const Superblock& superblock);  // sealed
 // Errc::not_a_store for zeros, Errc::corrupt, Errc::version.

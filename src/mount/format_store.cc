@@ -70,10 +70,13 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
   superblock.created = raw(options.now);
   superblock.uuid = {options.hash_seed * 0x9e3779b97f4a7c15u, options.hash_seed};
   superblock.label = options.label;
+  superblock.has_spare = true;
   // Last, so that what is interrupted is no store.
-  CO_TRY_STATUS(co_await disk.write({disk::Segment{format::superblock_segment}, 0},
-                                    SharedBytes(format::encode_superblock(superblock)),
-                                    options.lease, disk::Durability::retain));
+  const SharedBytes block(format::encode_superblock(superblock));
+  for (const format::BlockId id : {format::superblock_id, format::spare_superblock_id}) {
+    const disk::Address to{disk::Segment{id.segment}, id.offset()};
+    CO_TRY_STATUS(co_await disk.write(to, block, options.lease, disk::Durability::retain));
+  }
   co_return co_await disk.flush();
 }
 

@@ -121,11 +121,11 @@ class Damage(harness.Case):
         for name, store in self.stores():
             for kind, blocks in sorted(blocks_by_kind(store).items()):
                 seen.add(kind)
-                for _ in range(ROUNDS):
-                    self.damage_once(name, store, kind, blocks, chance)
+                for i in range(ROUNDS):
+                    self.damage_once(name, store, kind, blocks, chance, is_served=i % 2 == 1)
         self.assertEqual(seen, {*KINDS.values(), "log chunk"})
 
-    def damage_once(self, name, store, kind, blocks, chance):
+    def damage_once(self, name, store, kind, blocks, chance, is_served):
         copy = self.world.folder / "copy"
         run("cp", "-a", "--sparse=always", store, copy)
         path, offset = chance.choice(blocks)
@@ -141,18 +141,20 @@ class Damage(harness.Case):
                 block[:] = bytes(BLOCK) if way == "zeros" else chance.randbytes(BLOCK)
             file.seek(offset)
             file.write(block)
-        with self.subTest(store=name, kind=kind, file=str(damaged), offset=offset, way=way):
-            self.check_damaged(copy, kind, name == "killed")
+        with self.subTest(store=name, kind=kind, file=str(damaged), offset=offset, way=way,
+                          is_served=is_served):
+            self.check_damaged(copy, kind, name == "killed", is_served)
+        self.world.end_processes()
         shutil.rmtree(copy)
 
-    def check_damaged(self, store, kind, has_log):
+    def check_damaged(self, store, kind, has_log, is_served):
         checked = run(PLUMERIA, "fsck", store, check=False)
         self.assertIn(checked.returncode, (0, 4), checked.stderr)
         is_found = checked.returncode == 4
         if is_found:
             self.assertRegex(checked.stdout + checked.stderr, "damaged|not a Plumeria store")
         try:
-            mount = self.world.mount(store, "m")
+            mount = self.world.mount(self.world.serve(store) if is_served else store, "m")
         except AssertionError as refused:
             self.assertTrue(is_found)
             self.assertRegex(str(refused), "damaged|not a Plumeria store")
@@ -179,6 +181,22 @@ class Damage(harness.Case):
         with self.assertRaisesRegex(AssertionError, "(?s)ended with 4\n.*inode 1.*damaged"):
             self.world.mount(store, "m")
 
+    def test_the_file_of_a_superblock_is_gone(self):
+        store = self.world.mkfs("store", "--label", "kept")
+        mount = self.world.mount(store, "m")
+        (mount / "file").write_text("content")
+        mount.umount()
+        (used, _), (spare, _) = blocks_by_kind(store)["superblock"]
+        for path in (used, spare, used):
+            os.unlink(path)
+            checked = run(PLUMERIA, "fsck", store, check=False)
+            self.assertEqual(checked.returncode, 4)
+            self.assertIn("spare", checked.stdout + checked.stderr)
+            self.assertEqual(run(PLUMERIA, "fsck", "--repair", store, check=False).returncode, 6)
+        mount = self.world.mount(store, "m")
+        self.assertEqual((mount / "file").read_text(), "content")
+        self.assertEqual(mount.status()["store"]["label"], "kept")
+
     def test_repair(self):
         chance = harness.seeded()
         for name, store in self.stores():
@@ -195,10 +213,6 @@ class Damage(harness.Case):
             file.seek(offset)
             file.write(chance.choice((bytes(BLOCK), chance.randbytes(BLOCK))))
         repair = [PLUMERIA, "fsck", "--repair", copy]
-        if kind == "superblock":
-            self.assertEqual(run(*repair, check=False).returncode, 4)
-            shutil.rmtree(copy)
-            return
         # Killed or stopped somewhere, it is begun again.
         for end in (signal.SIGINT, signal.SIGKILL):
             stopped = subprocess.Popen(repair, stdout=subprocess.DEVNULL,
