@@ -18,6 +18,7 @@ inline void make_older(Cluster& cluster, std::uint64_t features) {
   auto superblock = format::decode_superblock(cluster.disk().peek(place, format::block_size));
   CHECK(superblock.has_value());
   superblock->features &= ~features;
+  superblock->has_spare = false;
   cluster.disk().poke(place, format::encode_superblock(*superblock));
   cluster.start();
 }

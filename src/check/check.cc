@@ -52,10 +52,10 @@ class Checker {
 
   Task<Status> read_superblocks() {
     CO_TRY(superblock_, co_await read_superblock(disk_));
-    if (!superblock_.has_spare) co_return Status{};
-    const auto spare = co_await read_superblock_at(disk_, format::spare_superblock_id);
-    if (!spare && !is_damage(spare.error())) co_return fail(spare.error());
-    if (!spare) findings_.problem("spare superblock: damaged");
+    CO_TRY(const auto damaged, co_await damaged_superblocks(disk_, superblock_));
+    for (const format::BlockId id : damaged) {
+      findings_.problem(absl::StrCat(to_string(id), ": damaged"));
+    }
     co_return Status{};
   }
 

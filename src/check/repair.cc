@@ -249,14 +249,12 @@ Task<Status> TreeRepair::free_inodes() {
 // One after the other, and only what is damaged: so there is a whole one at any moment.
 Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblock& superblock,
                                  Account& account, SoleOwner& owner) {
-  CO_TRY_STATUS(co_await owner.put_flipped_bit_right(format::superblock_id));
-  if (!superblock.has_spare) co_return Status{};
+  CO_TRY(const auto damaged, co_await damaged_superblocks(disk, superblock));
   const SharedBytes block(format::encode_superblock(superblock));
-  for (const BlockId id : {format::superblock_id, format::spare_superblock_id}) {
-    const auto found = co_await read_superblock_at(disk, id);
-    if (found) continue;
-    if (!is_damage(found.error())) co_return fail(found.error());
-    account.repaired(absl::StrCat(to_string(id), ": written again from the other copy"));
+  for (const BlockId id : damaged) {
+    const Result<bool> was_one_bit = co_await owner.put_flipped_bit_right(id);
+    if (was_one_bit.value_or(false)) continue;
+    account.repaired(absl::StrCat(to_string(id), ": written again"));
     const disk::Address to{disk::Segment{id.segment}, id.offset()};
     CO_TRY_STATUS(co_await disk.write(to, block, owner.lease(), disk::Durability::retain));
     CO_TRY_STATUS(co_await disk.flush());
@@ -285,7 +283,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
 }  // namespace
 
 Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOptions options) {
-  CO_TRY(const format::Superblock superblock, co_await salvage_superblock(disk));
+  CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
   Account account(std::move(options.tell));
   SoleOwner owner(world, disk, superblock.geometry, account);
   RepairReport report;

@@ -1,7 +1,10 @@
-// The superblock of a disk, and its spare (docs/format.md, "Superblock").
+// The superblock of a disk, and its spare (docs/format.md, "Superblock"). A copy that cannot be
+// read (Errc::io) counts as damaged.
 //
 // Errors: the disk's, and those of format::decode_superblock(). Threads: the executor's.
 #pragma once
+
+#include <vector>
 
 #include "base/task.h"
 #include "disk/disk.h"
@@ -9,16 +12,11 @@
 
 namespace plumeria::check {
 
-// What is at format::superblock_id or spare_superblock_id.
-Task<Result<format::Superblock>> read_superblock_at(disk::VirtualDisk& disk, format::BlockId id);
-// The one that is in use. If it is damaged or gone, and the spare is whole, Errc::corrupt says so.
+// If it is damaged: what it was before one bit went wrong, or else the spare; with a warning.
 Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk);
-// Else the spare, or what the one in use was before one bit went wrong.
-Task<Result<format::Superblock>> salvage_superblock(disk::VirtualDisk& disk);
 
-// Whether an error of these says that the block is not what was written.
-inline bool is_damage(const Error& error) {
-  return error.code == Errc::corrupt || error.code == Errc::not_a_store;
-}
+// The copies that do not say what read_superblock() has returned.
+Task<Result<std::vector<format::BlockId>>> damaged_superblocks(disk::VirtualDisk& disk,
+                                                               format::Superblock superblock);
 
 }  // namespace plumeria::check

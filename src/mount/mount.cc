@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "cache/block_cache.h"
-#include "format/superblock.h"
+#include "check/superblocks.h"
 #include "fs/file_system.h"
 #include "lock/messages.h"
 #include "mount/counting_disk.h"
@@ -79,7 +79,6 @@ struct Mount::State : clerk::RevokeHandler {
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
   TaskScope tasks;
 
-  Task<Status> read_superblock();
   Task<Result<std::unique_ptr<Session>>> new_session(Duration give_up_after);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
@@ -101,16 +100,6 @@ struct Mount::State : clerk::RevokeHandler {
   void resumed() override;
   void lost(std::string_view reason) override;
 };
-
-Task<Status> Mount::State::read_superblock() {
-  const disk::Address at{disk::Segment{format::superblock_segment}, 0};
-  auto block = co_await disk.read(at, format::block_size);
-  if (!block) co_return fail(std::move(block).error());
-  auto decoded = format::decode_superblock(*block);
-  if (!decoded) co_return fail(std::move(decoded).error());
-  superblock = std::move(*decoded);
-  co_return Status();
-}
 
 Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_up_after) {
   auto fresh = std::make_unique<Session>();
@@ -366,7 +355,7 @@ Mount::Mount(World world, disk::VirtualDisk& disk, net::Transport& transport,
 Mount::~Mount() = default;
 
 Task<Status> Mount::start() {
-  CO_TRY_STATUS(co_await state_->read_superblock());
+  CO_TRY(state_->superblock, co_await check::read_superblock(state_->disk));
   auto session = co_await state_->new_session(state_->options.join_timeout);
   if (!session) co_return fail(std::move(session).error());
   state_->session = std::move(*session);

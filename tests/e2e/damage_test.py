@@ -185,17 +185,23 @@ class Damage(harness.Case):
         store = self.world.mkfs("store", "--label", "kept")
         mount = self.world.mount(store, "m")
         (mount / "file").write_text("content")
+        run(PLUMERIA, "snapshot", "create", mount.path, "before")
         mount.umount()
         (used, _), (spare, _) = blocks_by_kind(store)["superblock"]
-        for path in (used, spare, used):
+        for path in (used, spare):
             os.unlink(path)
             checked = run(PLUMERIA, "fsck", store, check=False)
             self.assertEqual(checked.returncode, 4)
-            self.assertIn("spare", checked.stdout + checked.stderr)
+            self.assertIn("superblock: damaged", checked.stdout)
             self.assertEqual(run(PLUMERIA, "fsck", "--repair", store, check=False).returncode, 6)
-        mount = self.world.mount(store, "m")
-        self.assertEqual((mount / "file").read_text(), "content")
-        self.assertEqual(mount.status()["store"]["label"], "kept")
+            self.world.fsck(store)
+            if path == used:
+                past = self.world.mount(store, "past", "-o", "snapshot=before")
+                self.assertEqual((past / "file").read_text(), "content")
+                past.umount()
+        shutil.copy(self.world.mkfs("other") / os.path.relpath(spare, store), spare)
+        self.assertIn("spare superblock", run(PLUMERIA, "fsck", store, check=False).stdout)
+        self.assertEqual(self.world.mount(store, "m").status()["store"]["label"], "kept")
 
     def test_repair(self):
         chance = harness.seeded()

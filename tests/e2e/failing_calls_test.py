@@ -116,6 +116,14 @@ class FailingCalls(harness.Case):
             with self.subTest(folder):
                 self.command("getdents64", store / folder, "fsck", store)
 
+    def test_a_superblock_that_cannot_be_read_is_replaced(self):
+        store = self.world.mkfs()
+        options = failing("preadv2,pread64", store / "segments/regions/0000000000000000")
+        done = run("strace", *options, PLUMERIA, "fsck", "--repair", store, check=False)
+        self.assertIn("INJECTED", done.stderr)
+        self.assertIn("repaired: superblock: written again", done.stdout)
+        self.world.fsck(store)
+
     def test_mkfs_leaves_nothing(self):
         store = self.world.folder / "store"
         self.command("pread64", store / "leases", "mkfs", store)
