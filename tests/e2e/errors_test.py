@@ -190,6 +190,8 @@ class Errors(harness.Case):
         identity = (store / "store").read_bytes()
         # Each file of the store itself, damaged in several ways.
         regions = "segments/regions/"
+        spare = store / regions / f"{5:016x}"  # It would stand in for the superblock.
+        os.rename(spare, self.world.folder / "spare")
         for name, damages in {
                 "store": (b"", b"a shop\n", identity[:-3], identity.replace(b"e", b"f")),
                 "state": (b"", b"\0" * 32768, b"\xff" * 32768),
@@ -207,6 +209,7 @@ class Errors(harness.Case):
                     self.fails(4, str(store), *command)
                 self.assertEqual((store / name).read_bytes(), damage)  # Nothing was overwritten.
                 (store / name).write_bytes(whole)
+        os.rename(self.world.folder / "spare", spare)
         (store / "store").write_bytes(identity.replace(b"format 1", b"format 7"))
         for command in commands:
             self.fails(4, f"{store}|format 7|up to 3", *command)
