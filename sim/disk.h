@@ -89,8 +89,8 @@ class SimDisk {
 
   // The next `times` operations of this kind fail with `code` and have happened in part at most.
   void fail_next(DiskOperation kind, Errc code, std::uint32_t times = 1);
-  // After `operations` more, of whatever kind, one fails with Errc::io. `done`: a change has been
-  // made all the same.
+  // After `operations` more, of whatever kind, one fails with Errc::io. `done`: it has been made
+  // all the same, unless it is a flush or a preallocation.
   void fail_after(std::uint64_t operations, bool done) { planned_failure_ = {operations, done}; }
   // That has not happened yet, and will not any more.
   bool call_failure_off() { return std::exchange(planned_failure_, {}).has_value(); }

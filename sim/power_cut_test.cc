@@ -7,7 +7,6 @@
 #include <linux/falloc.h>
 #include <linux/fs.h>
 
-#include "base/log.h"
 #include "base/number.h"
 #include "format/directory.h"
 #include "format/piece.h"
@@ -307,7 +306,6 @@ TEST_P(PowerCutTest, LeavesOneOfTheTwoTreesWhenServerAndMountDieTogether) {
 
 TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
   find_before_and_after();
-  const LogSink sink = set_log_sink([](Severity, std::string_view) {});
   for (const bool embedded : {true, false}) {
     std::uint64_t failures = 0;
     bool struck = true;
@@ -330,7 +328,6 @@ TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
     }
     EXPECT_GE(failures, 4u);
   }
-  set_log_sink(sink);
 }
 
 // The first piece is with mount 1, so the first file of mount 0 takes another one into use.

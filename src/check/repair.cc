@@ -17,6 +17,7 @@
 #include "check/space_repair.h"
 #include "check/store_reader.h"
 #include "check/superblocks.h"
+#include "disk/write_and_flush.h"
 #include "format/inode.h"
 
 namespace plumeria::check {
@@ -256,8 +257,7 @@ Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblo
     if (was_one_bit.value_or(false)) continue;
     account.repaired(absl::StrCat(to_string(id), ": written again"));
     const disk::Address to{disk::Segment{id.segment}, id.offset()};
-    CO_TRY_STATUS(co_await disk.write(to, block, owner.lease(), disk::Durability::retain));
-    CO_TRY_STATUS(co_await disk.flush());
+    CO_TRY_STATUS(co_await disk::write_and_flush(disk, to, block, owner.lease()));
   }
   co_return Status{};
 }

@@ -141,8 +141,8 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
     co_await cache_.wait_until_pages_are_forgotten(request.inode);
   }
   cache_.closed(request.inode, in.flags);
-  co_await locks_.released(request.inode,
-                           in.fh);  // First: a new handle may get its owner's number.
+  // Before the wait for a flock: a new handle may get the number of these locks' owner.
+  co_await locks_.released(request.inode, in.fh);
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {
     (void)co_await operations_.drop_file_locks(request.inode, true, in.fh);
   }

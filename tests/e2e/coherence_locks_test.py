@@ -224,6 +224,14 @@ class Locks(harness.SharedCase):
         one.kill()
         mount.umount()
 
+    def test_a_flock_on_a_directory_holds_within_its_mount(self):
+        """The kernel keeps it: docs/kernel.md, "What FUSE does not allow"."""
+        held, beside, elsewhere = (self.open(side, os.O_RDONLY)
+                                   for side in (self.a, self.a, self.b))
+        fcntl.flock(held, EXCLUSIVE)
+        self.assertTrue(self.refused(fcntl.flock, beside, EXCLUSIVE | NOW))
+        self.assertFalse(self.refused(fcntl.flock, elsewhere, EXCLUSIVE | NOW))
+
     def test_a_flock_is_that_of_the_open_file(self):
         """It is kept by a second descriptor of the same open."""
         (one, mine), (other, theirs) = self.worker(self.a), self.worker(self.b)

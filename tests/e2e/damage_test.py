@@ -190,6 +190,11 @@ class Damage(harness.Case):
         (used, _), (spare, _) = blocks_by_kind(store)["superblock"]
         for path in (used, spare):
             os.unlink(path)
+            mount = self.world.mount(store, "m")
+            self.assertEqual((mount / "file").read_text(), "content")
+            mount.umount()
+            if path == used:
+                self.assertIn("the superblock is damaged", mount.messages())
             checked = run(PLUMERIA, "fsck", store, check=False)
             self.assertEqual(checked.returncode, 4)
             self.assertIn("superblock: damaged", checked.stdout)

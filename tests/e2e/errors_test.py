@@ -190,26 +190,27 @@ class Errors(harness.Case):
         identity = (store / "store").read_bytes()
         # Each file of the store itself, damaged in several ways.
         regions = "segments/regions/"
-        spare = store / regions / f"{5:016x}"  # It would stand in for the superblock.
-        os.rename(spare, self.world.folder / "spare")
+        superblock, spare = (f"{regions}{segment:016x}" for segment in (0, 5))
         for name, damages in {
                 "store": (b"", b"a shop\n", identity[:-3], identity.replace(b"e", b"f")),
                 "state": (b"", b"\0" * 32768, b"\xff" * 32768),
                 "leases": (b"", b"\0" * 32768, b"\xff" * 32768, b"x"),
                 "registers/view": (b"", b"\xff" * 32768),
                 "registers/server": (b"\xff" * 32768,),
-                regions + "0" * 16: (b"", b"\xff" * 4096, b"PLMB" + bytes(4092)),
+                superblock: (b"", b"\xff" * 4096, b"PLMB" + bytes(4092)),
         }.items():
             whole = (store / name).read_bytes()
+            copies = [store / name, store / spare] if name == superblock else [store / name]
             for damage in damages:
-                (store / name).write_bytes(damage)
+                for copy in copies:
+                    copy.write_bytes(damage)
                 for command in commands:
                     if command[0] == "status" and name.startswith("registers/"):
                         continue  # It does not look at them.
                     self.fails(4, str(store), *command)
-                self.assertEqual((store / name).read_bytes(), damage)  # Nothing was overwritten.
-                (store / name).write_bytes(whole)
-        os.rename(self.world.folder / "spare", spare)
+                for copy in copies:
+                    self.assertEqual(copy.read_bytes(), damage)  # Nothing was overwritten.
+                    copy.write_bytes(whole)
         (store / "store").write_bytes(identity.replace(b"format 1", b"format 7"))
         for command in commands:
             self.fails(4, f"{store}|format 7|up to 3", *command)

@@ -9,6 +9,7 @@ import subprocess
 import harness
 from harness import PLUMERIA, run
 
+SUPERBLOCK = "segments/regions/0000000000000000"
 FIRST_LOG = "segments/regions/0000000100000000"
 
 
@@ -118,11 +119,20 @@ class FailingCalls(harness.Case):
 
     def test_a_superblock_that_cannot_be_read_is_replaced(self):
         store = self.world.mkfs()
-        options = failing("preadv2,pread64", store / "segments/regions/0000000000000000")
+        options = failing("preadv2,pread64", store / SUPERBLOCK)
         done = run("strace", *options, PLUMERIA, "fsck", "--repair", store, check=False)
         self.assertIn("INJECTED", done.stderr)
         self.assertIn("repaired: superblock: written again", done.stdout)
         self.world.fsck(store)
+
+    def test_a_superblock_that_cannot_be_written_again_is_left_for_the_next_repair(self):
+        store = self.world.mkfs()
+        superblock = store / SUPERBLOCK
+        for call in ("pwrite64", "fdatasync"):
+            superblock.write_bytes(b"\xff" * 4096)
+            self.command(call, superblock, "fsck", "--repair", store)
+            self.assertIn(run(PLUMERIA, "fsck", "--repair", store, check=False).returncode, (0, 6))
+            self.world.fsck(store)
 
     def test_mkfs_leaves_nothing(self):
         store = self.world.folder / "store"
