@@ -7,7 +7,7 @@
 
 namespace plumeria {
 
-[[noreturn]] void check_failed(const char* condition, const char* file, int line);
+[[noreturn, gnu::cold]] void check_failed(const char* condition, const char* file, int line);
 
 }  // namespace plumeria
 

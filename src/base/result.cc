@@ -84,6 +84,18 @@ std::string_view describe(Errc code) {
   return "unknown error";
 }
 
+Error::Error(Errc its_code, std::string its_what) : code(its_code), what(std::move(its_what)) {}
+Error::Error(const Error&) = default;
+Error::Error(Error&&) noexcept = default;
+Error& Error::operator=(const Error&) = default;
+Error& Error::operator=(Error&&) noexcept = default;
+Error::~Error() = default;
+
+tl::unexpected<Error> fail(Errc code, std::string what) {
+  return tl::unexpected<Error>(Error{code, std::move(what)});
+}
+tl::unexpected<Error> fail(const Error& error) { return tl::unexpected<Error>(error); }
+
 std::string Error::message() const {
   if (what.empty()) return std::string(describe(code));
   return what + ": " + std::string(describe(code));

@@ -58,7 +58,16 @@ enum class Errc {
 // "no such file or directory", "lease is over", …: for messages to people.
 std::string_view describe(Errc code);
 
+// Nearly every call hands one up if it gets one. So nothing that is done with it is inline, and all
+// is `cold`: the compiler then moves these paths out of the way of those that succeed.
 struct Error {
+  [[gnu::cold]] Error(Errc its_code, std::string its_what);
+  [[gnu::cold]] Error(const Error&);
+  [[gnu::cold]] Error(Error&&) noexcept;
+  [[gnu::cold]] Error& operator=(const Error&);
+  [[gnu::cold]] Error& operator=(Error&&) noexcept;
+  [[gnu::cold]] ~Error();
+
   Errc code;
   std::string what;  // Names the place or the thing; may be empty where the code says it all.
 
@@ -69,10 +78,8 @@ template <class T>
 using Result = tl::expected<T, Error>;
 using Status = Result<void>;
 
-inline tl::unexpected<Error> fail(Errc code, std::string what = {}) {
-  return tl::unexpected<Error>(Error{code, std::move(what)});
-}
-inline tl::unexpected<Error> fail(Error error) { return tl::unexpected<Error>(std::move(error)); }
+[[gnu::cold]] tl::unexpected<Error> fail(Errc code, std::string what = {});
+[[gnu::cold]] tl::unexpected<Error> fail(const Error& error);
 
 }  // namespace plumeria
 

@@ -1,8 +1,13 @@
 // Task<T>: a lazy coroutine with one awaiter. TaskScope: owner of coroutines that nobody awaits.
 //
-// A Task starts when it is awaited and is destroyed with the Task object. It never uses symmetric
-// transfer: a child that finishes at once returns to its parent like a function call, so that loops
-// of thousands of such awaits need no tail calls (GCC gives none in sanitizer builds).
+// A Task starts when it is awaited. Its frame, with the parameters, goes with the Task object, or
+// as soon as it ends if it has not waited. It never uses symmetric transfer: a child that finishes
+// at once returns to its parent like a function call, so that loops of thousands of such awaits
+// need no tail calls (GCC gives none in sanitizer builds).
+//
+// A function on the path of every request, which seldom has to wait, may be no coroutine and return
+// `Task<T>::ready(value)` when it need not. It has then done its work at the call, so its callers
+// await it before they do anything else.
 //
 // Threads: all of one executor. Errors: exceptions must not leave a coroutine (std::terminate).
 //
@@ -13,7 +18,9 @@
 
 #include <coroutine>
 #include <exception>
+#include <memory>
 #include <optional>
+#include <type_traits>
 #include <utility>
 
 #include "base/check.h"
@@ -28,40 +35,41 @@ class Task;
 namespace task_detail {
 
 struct PromiseBase {
-  std::coroutine_handle<> continuation;
+  std::coroutine_handle<> continuation;      // its awaiter, once that has had to wait for it
+  std::coroutine_handle<>* owner = nullptr;  // in the Task, from its start on
 
   static void* operator new(std::size_t size) { return allocate_frame(size); }
   static void operator delete(void* frame, std::size_t size) { free_frame(frame, size); }
 
   struct FinalAwaiter {
-    bool await_ready() noexcept { return false; }
-    template <class Promise>
-    void await_suspend(std::coroutine_handle<Promise> finished) noexcept {
-      if (auto next = std::exchange(finished.promise().continuation, nullptr)) next.resume();
+    PromiseBase& promise;
+    bool await_ready() noexcept { return !promise.continuation; }
+    void await_suspend(std::coroutine_handle<>) noexcept {
+      std::exchange(promise.continuation, nullptr).resume();
     }
-    void await_resume() noexcept {}
+    void await_resume() noexcept { *promise.owner = nullptr; }
   };
   std::suspend_always initial_suspend() noexcept { return {}; }
-  FinalAwaiter final_suspend() noexcept { return {}; }
+  FinalAwaiter final_suspend() noexcept { return {*this}; }
   void unhandled_exception() noexcept { std::terminate(); }
 };
 
 template <class T>
 struct Promise : PromiseBase {
-  std::optional<T> value;
+  using Value = std::optional<T>;
+  Value* value = nullptr;  // in the Task, from its start on
   Task<T> get_return_object();
   template <class U>
   void return_value(U&& result) {
-    value.emplace(std::forward<U>(result));
+    std::construct_at(value, std::in_place, std::forward<U>(result));  // It is empty.
   }
-  T take() { return std::move(*value); }
 };
 
 template <>
 struct Promise<void> : PromiseBase {
+  struct Value {};
   Task<void> get_return_object();
   void return_void() {}
-  void take() {}
 };
 
 }  // namespace task_detail
@@ -72,28 +80,46 @@ class [[nodiscard]] Task {
   using promise_type = task_detail::Promise<T>;
   using Handle = std::coroutine_handle<promise_type>;
 
-  Task() = default;
+  Task() = default;  // to be assigned to
   explicit Task(Handle handle) : handle_(handle) {}
-  Task(Task&& other) noexcept : handle_(std::exchange(other.handle_, nullptr)) {}
+  // One that has ended, with the result that T's constructor makes of these.
+  template <class... Parts>
+  static Task ready(Parts&&... parts) {
+    return Task(std::in_place, std::forward<Parts>(parts)...);
+  }
+  // Requires: it is not being awaited.
+  Task(Task&& other) noexcept
+      : handle_(std::exchange(other.handle_, nullptr)), value_(std::move(other.value_)) {}
   Task& operator=(Task&& other) noexcept {
     std::swap(handle_, other.handle_);
+    std::swap(value_, other.value_);
     return *this;
   }
   ~Task() {
-    if (handle_) handle_.destroy();
+    if (handle_) [[unlikely]]
+      handle_.destroy();
   }
 
-  bool await_ready() const noexcept { return false; }
-  bool await_suspend(std::coroutine_handle<> parent) {
+  bool await_ready() {
+    if (!handle_) return true;
+    promise().owner = &handle_;
+    if constexpr (!std::is_void_v<T>) promise().value = &value_;
     handle_.resume();
-    if (handle_.done()) return false;  // It never waited: go on without suspending.
-    handle_.promise().continuation = parent;
-    return true;
+    return !handle_;
   }
-  T await_resume() { return handle_.promise().take(); }
+  void await_suspend(std::coroutine_handle<> parent) { promise().continuation = parent; }
+  T await_resume() {
+    if constexpr (!std::is_void_v<T>) return *std::move(value_);
+  }
 
  private:
-  Handle handle_;
+  template <class... Parts>
+  explicit Task(std::in_place_t, Parts&&... parts)
+      : value_(std::in_place, std::forward<Parts>(parts)...) {}
+  promise_type& promise() { return Handle::from_address(handle_.address()).promise(); }
+
+  std::coroutine_handle<> handle_;  // null: it has ended
+  [[no_unique_address]] typename promise_type::Value value_;
 };
 
 template <class T>

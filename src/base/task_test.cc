@@ -45,6 +45,22 @@ TEST(TaskTest, ManyAwaitsOfReadyTasksNeedNoStack) {
   EXPECT_EQ(scope.running(), 0u);
 }
 
+Task<void> store_result(Task<std::shared_ptr<int>> task, std::shared_ptr<int>& to) {
+  to = co_await task;
+}
+
+TEST(TaskTest, OneThatIsReadyOwnsItsResultUntilItIsAwaited) {
+  const auto value = std::make_shared<int>(1);
+  { auto never = Task<std::shared_ptr<int>>::ready(value); }
+  EXPECT_EQ(value.use_count(), 1);
+  Task<std::shared_ptr<int>> task;
+  task = Task<std::shared_ptr<int>>::ready(value);
+  std::shared_ptr<int> got;
+  TaskScope().spawn(store_result(std::move(task), got));
+  EXPECT_EQ(got, value);
+  EXPECT_EQ(value.use_count(), 2);
+}
+
 TEST(TaskTest, AParentGoesOnWhenItsChildDoes) {
   ManualExecutor executor;
   std::vector<std::string> seen;

@@ -28,6 +28,8 @@ WORLDLY = re.compile(
 # What programs may use besides, by the beginning of FOLDER/FILE.
 ALLOWED = [
     ("library/", r"getenv|__errno_location"),
+    # How a shared object finds its thread's frames (base/frame_pool.h).
+    ("library/", r"__tls_get_addr"),
     # It reads its arguments and environment, prints, and exits.
     ("cli/", r"getenv|__errno_location|strerror|isspace|localeconv|strtold|v?snprintf|"
              r"stdin|stdout|printf|f?puts|fputc|putchar|fwrite|ferror|setvbuf|_Exit|"
