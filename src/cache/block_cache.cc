@@ -155,6 +155,13 @@ Task<Status> BlockCache::confirm_lease() {
 }
 
 Task<Result<BlockRef>> BlockCache::get(BlockId id, LockName lock) {
+  BlockRef here = find(id);
+  if (!here) return fetch(id, lock);
+  CHECK(here->lock() == lock);
+  return Task<Result<BlockRef>>::ready(std::move(here));
+}
+
+Task<Result<BlockRef>> BlockCache::fetch(BlockId id, LockName lock) {
   for (;;) {
     const auto entry = blocks_.find(id);
     if (entry == blocks_.end()) break;

@@ -204,6 +204,7 @@ class BlockCache {
   friend class Transaction;
 
   Block* enter(BlockId id, LockName lock);
+  Task<Result<BlockRef>> fetch(BlockId id, LockName lock);
   Task<Status> read_run(std::vector<BlockRef> run);
   void leave(Block* block);
   void join_lock(Block* block, LockName lock);

@@ -85,6 +85,16 @@ void DirtyData::overlay(std::uint64_t offset, MutableByteView to) const {
   }
 }
 
+SharedBytes DirtyData::over_zeros(std::uint64_t offset, std::size_t length) const {
+  if (const auto after = runs_.upper_bound(offset); after != runs_.begin()) {
+    const auto& [start, data] = *std::prev(after);
+    if (offset + length <= start + data.size()) return data.slice(offset - start, length);
+  }
+  Bytes bytes(length);
+  overlay(offset, bytes);
+  return SharedBytes(std::move(bytes));
+}
+
 DirtyData DirtyData::overlapping(std::uint64_t from, std::uint64_t to) const {
   DirtyData found;
   auto run = runs_.upper_bound(from);
@@ -109,9 +119,9 @@ std::vector<std::pair<std::uint64_t, SharedBytes>> DirtyData::joined(std::uint64
     if (std::next(run) == end) {
       all.emplace_back(start, run->second);
     } else {
-      Bytes bytes(size);
-      overlay(start, bytes);
-      all.emplace_back(start, SharedBytes(std::move(bytes)));
+      Writer bytes(size);
+      for (; run != end; ++run) bytes.put_raw(run->second.view());
+      all.emplace_back(start, SharedBytes(bytes.take()));
     }
     run = end;
   }

@@ -27,6 +27,8 @@ class DirtyData {
 
   // Copies what is here of [offset, offset + to.size()) over `to`.
   void overlay(std::uint64_t offset, MutableByteView to) const;
+  // The same over zeros; without a copy if one run has it all.
+  SharedBytes over_zeros(std::uint64_t offset, std::size_t length) const;
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
   // All runs by offset, adjacent ones joined up to `size_max` bytes, so that what came in little

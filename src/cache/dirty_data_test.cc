@@ -24,6 +24,15 @@ TEST(DirtyData, NewerBytesReplaceOlderOnes) {
   EXPECT_EQ(data.bytes(), 8u);
 }
 
+TEST(DirtyData, OverZerosSharesARunThatHasItAll) {
+  DirtyData data;
+  const SharedBytes run = text("abcd");
+  data.insert(2, run);
+  EXPECT_EQ(data.over_zeros(3, 3).view().data(), run.view().data() + 1);
+  EXPECT_EQ(as_text(data.over_zeros(1, 3).view()), std::string("\0ab", 3));
+  EXPECT_EQ(as_text(data.over_zeros(4, 3).view()), std::string("cd\0", 3));
+}
+
 TEST(DirtyData, InsertBelowFillsOnlyGaps) {
   DirtyData data;
   data.insert(2, text("bbb"));

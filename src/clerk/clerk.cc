@@ -37,6 +37,8 @@ struct Clerk::State {
   bool pin_now(LockName name, Mode mode);
   Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
                         std::source_location by, std::uint64_t request = 0);
+  Task<Result<Pin>> wait_for_pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
+                                 std::source_location by, std::uint64_t request);
 
   void receive(net::PeerId from, ByteView bytes);
   void receive_of_lease(std::size_t server, const lock::Header& header, const lock::Item& item);
@@ -164,13 +166,16 @@ bool Clerk::State::pin_now(LockName name, Mode mode) {
 Task<Result<Pin>> Clerk::State::pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
                                     std::source_location by, std::uint64_t request) {
   if (options.observer != nullptr && patience != Patience::none) options.observer->asked(name, by);
-  if (!pin_now(name, mode)) {
-    session.look_at_lease();
-    if (session.is_over()) co_return fail(session.why_over());
-    Task<Status> waiting = locks.wait_for_pin(name, mode, patience, request);
-    Status waited = co_await waiting;
-    if (!waited) co_return fail(std::move(waited).error());
-  }
+  if (pin_now(name, mode)) return Task<Result<Pin>>::ready(clerk.give(name, mode, by));
+  return wait_for_pin(clerk, name, mode, patience, by, request);
+}
+
+Task<Result<Pin>> Clerk::State::wait_for_pin(Clerk& clerk, LockName name, Mode mode,
+                                             Patience patience, std::source_location by,
+                                             std::uint64_t request) {
+  session.look_at_lease();
+  if (session.is_over()) co_return fail(session.why_over());
+  CO_TRY_STATUS(co_await locks.wait_for_pin(name, mode, patience, request));
   co_return clerk.give(name, mode, by);
 }
 

@@ -169,8 +169,8 @@ class Clerk final : public PinOwner {
   // when nothing can resume them any more (TaskScope in base/task.h): the end of a process.
   void abandon_calls();
 
-  // Waits for the lock as long as it takes. The fast path (already held, no conflict) does not
-  // suspend and sends nothing.
+  // Waits for the lock as long as it takes. The fast path (already held, no conflict) pins
+  // at the call (Task::ready) and sends nothing.
   Task<Result<Pin>> acquire(LockName name, Mode mode,
                             std::source_location by = std::source_location::current());
   // The same for a caller that giving the lock up may have to wait for (a request that holds pages

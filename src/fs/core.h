@@ -121,7 +121,7 @@ struct Core {
   LoggedData* logged_data = nullptr;
   NewBlocks* new_blocks = nullptr;
 
-  std::map<InodeNumber, std::unique_ptr<FileState>> files;
+  absl::flat_hash_map<InodeNumber, std::unique_ptr<FileState>> files;
   // Inodes made here whose lock was never given up since: nobody else can have them open.
   NumberSet<InodeNumber> sole;
   // Removed here and known to the kernel: in use, perhaps. Open pipes and devices are here, too.
@@ -169,6 +169,14 @@ struct Core {
     }
     return *state;
   }
+  std::vector<InodeNumber> dirty_files() const {  // in the order of their numbers
+    std::vector<InodeNumber> dirty;
+    for (const auto& [inode, state] : files) {
+      if (state->is_dirty()) dirty.push_back(inode);
+    }
+    std::ranges::sort(dirty);
+    return dirty;
+  }
   void forget_if_idle(InodeNumber inode) {
     const auto entry = files.find(inode);
     if (entry != files.end() && entry->second->is_idle()) files.erase(entry);
@@ -188,15 +196,29 @@ struct Core {
 
   // The inode's block; Errc::stale if it is free. Requires: its lock is held.
   Task<Result<BlockRef>> load_inode(InodeNumber inode) {
+    BlockRef here = find_inode(inode);
+    return here ? Task<Result<BlockRef>>::ready(std::move(here)) : fetch_inode(inode);
+  }
+  // Empty where that would wait or fail.
+  BlockRef find_inode(InodeNumber inode) {
+    BlockRef block = cache.find(format::inode_block(raw(inode)));
+    return block && !is_gone(inode, *block) ? std::move(block) : BlockRef();
+  }
+
+ private:
+  Task<Result<BlockRef>> fetch_inode(InodeNumber inode) {
     auto block = co_await cache.get(format::inode_block(raw(inode)), inode_lock(inode));
-    if (!block) co_return fail(std::move(block).error());
-    const FileState* file = find_file(inode);
-    const format::InodeView view(block->bytes());
-    if ((*block)->never_written() || view.is_free() ||
-        (file != nullptr && file->generation != 0 && file->generation != view.generation())) {
+    if (block && is_gone(inode, **block)) {
       co_return fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
     }
-    co_return std::move(*block);
+    co_return block;
+  }
+  bool is_gone(InodeNumber inode, const cache::Block& block) {
+    CHECK(block.lock() == inode_lock(inode));
+    const FileState* file = find_file(inode);
+    const format::InodeView view(block.bytes());
+    return block.never_written() || view.is_free() ||
+           (file != nullptr && file->generation != 0 && file->generation != view.generation());
   }
 };
 

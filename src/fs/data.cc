@@ -123,8 +123,7 @@ Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
     if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->settle());
   }
   for (const std::size_t page : plan.pages) {
-    Bytes bytes(block_size);
-    file.dirty.overlay(page * block_size, bytes);
+    SharedBytes bytes = file.dirty.over_zeros(page * block_size, block_size);
     const std::uint64_t place = plan.numbers[plan.bytes.size()] * block_size;
     plan.blocks.insert(place, plan.bytes.emplace_back(std::move(bytes)));
   }
@@ -419,11 +418,8 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
   co_return result;
 }
 
-Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, SharedBytes data) {
-  auto loaded = co_await core.load_inode(inode);
-  if (!loaded) co_return fail(std::move(loaded).error());
-  const BlockRef block = std::move(*loaded);
-  FileState& file = core.file(inode);
+Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, SharedBytes data) {
+  FileState& file = core.file(InodeNumber{InodeView(block.bytes()).number()});
   const std::uint64_t end = offset + data.size();
   if (end > size_of(block.bytes(), &file)) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));

@@ -19,7 +19,7 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
                               std::uint64_t length);
 
 // Takes the bytes into memory; the caller has made sure that they will find room.
-Task<Status> write_data(Core& core, InodeNumber inode, std::uint64_t offset, SharedBytes data);
+Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, SharedBytes data);
 
 // Dirty data of a large file go to the disk before their record, so that memory stays bounded. They
 // show only with the next commit; after an error they are still dirty. Requires: the file is dirty,

@@ -36,10 +36,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
             std::move(superblock),
             clerk.membership().lease,
             clerk.membership().slot},
-      allocator_(core_,
-                 [this](InodeNumber inode) {
-                   return options_.generation_told && options_.generation_told(inode) != 0;
-                 }),
+      allocator_(core_, [this](InodeNumber inode) { return generation_told(inode) != 0; }),
       orphans_(core_),
       logged_data_(core_),
       new_blocks_(core_),
@@ -148,8 +145,7 @@ Task<void> FileSystem::background() {
     const TimerId timer = core_.world.executor.at(next, [this] { wake_.notify_all(); });
     do {
       co_await wake_.next();
-    } while (!stopping_ && core_.world.clock.now() < next &&
-             core_.dirty_bytes <= dirty_data_max() / 2);
+    } while (!stopping_ && core_.world.clock.now() < next && !is_half_dirty());
     core_.world.executor.cancel(timer);
   }
 }
@@ -159,7 +155,7 @@ Task<void> FileSystem::background() {
 Task<bool> FileSystem::commit_oldest(TimePoint begun) {
   co_await wait_for_cache();
   const auto is_due = [&](const Core::DirtySince& entry) {
-    if (core_.dirty_bytes > dirty_data_max() / 2) return entry.since < begun;
+    if (is_half_dirty()) return entry.since < begun;
     return entry.since <= begun - options_.write_back_interval;
   };
   std::vector<Task<Status>> commits;
@@ -232,9 +228,12 @@ Task<Result<wal::Reservation>> FileSystem::wait_for_log_room() {
 // and in the log, and until no snapshot is being made. The last of these is the barrier, so that
 // nobody who has it waits for room.
 Task<Result<FileSystem::Change>> FileSystem::begin_change() {
-  co_await wait_for_cache();
-  CO_TRY(wal::Reservation room, co_await wait_for_log_room());
-  Change change{std::move(room), {}};
+  if (core_.cache.pressure() >= 1.0) co_await wait_for_cache();
+  std::optional<wal::Reservation> room = core_.log.try_reserve(operation_log_bytes);
+  if (!room) {
+    CO_TRY(room, co_await wait_for_log_room());
+  }
+  Change change{*std::move(room), {}};
   if (auto pin = core_.clerk.try_local(barrier_lock, Mode::shared)) {
     change.barrier = std::move(*pin);
     co_return change;
@@ -269,7 +268,9 @@ Task<void> FileSystem::fetch(LockName name) {
   if (pin) locks_changed();  // Else the lease is lost, which is told to all.
 }
 
-bool FileSystem::awaits_snapshot() const { return core_.world.clock.now() < careful_until_; }
+bool FileSystem::awaits_snapshot() const {
+  return careful_until_ != TimePoint{} && core_.world.clock.now() < careful_until_;
+}
 
 std::uint64_t FileSystem::dirty_data_max() const {
   if (!awaits_snapshot()) return options_.dirty_data_max;
@@ -279,10 +280,7 @@ std::uint64_t FileSystem::dirty_data_max() const {
 // All that is dirty now, and that `commit` gets at, is in the log or on the disk, and durable, when
 // this returns.
 Task<Status> FileSystem::commit_all_dirty(Commit commit) {
-  std::vector<InodeNumber> dirty;
-  for (const auto& [inode, file] : core_.files) {
-    if (file->is_dirty()) dirty.push_back(inode);
-  }
+  const std::vector<InodeNumber> dirty = core_.dirty_files();
   for (auto next = dirty.begin(); next != dirty.end();) {
     std::vector<Task<Status>> commits;
     for (; next != dirty.end() && commits.size() < commits_before_barrier; ++next) {

@@ -237,10 +237,12 @@ class FileSystem : public Operations {
   enum class Fit : std::uint8_t { surely, perhaps, not_at_all };
   enum class Reserve : std::uint8_t { kept, half_used };  // what is not for files
   Task<Result<Fit>> fit(std::uint64_t bytes, Reserve reserve);
+  bool fits_without_asking(std::uint64_t bytes);
   Task<Status> take_space(std::uint64_t bytes);  // for who cannot wait: perhaps will do
   // Both require: no lock is pinned.
   Task<Status> wait_for_space(std::uint64_t bytes, Reserve reserve = Reserve::kept);
   Task<Status> wait_for_space_in_reserve();  // for a block of a directory
+  Task<Status> ask_until_it_fits(std::uint64_t bytes, Reserve reserve);
   // Gives back what is free; to end doubts, first writes back all that is dirty. One at a time.
   Task<Status> find_space(bool ends_doubts);
   Task<Status> write_and_give_back(bool ends_doubts);
@@ -268,17 +270,25 @@ class FileSystem : public Operations {
   Task<Status> commit_dirty(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
   std::uint64_t dirty_data_max() const;
+  bool is_half_dirty() const { return core_.dirty_bytes > dirty_data_max() / 2; }
   bool awaits_snapshot() const;  // It has been prepared for, and not been made yet.
   Task<void> background();
   Task<bool> commit_oldest(TimePoint begun);
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
-  // The inode that a request names; Errc::stale if that is gone. Requires: its lock is held.
-  Task<Result<BlockRef>> load_named(InodeNumber inode);
+  // The inode that a request names; `if_gone` if that is gone. Requires: its lock is held.
+  Task<Result<BlockRef>> load_named(InodeNumber inode, Errc if_gone = Errc::stale);
+  Task<Result<BlockRef>> fetch_named(InodeNumber inode, Errc if_gone);
+  bool is_meant(InodeNumber inode, const BlockRef& block) const;
+  std::uint64_t generation_told(InodeNumber inode) const {  // 0: none
+    return options_.generation_told ? options_.generation_told(inode) : 0;
+  }
   // For the log: an inode that is open here is gone.
   Task<void> report_stale(InodeNumber inode, std::uint64_t meant);
   // As load_named(), for a directory in which something is looked for or made: Errc::no_entry.
-  Task<Result<BlockRef>> load_parent(InodeNumber inode);
+  Task<Result<BlockRef>> load_parent(InodeNumber inode) {
+    return load_named(inode, Errc::no_entry);
+  }
   Task<void> protect_handles(std::vector<Handle> handles);
   void note(const Loss& loss);
   std::uint64_t known_generation(InodeNumber inode) const;  // 0: none

@@ -192,7 +192,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const std::uint64_t promised = has_space ? pages : 0;
   space_under_way_ += promised;
   const absl::Cleanup ended = [this, promised] { space_under_way_ -= promised; };
-  CO_TRY_STATUS(co_await wait_while_too_dirty(inode, access));
+  if (is_half_dirty()) CO_TRY_STATUS(co_await wait_while_too_dirty(inode, access));
   CO_TRY(const Pin barrier, co_await hold_barrier(inode, access));
   auto hold = co_await hold_data(inode, Mode::exclusive, access);
   if (!hold) co_return fail(std::move(hold).error());
@@ -231,9 +231,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     CO_TRY_STATUS(co_await kill_privileges(inode, *block, by));
     reply.changed_mode = InodeView(block->bytes()).mode() != mode;
   }
-  const bool was_dirty = core_.find_file(inode) != nullptr && core_.find_file(inode)->is_dirty();
-  CO_TRY_STATUS(co_await write_data(core_, inode, reply.offset, std::move(data)));
-  if (!was_dirty) wake_.notify_all();
+  const bool was_dirty = core_.file(inode).is_dirty();
+  CO_TRY_STATUS(co_await write_data(core_, *block, reply.offset, std::move(data)));
+  if (!was_dirty && is_half_dirty()) wake_.notify_all();
   if (durable) {
     CO_TRY_STATUS(co_await commit_written(inode));
   } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
@@ -372,11 +372,7 @@ Task<Status> FileSystem::sync_everything() {
 }
 
 Task<Status> FileSystem::commit_everything() {
-  std::vector<InodeNumber> dirty;
-  for (const auto& [inode, file] : core_.files) {
-    if (file->is_dirty()) dirty.push_back(inode);
-  }
-  for (InodeNumber inode : dirty) {
+  for (const InodeNumber inode : core_.dirty_files()) {
     const FileState* file = core_.find_file(inode);
     if (file == nullptr || !file->is_dirty()) continue;
     auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);

@@ -21,14 +21,17 @@ std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std:
 
 }  // namespace
 
+bool FileSystem::fits_without_asking(std::uint64_t bytes) {
+  if (bytes > space_ || core_.world.clock.now() - space_asked_ > 1s) return false;
+  space_ -= bytes;
+  return true;
+}
+
 // Asks the disk for its free space once a second, and in between counts what is promised, so that a
 // write is refused before it is acknowledged rather than lost after.
 Task<Result<FileSystem::Fit>> FileSystem::fit(std::uint64_t bytes, Reserve reserve) {
+  if (fits_without_asking(bytes)) co_return Fit::surely;
   const TimePoint now = core_.world.clock.now();
-  if (bytes <= space_ && now - space_asked_ <= 1s) {
-    space_ -= bytes;
-    co_return Fit::surely;
-  }
   if (now - space_asked_ > 1s) space_ = 0;  // Also for those who come before the answer.
   space_asked_ = now;
   CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
@@ -49,9 +52,13 @@ Task<Status> FileSystem::take_space(std::uint64_t bytes) {
   co_return fits == Fit::not_at_all ? fail(Errc::no_space) : Status();
 }
 
+Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
+  return fits_without_asking(bytes) ? Task<Status>::ready() : ask_until_it_fits(bytes, reserve);
+}
+
 // The space of a file that was just removed is given back in the background, and doubts are ended
 // there: that is waited for.
-Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
+Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve) {
   std::optional<TimePoint> begun;  // to wait
   for (;;) {
     const bool was_freeing = orphans_.is_busy(reclaim_patience);

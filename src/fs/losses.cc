@@ -67,7 +67,7 @@ std::uint64_t FileSystem::known_generation(InodeNumber inode) const {
   if (const BlockRef block = core_.cache.find(format::inode_block(raw(inode)))) {
     return format::InodeView(block.bytes()).generation();
   }
-  return options_.generation_told ? options_.generation_told(inode) : 0;
+  return generation_told(inode);
 }
 
 bool FileSystem::has_lost_data(InodeNumber inode) const {

@@ -145,19 +145,29 @@ Task<Result<FileSystem::PinnedChild>> FileSystem::pin_child(InodeNumber parent,
   }
 }
 
-Task<Result<BlockRef>> FileSystem::load_named(InodeNumber inode) {
+bool FileSystem::is_meant(InodeNumber inode, const BlockRef& block) const {
+  const std::uint64_t meant = generation_told(inode);
+  return meant == 0 || meant == InodeView(block.bytes()).generation();
+}
+
+Task<Result<BlockRef>> FileSystem::load_named(InodeNumber inode, Errc if_gone) {
+  BlockRef here = core_.find_inode(inode);
+  if (here && is_meant(inode, here)) return Task<Result<BlockRef>>::ready(std::move(here));
+  return fetch_named(inode, if_gone);
+}
+
+Task<Result<BlockRef>> FileSystem::fetch_named(InodeNumber inode, Errc if_gone) {
   auto block = co_await core_.load_inode(inode);
-  const std::uint64_t meant = options_.generation_told ? options_.generation_told(inode) : 0;
-  if (block && meant != 0 && meant != InodeView(block->bytes()).generation()) {
+  if (block && !is_meant(inode, *block)) {
     rarely<"fs: an inode number means another file than before">();
     block = fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
   }
+  if (block || block.error().code != Errc::stale) co_return block;
   const FileState* file = core_.find_file(inode);
-  if (!block && block.error().code == Errc::stale && file != nullptr && file->handles > 0 &&
-      !file->lost) {
-    co_await report_stale(inode, meant);
+  if (file != nullptr && file->handles > 0 && !file->lost) {
+    co_await report_stale(inode, generation_told(inode));
   }
-  co_return block;
+  co_return fail(if_gone, block.error().what);
 }
 
 // Nobody frees an inode that is open.
@@ -172,14 +182,6 @@ Task<void> FileSystem::report_stale(InodeNumber inode, std::uint64_t meant) {
       format::version_of(block->bytes()), ", mode ", view.mode(), ", links ", view.links(),
       ", lock ", static_cast<int>(core_.clerk.held(inode_lock(inode))), ", open lock ",
       static_cast<int>(core_.clerk.held(open_lock(inode))), file->open_pin ? " pinned" : ""));
-}
-
-Task<Result<BlockRef>> FileSystem::load_parent(InodeNumber inode) {
-  auto block = co_await load_named(inode);
-  if (!block && block.error().code == Errc::stale) {
-    co_return fail(Errc::no_entry, absl::StrCat("directory ", raw(inode), " was removed"));
-  }
-  co_return block;
 }
 
 void FileSystem::forget(InodeNumber inode) {

@@ -75,6 +75,7 @@ Task<Result<std::optional<Bytes>>> FileSystem::getxattr_unless_revoked(InodeNumb
 // Requires: the inode's lock is held.
 Task<Result<std::optional<Bytes>>> FileSystem::find_xattr(InodeNumber inode, std::string name) {
   CO_TRY(const BlockRef block, co_await load_named(inode));
+  if (InodeView(block.bytes()).xattr_block() == 0) co_return std::nullopt;
   co_return co_await load_xattr(core_, block, std::move(name));
 }
 

@@ -136,11 +136,6 @@ struct Log::State : std::enable_shared_from_this<State> {
 
 Task<Status> Log::State::wait_for_room(std::uint64_t bytes, bool for_revoke) {
   auto& queue = for_revoke ? revoke_waiters : waiters;
-  if (queue.empty() && has_room(bytes, for_revoke)) {
-    reserved += bytes;
-    usage_grew();
-    co_return Status{};
-  }
   if (no_more_room) co_return fail(*no_more_room);
   Promise<Status> granted(world.executor);
   rarely<"log: an operation waits for room">();
@@ -448,7 +443,18 @@ Log::~Log() = default;
 
 Task<Status> Log::start() { return state_->take_over(); }
 
+std::optional<Reservation> Log::try_reserve(std::uint64_t bytes, bool for_revoke) {
+  State& state = *state_;
+  const std::uint64_t total = bytes + record_overhead;
+  const auto& queue = for_revoke ? state.revoke_waiters : state.waiters;
+  if (state.sealed || !queue.empty() || !state.has_room(total, for_revoke)) return {};
+  state.reserved += total;
+  state.usage_grew();
+  return Reservation(this, total);
+}
+
 Task<Result<Reservation>> Log::reserve(std::uint64_t bytes, bool for_revoke) {
+  if (auto at_once = try_reserve(bytes, for_revoke)) co_return *std::move(at_once);
   State& state = *state_;
   if (state.sealed) co_return fail(*state.sealed);
   const std::uint64_t total = bytes + record_overhead;
@@ -457,10 +463,7 @@ Task<Result<Reservation>> Log::reserve(std::uint64_t bytes, bool for_revoke) {
                                                 " bytes are more than it can ever hold)"));
   }
   CO_TRY_STATUS(co_await state.wait_for_room(total, for_revoke));
-  Reservation reservation;
-  reservation.log_ = this;
-  reservation.bytes_ = total;
-  co_return reservation;
+  co_return Reservation(this, total);
 }
 
 void Log::end_waits_for_room(const Error& why) { state_->end_waits_for_room(why); }

@@ -22,6 +22,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "base/number.h"
@@ -67,6 +68,7 @@ class Reservation {
 
  private:
   friend class Log;
+  Reservation(Log* log, std::uint64_t bytes) : log_(log), bytes_(bytes) {}
   Log* log_ = nullptr;
   std::uint64_t bytes_ = 0;  // with record_overhead for each record
 };
@@ -98,6 +100,8 @@ class Log {
   // a lock pinned, as those others may wait for it with their room. Errc::log_full only
   // when the log is too small for it even when empty.
   Task<Result<Reservation>> reserve(std::uint64_t bytes, bool for_revoke = false);
+  // Nothing where that would wait or fail.
+  std::optional<Reservation> try_reserve(std::uint64_t bytes, bool for_revoke = false);
   // It will not be trimmed any more: whoever waits in reserve(), or would, fails with `why`.
   void end_waits_for_room(const Error& why);
 
