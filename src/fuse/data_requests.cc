@@ -274,7 +274,7 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(Request request, fuse_writ
   auto done =
       co_await operations_.write(request.inode, in.offset, bytes, appends(in), by, durable, access);
   if (done) {
-    cache_.new_files().written(request.inode, done->offset, bytes.view().first(done->written));
+    cache_.new_files().written(request.inode, done->offset, bytes.slice(0, done->written));
   } else {
     cache_.new_files().forget(request.inode);
   }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <vector>
 
 #include "base/check.h"
 #include "fuse/mount_table.h"
@@ -119,7 +120,7 @@ Result<std::size_t> Device::read(MutableByteView buffer) {
   }
 }
 
-int Device::reply(std::span<const iovec> parts) {
+int Device::reply(std::span<const iovec> parts) const {
   for (;;) {
     if (::writev(fd_, parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
     if (errno != EINTR) return errno;
@@ -140,6 +141,22 @@ int Device::notify(ByteView message) const {
     if (missing > 0 && errno == EFAULT) return 0;
     if (errno != EINTR) return errno;
   }
+}
+
+void Device::store(std::uint64_t inode, std::span<const ByteView> pieces) const {
+  struct {
+    fuse_out_header header;
+    fuse_notify_store_out body;
+  } head{{.error = FUSE_NOTIFY_STORE}, {.nodeid = inode}};
+  std::vector<iovec> parts;
+  parts.reserve(1 + pieces.size());
+  parts.push_back({&head, sizeof head});
+  for (const ByteView piece : pieces) {
+    parts.push_back({const_cast<std::byte*>(piece.data()), piece.size()});
+    head.body.size += piece.size();
+  }
+  head.header.len = sizeof head + head.body.size;
+  reply(parts);
 }
 
 // Something else may be mounted over it. Asks no file system for attributes.

@@ -39,10 +39,13 @@ class Device {
   // Number of bytes of one request; 0: none is waiting; Errc::shut_down: unmounted or aborted.
   Result<std::size_t> read(MutableByteView buffer);
   // An errno, 0 when the kernel took it. ENOENT: the request was interrupted and is gone.
-  int reply(std::span<const iovec> parts);
+  int reply(std::span<const iovec> parts) const;
   // A message whose header announces more bytes than there are (make_longer()) is sent with bytes
   // that the kernel fails to read: it then has done everything but the copying.
   int notify(ByteView message) const;
+  // Puts the pieces, at most 1023, into the kernel's cache of a file, from its start on. It locks
+  // each page, and so may block as notify() does.
+  void store(std::uint64_t inode, std::span<const ByteView> pieces) const;
 
   // Makes the kernel ask for the attributes of an inode that it has, by a GETATTR of this thread
   // that it does not believe to be answered yet, and tells what size it believes in after it has

@@ -126,11 +126,14 @@ void KernelCache::opened(fs::InodeNumber inode, std::uint32_t flags) {
 // A new file has no handle now, so nobody who waits for us has one of its pages locked.
 void KernelCache::closed(fs::InodeNumber inode, std::uint32_t flags) {
   writers_.closed(inode, flags);
-  const Bytes bytes = new_files_.closed(inode);
-  if (bytes.empty() || stopped_) return;
-  if (!sizes_.is_sure_of_size(inode, bytes.size()) || !gates_[inode].quiet()) return;
-  gates_[inode].stored({0, bytes.size()});
-  device_.notify(store_pages(raw(inode), 0, bytes));
+  const std::vector<SharedBytes> pieces = new_files_.closed(inode);
+  std::vector<ByteView> views;
+  std::uint64_t size = 0;
+  for (const SharedBytes& piece : pieces) size += views.emplace_back(piece.view()).size();
+  if (size == 0 || stopped_) return;
+  if (!sizes_.is_sure_of_size(inode, size) || !gates_[inode].quiet()) return;
+  gates_[inode].stored({0, size});
+  device_.store(raw(inode), views);
 }
 
 void KernelCache::let_writers_in(fs::InodeNumber inode) {

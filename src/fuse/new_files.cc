@@ -10,21 +10,25 @@ void NewFiles::made(fs::InodeNumber inode) {
   files_.push_back({inode, {}});
 }
 
-void NewFiles::written(fs::InodeNumber inode, std::uint64_t offset, ByteView bytes) {
+void NewFiles::written(fs::InodeNumber inode, std::uint64_t offset, SharedBytes bytes) {
   const auto file = std::ranges::find(files_, inode, &File::inode);
   if (file == files_.end()) return;
-  if (offset != file->bytes.size() || offset + bytes.size() > bytes_max) return forget(inode);
-  file->bytes.insert(file->bytes.end(), bytes.begin(), bytes.end());
+  if (offset != file->size || offset + bytes.size() > bytes_max ||
+      file->pieces.size() == pieces_max) {
+    return forget(inode);
+  }
+  file->size += bytes.size();
+  file->pieces.push_back(std::move(bytes));
 }
 
 void NewFiles::forget(fs::InodeNumber inode) { closed(inode); }
 
-Bytes NewFiles::closed(fs::InodeNumber inode) {
+std::vector<SharedBytes> NewFiles::closed(fs::InodeNumber inode) {
   const auto file = std::ranges::find(files_, inode, &File::inode);
   if (file == files_.end()) return {};
-  Bytes bytes = std::move(file->bytes);
+  std::vector<SharedBytes> pieces = std::move(file->pieces);
   files_.erase(file);
-  return bytes;
+  return pieces;
 }
 
 }  // namespace plumeria::fuse

@@ -17,19 +17,21 @@ namespace plumeria::fuse {
 class NewFiles {
  public:
   static constexpr std::size_t files_max = 32, bytes_max = 1u << 20;
+  static constexpr std::size_t pieces_max = 1000;  // writev(2) takes 1024
 
   // It is empty, and its one handle can neither read nor map it.
   void made(fs::InodeNumber inode);
-  void written(fs::InodeNumber inode, std::uint64_t offset, ByteView bytes);
+  void written(fs::InodeNumber inode, std::uint64_t offset, SharedBytes bytes);
   // It has another handle, or may change in another way.
   void forget(fs::InodeNumber inode);
-  // Its handle is closed: all its bytes; none if they are not known.
-  Bytes closed(fs::InodeNumber inode);
+  // Its handle is closed: all its bytes, as they were written; none if they are not known.
+  std::vector<SharedBytes> closed(fs::InodeNumber inode);
 
  private:
   struct File {
     fs::InodeNumber inode{};
-    Bytes bytes;
+    std::vector<SharedBytes> pieces;
+    std::uint64_t size = 0;  // of them all
   };
 
   std::vector<File> files_;  // oldest first

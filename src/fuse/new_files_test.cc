@@ -11,7 +11,7 @@ class NewFilesTest : public testing::Test {
  protected:
   NewFilesTest() { files.made(file); }
   void write(std::uint64_t offset, std::size_t length, char with = 'a') {
-    files.written(file, offset, as_bytes(std::string(length, with)));
+    files.written(file, offset, SharedBytes::copy_of(as_bytes(std::string(length, with))));
   }
   NewFiles files;
 };
@@ -19,8 +19,9 @@ class NewFilesTest : public testing::Test {
 TEST_F(NewFilesTest, WhatWasWrittenInARowIsToldOnce) {
   write(0, 4100, 'b');
   write(4100, 5000, 'c');
-  const Bytes bytes = files.closed(file);
-  EXPECT_EQ(as_text(bytes), std::string(4100, 'b') + std::string(5000, 'c'));
+  std::string all;
+  for (const SharedBytes& piece : files.closed(file)) all += as_text(piece.view());
+  EXPECT_EQ(all, std::string(4100, 'b') + std::string(5000, 'c'));
   EXPECT_TRUE(files.closed(file).empty());
 }
 
@@ -34,6 +35,11 @@ TEST_F(NewFilesTest, AWriteElsewhereEndsIt) {
 TEST_F(NewFilesTest, ALongFileIsNotKept) {
   write(0, 1);
   write(1, NewFiles::bytes_max);
+  EXPECT_TRUE(files.closed(file).empty());
+}
+
+TEST_F(NewFilesTest, NorIsOneOfMorePiecesThanOneMessageTakes) {
+  for (std::size_t i = 0; i <= NewFiles::pieces_max; ++i) write(i, 1);
   EXPECT_TRUE(files.closed(file).empty());
 }
 

@@ -76,14 +76,6 @@ Bytes make_longer(std::uint64_t inode, std::uint64_t size) {
   return bytes;
 }
 
-Bytes store_pages(std::uint64_t inode, std::uint64_t offset, ByteView bytes) {
-  fuse_notify_store_out body{};
-  body.nodeid = inode;
-  body.offset = offset;
-  body.size = static_cast<std::uint32_t>(bytes.size());
-  return message(FUSE_NOTIFY_STORE, body, as_text(bytes));
-}
-
 struct Notifier::Worker {
   std::thread thread;
   std::atomic<pid_t> id = 0;
