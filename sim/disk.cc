@@ -157,7 +157,8 @@ Status SimDisk::by_plan_or_chance(DiskOperation kind) {
 
 void SimDisk::fail_next(DiskOperation kind, Errc code, std::uint32_t times) {
   CHECK(kind == DiskOperation::read || kind == DiskOperation::write ||
-        kind == DiskOperation::flush || kind == DiskOperation::admit);
+        kind == DiskOperation::discard || kind == DiskOperation::flush ||
+        kind == DiskOperation::admit);
   planned_errors_[kind] = {code, times};
 }
 

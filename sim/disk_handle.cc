@@ -48,7 +48,10 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease) override {
     CHECK(length > 0);
     Operation<Status> operation(*this);
-    operation.if_admitted(lease, from, length);
+    operation.may_end([lease, from, length](SimDisk& disk, std::uint64_t number) -> Status {
+      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::discard));
+      return disk.admission(number, lease, from, length, /*takes_space=*/false);
+    });
     operation.then([lease, from, length](SimDisk& disk) {
       disk.apply_change(lease, from, [&] { disk.apply_pending(Pending{from, length, {}}); });
     });

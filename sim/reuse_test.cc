@@ -52,6 +52,52 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
 }
 
+// Files with a segment each, which are removed faster than the disk flushes.
+class LargeFilesTest : public testing::Test {
+ protected:
+  static constexpr std::size_t count = 100;
+
+  LargeFilesTest() {
+    cluster_.start();
+    for (std::size_t i = 0; i < count; ++i) {
+      CHECK(cluster_.run(0, write_file(&kernel(), absl::StrCat(i), Bytes(70'000, std::byte{1}))));
+    }
+    cluster_.simulation().run_for(3s);
+    others_ = segments() - count;
+  }
+  Kernel& kernel() { return cluster_.kernel(0); }
+  std::size_t segments() {
+    auto listing = cluster_.inspection().list_segments(Segment{0}, 10 * count);
+    return cluster_.simulation().run(cluster_.inspector(), std::move(listing)).value().size();
+  }
+  void remove_all() {
+    for (std::size_t i = 0; i < count; ++i)
+      CHECK(cluster_.run(0, kernel().unlink(absl::StrCat(i))));
+    cluster_.simulation().run_for(1s);
+  }
+
+  Cluster cluster_{
+      {.mounts = 1, .embedded = true, .disk = {.flush_time_min = 10ms, .flush_time_max = 10ms}}};
+  std::size_t others_ = 0;  // segments
+};
+
+TEST_F(LargeFilesTest, ShareTheFlushesThatFreeThem) {
+  const std::uint64_t before = cluster_.disk().flushes();
+  remove_all();
+  EXPECT_EQ(segments(), others_);
+  EXPECT_LT(cluster_.disk().flushes() - before, count / 4);
+}
+
+TEST_F(LargeFilesTest, OneThatTheDiskRefusesToFreeHoldsUpNoOtherAndGoesLater) {
+  cluster_.disk().fail_next(DiskOperation::discard, Errc::io, 3);
+  remove_all();
+  EXPECT_LE(segments(), others_ + 3);
+  cluster_.simulation().run_for(6s);
+  EXPECT_EQ(segments(), others_);
+  ASSERT_TRUE(cluster_.stop_mount(0));
+  EXPECT_THAT(cluster_.check(), IsEmpty());
+}
+
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   const Bytes old(8192, std::byte{1});
   Cluster cluster({.mounts = 2});

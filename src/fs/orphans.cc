@@ -15,6 +15,17 @@ namespace {
 // How often orphans that somebody else has open, and lists of slots without owner, are looked at
 // again.
 constexpr Duration retry_interval = 5s;
+// So many share the two flushes that it takes to free a segment.
+constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
+
+void warn_unless_reclaimed(Orphan orphan, const Status& status) {
+  if (status) return;
+  const Errc code = status.error().code;
+  if (code == Errc::again || code == Errc::lost || code == Errc::shut_down) return;
+  log_warning(absl::StrCat("cannot reclaim ",
+                           orphan.kind == OrphanKind::inode ? "inode " : "segment ", orphan.number,
+                           ": ", status.error().message()));
+}
 
 }  // namespace
 
@@ -127,17 +138,11 @@ Task<void> Orphans::run() {
   TimePoint next_retry = core_.world.clock.now();
   while (!stopping_) {
     while (!queue_.empty() && !stopping_) {
-      const Orphan orphan = queue_.front();
-      queue_.pop_front();
+      const Orphan first = queue_.front();
       reclaiming_since_ = core_.world.clock.now();
-      const Status status = co_await reclaim(orphan);
+      const Status status = co_await reclaim_next();
       reclaiming_since_.reset();
-      if (!status && status.error().code != Errc::again && status.error().code != Errc::lost &&
-          status.error().code != Errc::shut_down) {
-        log_warning(absl::StrCat("cannot reclaim ",
-                                 orphan.kind == OrphanKind::inode ? "inode " : "segment ",
-                                 orphan.number, ": ", status.error().message()));
-      }
+      warn_unless_reclaimed(first, status);
     }
     if (stopping_) break;
     if (core_.world.clock.now() >= next_retry) {
@@ -156,9 +161,23 @@ Task<void> Orphans::run() {
   }
 }
 
-Task<Status> Orphans::reclaim(Orphan orphan) {
-  if (orphan.kind == OrphanKind::inode) return reclaim_inode(InodeNumber{orphan.number});
-  return reclaim_segment(orphan);
+// One inode, or the segments that follow each other in the queue.
+Task<Status> Orphans::reclaim_next() {
+  if (const Orphan first = queue_.front(); first.kind == OrphanKind::inode) {
+    queue_.pop_front();
+    return reclaim_inode(InodeNumber{first.number});
+  }
+  std::vector<Orphan> segments;
+  for (; !queue_.empty() && segments.size() < segments_together; queue_.pop_front()) {
+    const Orphan next = queue_.front();
+    if (next.kind == OrphanKind::inode) break;
+    if (places_.contains(next)) {
+      segments.push_back(next);
+    } else {
+      std::erase(inherited_, next);
+    }
+  }
+  return reclaim_segments(std::move(segments));
 }
 
 Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
@@ -172,17 +191,25 @@ Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
   co_return Status();
 }
 
-// The entry was written by the transaction that took the segment from its file, or by a dead mount
+// Each entry was written by the transaction that took the segment from its file, or by a dead mount
 // that did not live to give it to one: nobody owns it.
-Task<Status> Orphans::reclaim_segment(Orphan orphan) {
-  if (places_.contains(orphan)) {
-    CO_TRY_STATUS(co_await core_.log.sync_all());
+Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
+  if (segments.empty()) co_return Status();
+  CO_TRY_STATUS(co_await core_.log.sync_all());
+  std::vector<Orphan> discarded;
+  for (const Orphan orphan : segments) {
     const disk::Address whole{disk::Segment{orphan.number}, 0};
-    CO_TRY_STATUS(co_await core_.disk.discard(whole, ~std::uint64_t{0}, core_.lease));
-    CO_TRY_STATUS(co_await core_.disk.flush_retained());  // Else the entry may go without it.
-    CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/false));
+    const Status status = co_await core_.disk.discard(whole, ~std::uint64_t{0}, core_.lease);
+    warn_unless_reclaimed(orphan, status);
+    if (status) discarded.push_back(orphan);
+    if (stopping_) break;
+    reclaiming_since_ = core_.world.clock.now();
   }
-  std::erase(inherited_, orphan);
+  CO_TRY_STATUS(co_await core_.disk.flush_retained());  // Else the entries may go without them.
+  for (const Orphan orphan : discarded) {
+    CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/false));
+    std::erase(inherited_, orphan);
+  }
   co_return Status();
 }
 
