@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """How near one mount comes to the speed that it is to have, as a Markdown table.
 
-    bench/targets.py OUT.jsonl...      of plumeria-embedded, plumeria, passthrough and ext4
+    bench/targets.py OUT.jsonl...      of plumeria-embedded, plumeria, ceiling, passthrough, ext4
 
-Ratios are of medians; those that fall short are bold. The last two columns say how near they come
-to the ceiling of FUSE.
+Ratios are of medians; those that fall short are bold. The last two columns say what the ceiling
+of FUSE (ceiling.cc) reaches, where no disk is waited for, and how near the two mounts come to it.
 """
 import sys
 
@@ -33,15 +33,12 @@ TARGETS = [(workload, f"t{threads}.{metric}", factor, peer)
     ("dbench", "throughput_4", 1.5, "passthrough"),
     ("postmark", "transactions_over_wall", 1.5, "passthrough"),
 ]
-# What a file system reached that is all in memory (libfuse 3.14 on Linux 6.18, on one processor
-# with its one caller), in the units of the figures.
-CEILINGS = {
-    "meta t1.create": 43_000, "meta t1.mkdir": 54_000, "meta t1.rename": 56_000,
-    "meta t1.unlink": 84_000, "meta t1.stat": 650_000, "meta4k t1.create+write": 24_000,
-    "meta4k t1.read": 46_000, "seq write_1M_fsync": 3300, "seq read_cold": 2300,
-    "seq read_warm": 6500, "rand write4k_end_fsync": 107_000,
-}
 TIMES = {"andrew"}  # Less is better.
+
+
+def waits_for_disk(metric):
+    """Of which the ceiling has none."""
+    return any(word in metric for word in ("sync", "cold", "throughput"))
 
 
 def cells(target, by_name):
@@ -50,13 +47,19 @@ def cells(target, by_name):
     yield f"{workload} {metric}"
     yield from (plot.number(by_name[name]) for name in COLUMNS)
     yield f"{'at most ' if workload in TIMES else ''}{factor} x {peer}"
-    for name in OURS:
+
+    def ratio_of(name):
         ratio = by_name[name] / by_name[peer]
         reached = ratio <= factor if workload in TIMES else ratio >= factor
-        yield f"{ratio:.2f}" if reached else f"**{ratio:.2f}**"
-    ceiling = CEILINGS.get(f"{workload} {metric}")
-    yield plot.number(ceiling) if ceiling else ""
-    yield ", ".join(f"{100 * by_name[name] / ceiling:.0f}" for name in OURS) if ceiling else ""
+        return f"{ratio:.2f}" if reached else f"**{ratio:.2f}**"
+
+    yield from map(ratio_of, OURS)
+    if waits_for_disk(metric):
+        yield from ("", "")
+        return
+    yield ratio_of("ceiling")
+    power = -1 if workload in TIMES else 1
+    yield ", ".join(f"{100 * (by_name[name] / by_name['ceiling']) ** power:.0f}" for name in OURS)
 
 
 def main():
@@ -69,7 +72,8 @@ def main():
     print("|---|---:|---:|---:|---:|---|---:|---:|---:|---:|")
     for target in TARGETS:
         by_name = medians.get(target[:2], {})
-        if missing := set(COLUMNS) - set(by_name):
+        needed = COLUMNS if waits_for_disk(target[1]) else (*COLUMNS, "ceiling")
+        if missing := set(needed) - set(by_name):
             sys.exit(f"no figure for {' '.join(target[:2])} of {', '.join(sorted(missing))}")
         print("|", " | ".join(cells(target, by_name)), "|")
 

@@ -15,6 +15,15 @@ namespace {
 
 constexpr std::int64_t nanoseconds = 1'000'000'000;
 
+// INIT flags that we ask for if the kernel has them. Never FUSE_WRITEBACK_CACHE (the kernel would
+// stay the authority for sizes), never FUSE_AUTO_INVAL_DATA (we say what is stale), no splicing.
+constexpr std::uint32_t wanted_flags =
+    FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_BIG_WRITES | FUSE_DONT_MASK |
+    FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO | FUSE_PARALLEL_DIROPS |
+    FUSE_ABORT_ERROR | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_EXPLICIT_INVAL_DATA |
+    FUSE_HANDLE_KILLPRIV_V2 | FUSE_EXPORT_SUPPORT | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT |
+    FUSE_INIT_EXT;
+
 // st_blksize. Libraries size their buffers by it, and each write(2) is a request that waits.
 std::uint32_t preferred_io_size(const fs::Attributes& attributes) {
   return S_ISREG(attributes.mode) ? 64u << 10 : page_size;
@@ -57,6 +66,24 @@ fuse_dirent encode_dirent(const fs::DirectoryEntry& entry) {
 }
 
 }  // namespace
+
+fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks) {
+  fuse_init_out out{};
+  out.major = FUSE_KERNEL_VERSION;
+  out.minor = std::min(in.minor, minor_we_speak);
+  out.max_readahead = in.max_readahead;
+  out.flags = in.flags & wanted_flags;
+  if (kernel_keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
+  if ((in.flags & FUSE_INIT_EXT) != 0) out.flags2 = in.flags2 & direct_io_allow_mmap_2;
+  // Reads of one file that wait for its lock must never keep the dirty pages of another file from
+  // being sent, and all of these are "background".
+  out.max_background = 65535;
+  out.congestion_threshold = 49151;
+  out.max_write = fs::io_size_max;
+  out.max_pages = fs::io_size_max / page_size;
+  out.time_gran = 1;
+  return out;
+}
 
 fuse_attr encode(const fs::Attributes& attributes) {
   fuse_attr out{};

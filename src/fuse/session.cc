@@ -23,19 +23,8 @@ namespace {
 
 constexpr std::size_t buffer_size = fs::io_size_max + 4096;
 constexpr std::size_t spare_buffers_max = 2;
-// Two READs, so that the disk works on one while the other is copied.
-constexpr std::uint32_t read_ahead_kibibytes = 2 * fs::io_size_max / 1024;
 constexpr int drains_max = 8;                  // within each other
 constexpr std::size_t requests_per_wake = 64;  // before others of the executor get their turn
-
-// INIT flags that we ask for if the kernel has them. Never FUSE_WRITEBACK_CACHE (the kernel would
-// stay the authority for sizes), never FUSE_AUTO_INVAL_DATA (we say what is stale), no splicing.
-constexpr std::uint32_t wanted_flags =
-    FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_BIG_WRITES | FUSE_DONT_MASK |
-    FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO | FUSE_PARALLEL_DIROPS |
-    FUSE_ABORT_ERROR | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_EXPLICIT_INVAL_DATA |
-    FUSE_HANDLE_KILLPRIV_V2 | FUSE_EXPORT_SUPPORT | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT |
-    FUSE_INIT_EXT;
 
 }  // namespace
 
@@ -425,26 +414,12 @@ void Session::initialize(Request request, Arguments& arguments) {
     cache_.cached_names().never_cache();
     log_info("this kernel cannot drop all names at once (Linux 6.16 can): names are not cached");
   }
-  fuse_init_out out{};
-  out.major = FUSE_KERNEL_VERSION;
-  out.minor = std::min(in.minor, minor_we_speak);
-  out.max_readahead = in.max_readahead;
-  out.flags = in.flags & wanted_flags;
-  if (options_.keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
+  const fuse_init_out out = encode_init(in, options_.keeps_locks);
   parts_->data.set_kernel_keeps_locks(options_.keeps_locks);
   setxattr_is_extended_ = (out.flags & FUSE_SETXATTR_EXT) != 0;
-  // Reads of one file that wait for its lock must never keep the dirty pages of another file from
-  // being sent, and all of these are "background".
-  const bool direct_may_map =
-      (in.flags & FUSE_INIT_EXT) != 0 && (in.flags2 & direct_io_allow_mmap_2) != 0;
+  const bool direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0;
   parts_->data.set_direct_may_map(direct_may_map);
   cache_.set_drops_before_direct_write(direct_may_map);  // Both came with Linux 6.6.
-  if (direct_may_map) out.flags2 = direct_io_allow_mmap_2;
-  out.max_background = 65535;
-  out.congestion_threshold = 49151;
-  out.max_write = fs::io_size_max;
-  out.max_pages = fs::io_size_max / page_size;
-  out.time_gran = 1;
   replies_.with(request, out);
   const Status ahead = device_->set_read_ahead(read_ahead_kibibytes);
   if (!ahead) log_info(absl::StrCat("large files are read more slowly: ", ahead.error().message()));
