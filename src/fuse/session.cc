@@ -133,6 +133,7 @@ bool Session::drain() {
   --draining_;
   if (spare_buffers_.size() < spare_buffers_max) spare_buffers_.push_back(std::move(buffer));
   cache_.pack();
+  heap_.follow();
   return any;
 }
 

@@ -19,6 +19,7 @@
 #include "fuse/kernel_cache.h"
 #include "fuse/replies.h"
 #include "fuse/request_numbers.h"
+#include "os/huge_heap.h"
 #include "os/real_world.h"
 
 namespace plumeria::fuse {
@@ -93,6 +94,7 @@ class Session {
   bool serving_ = false;
   int draining_ = 0;
   std::vector<Bytes> spare_buffers_;
+  os::HugeHeap heap_;
   SessionStatistics statistics_;
   TaskScope tasks_;
 };

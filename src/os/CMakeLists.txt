@@ -1,7 +1,7 @@
 add_layer(os
   SOURCES address.cc asio_transport.cc certificates.cc child_command.cc connection.cc far_parts.cc
     frame.cc guest_threads.cc host_file.cc host_path.cc host_store.cc host_store_far.cc
-    host_store_opening.cc
+    host_store_opening.cc huge_heap.cc
     host_store_records.cc host_store_snapshots.cc kept_ranges.cc kept_snapshot.cc
     local_sockets.cc monitor.cc process_tree.cc real_world.cc segment_files.cc signals.cc
     slot_file.cc snapshot_files.cc store_directory.cc this_process.cc tls.cc

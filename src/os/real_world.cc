@@ -30,7 +30,8 @@ constexpr std::size_t events_per_poll = 32;
 constexpr int descriptors_per_poll = 16;
 constexpr Duration spin_time = 50us;
 // Of so many looks for work one is at all file descriptors, which costs as much as the idle poll.
-constexpr int looks_per_poll = 4;
+// It is the first: who was just answered cannot be back yet.
+constexpr int looks_per_poll = 16;
 
 timespec read_clock(clockid_t clock) {
   timespec time{};
@@ -219,7 +220,7 @@ bool RealExecutor::find_work() {
   for (int look = 1; !found && last < until; ++look) {
     if (!idle_poll_ || !ready_.empty() || inbox_filled_ || stopping_) return true;
     last = now();  // Before what is found takes its time.
-    found = look % looks_per_poll == 0 ? reactor_->io.poll_one() > 0 : idle_poll_();
+    found = look % looks_per_poll == 1 ? reactor_->io.poll_one() > 0 : idle_poll_();
   }
   spin_.spun(start, last, found);
   return found;

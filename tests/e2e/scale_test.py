@@ -8,6 +8,7 @@ PLUMERIA_ENTRIES and PLUMERIA_FILES say other numbers.
 import os
 import pathlib
 import random
+import re
 import subprocess
 import time
 
@@ -99,7 +100,18 @@ class Scale(harness.Case):
 
     def test_files_that_come_and_go_leave_nothing(self):
         store = self.world.mkfs()
-        mount = self.world.mount(store, "m")
+        self.come_and_go(store, self.world.mount(store, "m"))
+        self.world.fsck(store)
+
+    def test_files_that_come_and_go_through_a_server(self):
+        server = self.world.serve(self.world.mkfs())
+        self.come_and_go(server.store, self.world.mount(server, "m"))
+        print(f"the server has {resident(server)} MiB resident", flush=True)
+        self.assertLess(resident(server), MEMORY_MAX - CACHE)
+        server.stop()
+        self.world.fsck(server.store)
+
+    def come_and_go(self, store, mount):
         rounds = []
         for number in range(3):
             folders = [mount / f"round{number}-{i}" for i in range(100)]
@@ -125,7 +137,14 @@ class Scale(harness.Case):
         self.assertLess(rounds[2][0] - rounds[0][0], 2 * ((16 << 20) + rounds[0][0] // 10))
         self.assertLess(rounds[2][3] - rounds[0][3], 2 * 30)
         mount.umount()
-        self.world.fsck(store)
+
+    def test_a_heap_that_grows_asks_for_huge_pages_where_there_are_any(self):
+        mount = self.world.mount(self.world.mkfs(), "m")
+        for i in range(5000):
+            os.mknod(mount / f"file-{i}")
+        maps = pathlib.Path(f"/proc/{mount.popen.pid}/smaps").read_text(encoding="utf-8")
+        flags = " ".join(re.findall(r"\[heap\].*?VmFlags:(.*?)\n", maps, re.DOTALL)).split()
+        self.assertEqual("hg" in flags, os.path.exists("/sys/kernel/mm/transparent_hugepage"))
 
     def test_the_cache_keeps_to_its_size(self):
         """Metadata and data that are several times as large as --cache-size go through it."""
