@@ -198,7 +198,7 @@ std::vector<std::string> unexplained(const View& seen, const View& wanted,
   };
   for (const auto& [path, text] : wanted) {
     const std::string& now = seen.at(path);
-    if (without_links(now) == without_links(text)) continue;
+    if (now == text || without_links(now) == without_links(text)) continue;
     if (store.has_told("extended attributes of") &&
         (without_mode(without_links(now)) == without_mode(without_links(text)) ||
          (absl::StartsWith(path, attribute_of) && now == "0"))) {

@@ -20,6 +20,7 @@ import sys
 import tempfile
 
 MEMORY_MB = 2100
+COMPILER = ["ccache", "gcc"] if shutil.which("ccache") else ["gcc"]
 
 
 @dataclasses.dataclass
@@ -161,10 +162,11 @@ def search(model, one, folder, trail):
     # What is found soon is not worth optimizing for.
     optimize = one.optimize or ("-O0" if one.found else "-O1")
     kind = ["-DNFAIR=5", "-DCOLLAPSE"] if one.progress else ["-DSAFETY", "-DNOCLAIM", "-DNOREDUCE"]
-    built = run(["gcc", "-w", optimize, f"-DMEMLIM={MEMORY_MB}", *kind, "-o", "pan",
-                 "pan.c"], folder)
-    if made.returncode or built.returncode:
-        return None, made.stdout + made.stderr + built.stderr
+    compiled = run([*COMPILER, "-w", optimize, f"-DMEMLIM={MEMORY_MB}", *kind, "-c", "pan.c"],
+                   folder)
+    linked = run(["gcc", "-o", "pan", "pan.o"], folder)
+    if made.returncode or compiled.returncode or linked.returncode:
+        return None, made.stdout + made.stderr + compiled.stderr + linked.stderr
     out = run(["./pan", "-n", "-m2000000", *(["-a", "-f"] if one.progress else [])], folder).stdout
     figures = (number(r"([\d.e+]+) states, stored", out), number(r"([\d.e+]+) transitions", out),
                number(r"([\d.e+]+)\s+total actual memory", out))
