@@ -57,9 +57,11 @@ add_program_test(NAME sim.disk_errors_files
 # three. With `./test --long` all of two.
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --length 2 --each 2 --cuts one --length 3 --sample 1500 --cuts one
+    --length 1 --mount served --length 3 --sample 500 --seed 3 --cuts one --mount served
   VARIANTS release LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace_long
   COMMAND plumeria-ace --length 2 --length 3 --sample 20000 --seed 2
+    --length 2 --cuts one --mount served
   VARIANTS release LABELS "sim;long" TIMEOUT 6000 COST 1500 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one

@@ -1,10 +1,10 @@
 // plumeria-ace: all, or many, generated sequences of file-system operations with power cuts
 // (sim/ace_run.h, sim/ace_sequence.h).
 //
-//   --length N [--each M | --sample M] [--seed S] [--cuts one|many]
+//   --length N [--each M | --sample M] [--seed S] [--cuts one|many] [--mount embedded|served]
 //       All sequences of that length; or M for each combination of operations, or M of all, that
 //       the seed picks. Several --length may follow each other, each with its own options.
-//   --length N --number X [--cuts many]
+//   --length N --number X [--cuts many] [--mount served]
 //       That one alone, with its text. Failures print these arguments.
 //
 // Exit code 0: no failure; else the first five are printed, and it is 1.
@@ -29,6 +29,9 @@ struct Task {
   std::uint64_t each = 0, sample = 0, seed = 1;
   std::optional<std::uint64_t> number;
   Cuts cuts = Cuts::many;
+  Deployment deployment = Deployment::embedded;
+
+  const char* mount() const { return deployment == Deployment::served ? "served" : "embedded"; }
 };
 
 constexpr std::uint64_t failures_max = 5;
@@ -42,16 +45,18 @@ void run_one(const Task& task, std::uint64_t number, Totals& totals) {
   const auto planned = sequence(task.length, number);
   Outcome outcome;
   outcome.impossible = !planned;
-  if (planned) outcome = run(*planned, number + 1, task.cuts);
+  if (planned) outcome = run(*planned, number + 1, task.cuts, task.deployment);
   totals.cuts += outcome.cuts;
   ++(outcome.impossible ? totals.impossible : totals.run);
   if (task.number && planned) std::printf("%s\n", text_of(*planned).c_str());
   if (outcome.failure.empty()) return;
   ++totals.failures;
-  std::fprintf(
-      stderr, "failed (commit %s): plumeria-ace --length %zu --cuts %s --number %llu\n  %s\n  %s\n",
-      commit().c_str(), task.length, task.cuts == Cuts::one ? "one" : "many",
-      static_cast<unsigned long long>(number), text_of(*planned).c_str(), outcome.failure.c_str());
+  std::fprintf(stderr,
+               "failed (commit %s): plumeria-ace --length %zu --cuts %s --mount %s --number %llu\n "
+               " %s\n  %s\n",
+               commit().c_str(), task.length, task.cuts == Cuts::one ? "one" : "many", task.mount(),
+               static_cast<unsigned long long>(number), text_of(*planned).c_str(),
+               outcome.failure.c_str());
 }
 
 // The numbers of the sequences that are to be run.
@@ -77,12 +82,12 @@ bool run_task(const Task& task) {
   }
   std::printf(
       "length %zu: %llu sequences of %llu run, %llu impossible ones left out, %llu power "
-      "cuts, %llu failures\n",
+      "cuts, %llu failures (%s)\n",
       task.length, static_cast<unsigned long long>(totals.run),
       static_cast<unsigned long long>(count(task.length)),
       static_cast<unsigned long long>(totals.impossible),
       static_cast<unsigned long long>(totals.cuts),
-      static_cast<unsigned long long>(totals.failures));
+      static_cast<unsigned long long>(totals.failures), task.mount());
   std::fflush(stdout);
   return totals.failures == 0;
 }
@@ -99,6 +104,10 @@ bool set_option(Task& task, const std::string& option, const std::string& value)
   if (option == "--cuts") {
     task.cuts = value == "one" ? Cuts::one : Cuts::many;
     return value == "one" || value == "many";
+  }
+  if (option == "--mount") {
+    task.deployment = value == "served" ? Deployment::served : Deployment::embedded;
+    return value == task.mount();
   }
   if (*rest != 0 || value.empty()) return false;
   if (option == "--number") {

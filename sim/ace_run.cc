@@ -241,18 +241,18 @@ class History {
 
 // --- One run -------------------------------------------------------------------------------------
 
-ClusterOptions embedded(std::uint64_t seed) {
+ClusterOptions one_mount(std::uint64_t seed, Deployment deployment = Deployment::embedded) {
   ClusterOptions options;
   options.seed = seed;
-  options.embedded = true;
+  options.embedded = deployment == Deployment::embedded;
   options.mounts = 1;
   return options;
 }
 
 class Run {
  public:
-  Run(std::uint64_t seed, Cuts cuts)
-      : cluster_(embedded(seed)),
+  Run(std::uint64_t seed, Cuts cuts, Deployment deployment)
+      : cluster_(one_mount(seed, deployment)),
         cuts_(cuts),
         random_(cluster_.simulation().stream("ace")),
         reference_node_(cluster_.simulation().add_node("reference")),
@@ -337,7 +337,7 @@ class Run {
   }
 
   bool cut_now(Unflushed how, const Persistence& persistence) {
-    Cluster after(embedded(random_.next()));
+    Cluster after(one_mount(random_.next()));
     after.disk().become_copy_after_power_cut(cluster_.disk(), how);
     return look_after(after, history_, persistence);
   }
@@ -384,7 +384,7 @@ class Run {
     changes_left_ = random_.below(6 * steps);
     cluster_.disk().on_change([this](Place) {
       if (moment_ || changes_left_-- > 0) return;
-      moment_ = std::make_unique<Cluster>(embedded(random_.next()));
+      moment_ = std::make_unique<Cluster>(one_mount(random_.next()));
       moment_->disk().become_copy_after_power_cut(cluster_.disk());
       history_then_ = history_;
       if (during_) history_then_.add(*during_);
@@ -435,8 +435,8 @@ class Run {
 
 }  // namespace
 
-Outcome run(const Sequence& sequence, std::uint64_t seed, Cuts cuts) {
-  Run one(seed, cuts);
+Outcome run(const Sequence& sequence, std::uint64_t seed, Cuts cuts, Deployment deployment) {
+  Run one(seed, cuts, deployment);
   return one.run(sequence);
 }
 

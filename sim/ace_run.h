@@ -34,7 +34,11 @@ enum class Cuts {
          // one at any moment
 };
 
+// Of the mount that does the operations; the power of all is cut at once.
+enum class Deployment { embedded, served };
+
 // The same arguments take the same course.
-Outcome run(const Sequence& sequence, std::uint64_t seed, Cuts cuts);
+Outcome run(const Sequence& sequence, std::uint64_t seed, Cuts cuts,
+            Deployment deployment = Deployment::embedded);
 
 }  // namespace plumeria::sim::ace

@@ -46,33 +46,43 @@ class Replay(harness.Case):
             self.assertEqual(worker.exitcode, 0)
         return list(made), mount.status()["mount"]["log"]["used"]
 
-    def replay_after(self, make, content, share):
+    def replay_after(self, make, content, share, served=False):
         """A mount that `make(path)`s files with that content dies when this share of its log is
         used; the next one must have them."""
         store = self.world.mkfs("store", "--log-size", f"{LOG // MEBIBYTE}M")
         # With a usual cache its dirty blocks would be written back first.
-        mount = self.world.mount(store, "m", "--cache-size", "2G")
+        server = self.world.serve(store) if served else None
+        mount = self.world.mount(server or store, "m", "--cache-size", "2G")
         made, used = self.fill(mount, int(LOG * share), make)
+        if server:
+            server.kill()
         mount.kill()
         mount.detach()
         start = time.monotonic()
-        mount = self.world.mount(store, "m")
+        replayer = self.world.serve(store) if served else self.world.mount(store, "m")
+        replay = replayer.status()["server"]["first_replay"]
         took = time.monotonic() - start
-        replay = mount.status()["server"]["first_replay"]
-        print(f"figure: {used >> 20} MiB of log, {sum(made)} files: usable after {took:.2f} s, "
+        print(f"figure: {'served' if served else 'embedded'}, "
+              f"{used >> 20} MiB of log, {sum(made)} files: usable after {took:.2f} s, "
               f"the replay took {replay['took_ms'] / 1000:.2f} s ({replay['records']} records, "
               f"{replay['blocks_written']} blocks)", flush=True)
         self.assertGreater(replay["records"], sum(made) / 2, "the log was not full")
         self.assertLess(took, REPLAY_MAX)
+        mount = self.world.mount(replayer, "m") if served else replayer
         for side in range(2):
             folder = mount / f"d{side}"
             self.assertEqual(len(os.listdir(folder)), made[side])
             self.assertEqual((folder / f"f{made[side] - 1}").read_bytes(), content)
         mount.umount()
+        if served:
+            replayer.stop()
         self.world.fsck(store)
 
     def test_replay_of_a_log_full_of_names(self):
         self.replay_after(os.mknod, b"", 0.46)  # a regular file, with one request
+
+    def test_replay_by_a_server_that_died_with_the_mount(self):
+        self.replay_after(os.mknod, b"", 0.46, served=True)
 
     def test_replay_of_a_log_full_of_data(self):
         content = os.urandom(16 << 10)

@@ -109,6 +109,12 @@ def space_of(folder):
     return int(run("du", "-s", "--block-size=1", folder, check=False).stdout.split()[0])
 
 
+def bytes_moved_by(process):
+    """By read(2), write(2) and their kin."""
+    with open(f"/proc/{process.popen.pid}/io", encoding="ascii") as counts:
+        return sum(int(line.split()[1]) for line in counts if line.startswith(("rchar", "wchar")))
+
+
 def fsync_all(folder):
     """sync(2) does not reach the daemon."""
     for path in [folder, *pathlib.Path(folder).rglob("*")]:
@@ -501,9 +507,33 @@ class Snapshots(harness.Case):
         server.stop()
         self.world.fsck(server.store)
 
+    def test_one_of_a_large_store_is_made_with_as_little_work(self):
+        """By what the daemon reads and writes for it, which no other load changes."""
+        def cost(name, files):
+            store = self.world.mkfs(name)
+            mount = self.world.mount(store, "m")
+            for i in range(files):
+                (mount / f"f{i}").write_bytes(b"x" * (100 * KIB if i % 4 == 0 else 5 * KIB))
+            mount.umount()
+            mount = self.world.mount(store, "m")
+            before = bytes_moved_by(mount)
+            pause = create(mount.path, "s")
+            moved = bytes_moved_by(mount) - before
+            mount.umount()
+            print(f"figure: a snapshot of {files} files: pause {pause:.0f} ms, {moved} bytes read "
+                  "and written")
+            return moved
+
+        self.assertLess(cost("large", 8000), cost("small", 8) + 16 * KIB)
+
     def test_the_pause_with_a_full_dirty_cache(self):
+        self.pause_with_a_full_dirty_cache(self.world.mkfs(), "embedded")
+
+    def test_the_pause_of_a_served_mount(self):
+        self.pause_with_a_full_dirty_cache(self.world.serve(self.world.mkfs()), "served")
+
+    def pause_with_a_full_dirty_cache(self, store, kind):
         """Somebody writes as fast as he can, so that the cache is always full of dirty data."""
-        store = self.world.mkfs()
         mount = self.world.mount(store, "m")
         longest = fork.RawValue("d", 0)
 
@@ -538,7 +568,8 @@ class Snapshots(harness.Case):
             snapshot("delete", mount.path, f"s{i}")
         worker.kill()
         worker.join(20)
-        print(f"figure: snapshots with a full dirty cache: pauses {[round(p) for p in pauses]} ms, "
+        print(f"figure: snapshots with a full dirty cache, {kind}: "
+              f"pauses {[round(p) for p in pauses]} ms, "
               f"longest write {longest.value * 1000:.0f} ms, {SYNCS_IN_PAUSE} syncs of the disk "
               f"alone {[round(s) for s in syncs]} ms")
         # What the disk needs for syncs alone is none of our doing.
