@@ -233,9 +233,10 @@ class Starting(harness.Case):
                     messages = starting.communicate(timeout=10)[1]
                     self.assertNotEqual(starting.returncode, 0)
                     self.assertIn("signal", messages)
-                    found = subprocess.run(["pgrep", "-f", address], stdout=subprocess.PIPE,
-                                           text=True, check=False)
-                    self.assertEqual(found.stdout, "")
+                    # A guardian ends just after its daemon. One that went on would stay for 60 s.
+                    harness.wait_until(
+                        lambda: not harness.run("pgrep", "-f", address, check=False).stdout,
+                        2, "its processes end")
 
 
 if __name__ == "__main__":
