@@ -95,6 +95,7 @@ tl::unexpected<Error> fail(Errc code, std::string what) {
   return tl::unexpected<Error>(Error{code, std::move(what)});
 }
 tl::unexpected<Error> fail(const Error& error) { return tl::unexpected<Error>(error); }
+tl::unexpected<Error> fail(Error&& error) { return tl::unexpected<Error>(std::move(error)); }
 
 std::string Error::message() const {
   if (what.empty()) return std::string(describe(code));

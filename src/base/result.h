@@ -80,6 +80,7 @@ using Status = Result<void>;
 
 [[gnu::cold]] tl::unexpected<Error> fail(Errc code, std::string what = {});
 [[gnu::cold]] tl::unexpected<Error> fail(const Error& error);
+[[gnu::cold]] tl::unexpected<Error> fail(Error&& error);
 
 }  // namespace plumeria
 
