@@ -122,6 +122,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   bool pumping = false;
   bool header_wanted = false;
   std::uint64_t witnessed = 0;  // the highest durable end that a header on the disk tells
+  TimerId witness_timer{};      // runs only while nobody pumps
   bool joinable = false;        // the round has not begun to flush
   std::vector<Promise<Status>> joined, joining_next;
   TaskScope scope;
@@ -200,6 +201,7 @@ Task<Status> Log::State::join(LogPosition last, bool next_round) {
 void Log::State::want_round() {
   if (pumping || sealed) return;
   pumping = true;
+  world.executor.cancel(witness_timer);  // Else each sync of a busy log costs a wake-up more.
   scope.spawn(pump());
 }
 
@@ -214,10 +216,9 @@ Task<void> Log::State::pump() {
 
 void Log::State::witness_later() {
   if (sealed || witnessed >= durable_end) return;
-  const std::uint64_t round_before = syncs;
-  world.executor.at(world.clock.now() + witness_after, [weak = weak_from_this(), round_before] {
+  witness_timer = world.executor.at(world.clock.now() + witness_after, [weak = weak_from_this()] {
     const std::shared_ptr<State> state = weak.lock();
-    if (state == nullptr || state->sealed || state->pumping || state->syncs != round_before) return;
+    if (state == nullptr || state->sealed) return;
     state->pumping = true;
     state->scope.spawn(state->witness());
   });
