@@ -9,7 +9,6 @@
 
 #include "base/check.h"
 #include "base/number.h"
-#include "base/rare.h"
 #include "disk/remote_disk_state.h"
 
 namespace plumeria::disk {
@@ -91,8 +90,7 @@ Task<Status> RemoteDisk::wait_until_connected(Duration patience) {
 
 // ---- calls
 
-Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedBytes payload,
-                                                        bool covers_last) {
+Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedBytes payload) {
   const bool is_read =
       request.operation == Operation::read || request.operation == Operation::read_snapshot;
   const std::uint64_t reads = is_read ? request.length : 0;
@@ -101,7 +99,6 @@ Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedB
   Promise<Answer> promise(world.executor);
   Future<Answer> future = promise.future();
   Call fresh;
-  if (covers_last) fresh.after = last_order;
   fresh.order = ++last_order;
   fresh.request = std::move(request);
   fresh.payload = std::move(payload);
@@ -148,36 +145,13 @@ Task<void> RemoteDisk::State::flush_in_background() {
 Task<Status> RemoteDisk::State::flush(std::vector<Segment> segments) {
   Request request;
   request.operation = Operation::flush;
-  SharedBytes payload(wire::encode_segments(segments));
-  const Answer answer = co_await call(std::move(request), std::move(payload));
-  if (answer.reply.error) co_return fail(*answer.reply.error);
-  if (!losses.empty()) co_return fail(losses.begin()->second);
-  co_return Status();
+  request.flushed = std::move(segments);
+  return make_durable(std::move(request), SharedBytes());
 }
 
-// Both are under way at once. The server says whether the write had ended when the flush began; if
-// not, because one was lost or overtaken, another flush does it.
-Task<Status> RemoteDisk::State::write_and_flush(Request write, SharedBytes data,
-                                                std::vector<Segment> segments) {
-  if (retained.bytes() >= options.retained_soft) {
-    CO_TRY_STATUS(co_await change(std::move(write), std::move(data)));
-    co_return co_await flush(std::move(segments));
-  }
-  Request flushing;
-  flushing.operation = Operation::flush;
-  std::vector<Task<Answer>> both;
-  both.push_back(call(std::move(write), std::move(data)));
-  both.push_back(call(std::move(flushing), SharedBytes(wire::encode_segments(segments)), true));
-  const std::vector<Answer> answers = co_await gather(world.executor, std::move(both));
-  const Reply& written = answers[0].reply;
-  const Reply& flushed = answers[1].reply;
-  if (written.error) co_return fail(*written.error);
-  if (flushed.error) co_return fail(*flushed.error);
-  if (flushed.session != written.session || flushed.first != written.number) {
-    rarely<"remote disk: a flush did not cover the write before it">();
-    co_return co_await flush(std::move(segments));
-  }
-  retained.erase(answers[0].order);
+Task<Status> RemoteDisk::State::make_durable(Request flushing, SharedBytes payload) {
+  const Answer answer = co_await call(std::move(flushing), std::move(payload));
+  if (answer.reply.error) co_return fail(*answer.reply.error);
   if (!losses.empty()) co_return fail(losses.begin()->second);
   co_return Status();
 }
@@ -321,11 +295,11 @@ Task<Status> RemoteDisk::write_and_flush(Address to, SharedBytes data, LeaseNumb
                                          std::vector<Segment> segments) {
   CHECK(!data.empty() && data.size() <= transfer_max && segments.size() <= flushed_singly_max);
   Request request;
-  request.operation = Operation::write;
+  request.operation = Operation::write_and_flush;
   request.address = to;
   request.lease = lease;
-  request.durability = Durability::retain;
-  return state_->write_and_flush(std::move(request), std::move(data), std::move(segments));
+  request.flushed = std::move(segments);
+  return state_->make_durable(std::move(request), std::move(data));
 }
 
 Task<Result<std::optional<Extent>>> RemoteDisk::next_extent(Segment segment, std::uint64_t from) {

@@ -164,13 +164,12 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   if (!reply.error && is_kept(call.request)) {
     retained.acknowledged(order, std::move(call.request), std::move(call.payload),
                           session.incarnation);
-  } else if (!reply.error && call.request.operation == Operation::flush) {
-    const auto segments = wire::decode_segments(call.payload.view());
-    retained.covered(call.covers, session.incarnation, *segments);
+  } else if (!reply.error && (call.request.operation == Operation::flush ||
+                              call.request.operation == Operation::write_and_flush)) {
+    retained.covered(call.covers, session.incarnation, call.request.flushed);
     retained_shrunk.notify_all();
   }
   Answer answer;
-  answer.order = order;
   answer.reply = std::move(reply);
   answer.payload = to_bytes(payload);
   answer.incarnation = session.incarnation;
@@ -186,10 +185,6 @@ void RemoteDisk::State::send_first_time(Call& call) {
   if (call.sessions++ > 0) ++counters.resent;
   // What is acknowledged by now is on the server of this session: the replay is over.
   call.covers = retained.last_acknowledgement();
-  if (call.after != 0) {  // Its number in this session; 0: it was answered in the one before.
-    const auto before = calls.find(call.after);
-    call.request.length = before == calls.end() ? 0 : before->second.request.number;
-  }
   under_way.emplace(call.request.number, &call);
   transmit(call);
 }

@@ -22,7 +22,6 @@ struct RemoteDisk::State {
   using Request = wire::Request;
 
   struct Answer {
-    std::uint64_t order = 0;  // of the call
     Reply reply;
     Bytes payload;
     std::uint64_t incarnation = 0;
@@ -44,7 +43,6 @@ struct RemoteDisk::State {
     Duration patience{};         // until it is sent again
     std::uint32_t sessions = 0;  // in which it was sent
     std::uint64_t covers = 0;    // a flush: Retained::last_acknowledgement() when it was sent
-    std::uint64_t after = 0;     // a flush: the call before it that it is to cover as well
   };
 
   State(World w, net::Transport& t, std::string a, Options o)
@@ -56,11 +54,11 @@ struct RemoteDisk::State {
 
   // Calls.
   static bool is_kept(const Request& request);  // until a flush
-  Task<Answer> call(Request request, SharedBytes payload, bool covers_last = false);
+  Task<Answer> call(Request request, SharedBytes payload);
   Task<Answer> call(Request request) { return call(std::move(request), SharedBytes()); }
   Task<Status> change(Request request, SharedBytes payload);
   Task<Status> flush(std::vector<Segment> segments);  // none: all
-  Task<Status> write_and_flush(Request write, SharedBytes data, std::vector<Segment> segments);
+  Task<Status> make_durable(Request flushing, SharedBytes payload);
   Task<void> flush_in_background();
   Task<Result<std::uint64_t>> update_register(Request request, SharedBytes value);
   Task<Result<Bytes>> read(Request request);

@@ -76,7 +76,7 @@ Bytes encode(const Opened& message) {
 }
 
 Bytes encode(const Request& message) {
-  Writer writer(88 + message.name.size());
+  Writer writer(88 + message.name.size() + 8 * message.flushed.size());
   writer.put(MessageType::request);
   put(writer, message.session);
   writer.put(message.number);
@@ -89,6 +89,7 @@ Bytes encode(const Request& message) {
   writer.put(message.durability);
   writer.put(message.snapshot);
   writer.put_text(message.name);
+  writer.put_blob(encode_segments(message.flushed));
   return writer.take();
 }
 
@@ -153,6 +154,9 @@ std::optional<Request> decode_request(ByteView message, ByteView* payload) {
   request.durability = reader.get<Durability>();
   request.snapshot = reader.get<SnapshotId>();
   request.name = reader.get_text();
+  auto flushed = decode_segments(reader.get_blob());
+  if (!flushed || flushed->size() > flushed_singly_max) return std::nullopt;
+  request.flushed = *std::move(flushed);
   *payload = reader.get_raw(reader.left());
   if (!reader.ok() || request.number == 0 || request.answered_below > request.number ||
       request.operation < Operation::read ||

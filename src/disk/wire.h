@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/result.h"
@@ -35,7 +36,7 @@ enum class Operation : std::uint8_t {
   read = 1,
   write = 2,
   discard = 3,
-  flush = 4,  // payload: the segments (flush_segments), or none: all
+  flush = 4,
   preallocate = 5,
   next_extent = 6,
   list_segments = 7,
@@ -45,13 +46,14 @@ enum class Operation : std::uint8_t {
   admit = 11,
   fence = 12,
   allocated = 13,
-  create_snapshot = 14,
-  delete_snapshot = 15,
-  list_snapshots = 16,
-  read_snapshot = 17,
-  next_snapshot_extent = 18,
-  list_snapshot_segments = 19,
-  read_snapshot_register = 20,
+  write_and_flush = 14,
+  create_snapshot = 15,
+  delete_snapshot = 16,
+  list_snapshots = 17,
+  read_snapshot = 18,
+  next_snapshot_extent = 19,
+  list_snapshot_segments = 20,
+  read_snapshot_register = 21,
 };
 
 constexpr std::size_t register_name_max = 256;
@@ -78,13 +80,13 @@ struct Request {
   std::uint64_t answered_below = 0;  // the client has the answers of all lower numbers
   Operation operation{};
   Address address;
-  // Or the limit of a list of segments, the expected version of a register, the time of a snapshot;
-  // of a flush: the request of this session that it is to cover although its answer has not come.
+  // Or the limit of a list of segments, the expected version of a register, the time of a snapshot.
   std::uint64_t length = 0;
   LeaseNumber lease{};
   Durability durability{};
   SnapshotId snapshot{};
-  std::string name;  // of a register or a new snapshot
+  std::string name;              // of a register or a new snapshot
+  std::vector<Segment> flushed;  // by a flush, flushed_singly_max at most; none: all
 };
 struct Reply {
   SessionId session;
@@ -92,7 +94,7 @@ struct Reply {
   std::optional<Error> error;
   // usage: total, available, and the length of the longest segment in 8 bytes of payload;
   // next extents: offset, length (0: none); allocated: bytes; registers: version, 0; a new
-  // snapshot: its id, 0; a flush: the request that it was to cover, if it did.
+  // snapshot: its id, 0.
   std::uint64_t first = 0, second = 0;
 };
 struct NoSession {

@@ -54,11 +54,10 @@ bool makes_sense(const Request& request, std::size_t payload) {
     case Operation::read_snapshot:
       return request.length > 0 && request.length <= disk::transfer_max && payload == 0;
     case Operation::write:
+    case Operation::write_and_flush:
       return payload > 0 && payload <= disk::transfer_max;
     case Operation::write_register:
       return payload <= disk::register_size_max;
-    case Operation::flush:
-      return payload % 8 == 0 && payload <= 8 * disk::flushed_singly_max;
     default:
       return payload == 0;
   }
@@ -131,7 +130,6 @@ struct DiskServer::State {
   bool stopping = false;
   std::uint64_t executing = 0;
   Event ended{world.executor};
-  Event request_ended{world.executor};  // any
   TimerId idle_timer{};
   DiskServerStatus counters;
   TaskScope scope;
@@ -257,7 +255,6 @@ Task<void> DiskServer::State::execute(Request request, SharedBytes payload) {
     client.session.answered(number, head);
   }
   send_answer(client, std::move(head), std::move(answer.payload));
-  request_ended.notify_all();
   if (--executing == 0) ended.notify_all();
 }
 
@@ -291,18 +288,18 @@ Task<Answer> DiskServer::State::perform(Request request, SharedBytes payload) {
       const Status done = co_await disk.discard(request.address, request.length, request.lease);
       co_return answer_with(done);
     }
+    case Operation::write_and_flush: {
+      counters.bytes_written += payload.size();
+      const Status written = co_await disk.write(request.address, std::move(payload), request.lease,
+                                                 disk::Durability::retain);
+      if (!written) co_return answer_with(written);
+      [[fallthrough]];
+    }
     case Operation::flush: {
-      const auto segments = disk::wire::decode_segments(payload.view());
-      // The client is not dropped while this is under way.
-      const Session& session = clients.at(request.session.number).session;
-      const bool names_one = request.length > 0 && request.length < request.number;
-      while (names_one && session.is_under_way(request.length)) co_await request_ended.next();
-      const bool covers = names_one && session.has_ended(request.length);
-      Task<Status> flushing = segments->empty() ? disk.flush() : disk.flush_segments(*segments);
+      Task<Status> flushing =
+          request.flushed.empty() ? disk.flush() : disk.flush_segments(std::move(request.flushed));
       const Status done = co_await std::move(flushing);
-      Answer answer = answer_with(done);
-      if (covers) answer.reply.first = request.length;
-      co_return answer;
+      co_return answer_with(done);
     }
     case Operation::preallocate: {
       const Status done = co_await disk.preallocate(request.address, request.length, request.lease);

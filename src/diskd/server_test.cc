@@ -214,6 +214,22 @@ TEST_P(FactTest, AWriteThatIsFlushedInTheSameCallIsDurableWithWhatIsNamed) {
   EXPECT_EQ(remote->counters().replayed, 0u);
 }
 
+TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
+  auto remote = connect();
+  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
+  const RemoteDisk::Counters before = remote->counters();
+  const auto error_under = [&](LeaseNumber lease) {
+    const Status done = wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), lease, {}));
+    return done ? std::nullopt : std::optional(done.error().code);
+  };
+  EXPECT_EQ(error_under(LeaseNumber{999}), Errc::fenced);
+  memory.fail_next_flush(Error{Errc::io, "broken"});
+  EXPECT_EQ(error_under(me), Errc::io);
+  EXPECT_EQ(remote->counters().retained_bytes, before.retained_bytes);
+  EXPECT_EQ(remote->counters().requests, before.requests + 2);
+}
+
 // What was acknowledged before comes first.
 TEST_P(FactTest, AWriteAndFlushThatWasUnderWayIsMadeAgainAfterAPowerCut) {
   auto remote = connect();

@@ -35,12 +35,6 @@ class Session {
   // Requires: arrive() has just said `repeat`.
   const Bytes& answer(std::uint64_t number) const;
 
-  bool is_under_way(std::uint64_t number) const { return under_way_.contains(number); }
-  // It has been executed, and its answer is kept or known to the client.
-  bool has_ended(std::uint64_t number) const {
-    return number < answered_below_ || answers_.contains(number);
-  }
-
   std::size_t under_way() const { return under_way_.size(); }
   std::size_t remembered() const { return answers_.size(); }
 

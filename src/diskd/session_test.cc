@@ -31,18 +31,6 @@ TEST(SessionTest, RequestsMayOvertakeEachOther) {
   EXPECT_EQ(session.remembered(), 1u);
 }
 
-TEST(SessionTest, TellsWhetherARequestHasEnded) {
-  Session session(100, 100, 1000);
-  EXPECT_FALSE(session.has_ended(1));
-  EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
-  EXPECT_TRUE(session.is_under_way(1));
-  EXPECT_FALSE(session.has_ended(1));
-  session.answered(1, Bytes(3));
-  EXPECT_TRUE(session.has_ended(1));
-  EXPECT_EQ(session.arrive(2, 2, 10), Arrival::execute);
-  EXPECT_TRUE(session.has_ended(1));
-}
-
 TEST(SessionTest, AForgottenRequestMayRunAgain) {
   Session session(100, 100, 1000);
   EXPECT_EQ(session.arrive(1, 1, 10), Arrival::execute);
