@@ -1,16 +1,12 @@
-// Group commit of syncs: of each thing one runs at a time, and all who come meanwhile share the
-// next. Each caller is covered by a sync that began after he came, and is told its result.
+// A SharedSync for each of many things.
 //
 // Threads: the executor's. Memory: nothing for a thing that nobody syncs.
 #pragma once
 
 #include <functional>
 #include <map>
-#include <memory>
 
-#include "base/async.h"
-#include "base/result.h"
-#include "base/task.h"
+#include "base/shared_sync.h"
 
 namespace plumeria::os {
 
@@ -21,33 +17,18 @@ class SharedSyncs {
       : executor_(executor), sync_(std::move(sync)) {}
 
   Task<Status> sync(Thing thing) {
-    Rounds& rounds = things_[thing];
-    if (const std::shared_ptr<Round> shared = rounds.next) {
-      co_await shared->ended.next();
-      co_return shared->result;
-    }
-    const auto own = rounds.next = std::make_shared<Round>(executor_);
-    if (const std::shared_ptr<Round> before = rounds.running) co_await before->ended.next();
-    rounds.running = std::move(rounds.next);
-    own->result = co_await sync_(thing);
-    if (rounds.next == nullptr) things_.erase(thing);
-    own->ended.notify_all();
-    co_return own->result;
+    auto entry =
+        things_.try_emplace(thing, executor_, [this, thing] { return sync_(thing); }).first;
+    Status synced = co_await entry->second.sync();
+    entry = things_.find(thing);
+    if (entry != things_.end() && entry->second.is_idle()) things_.erase(entry);
+    co_return synced;
   }
 
  private:
-  struct Round {
-    explicit Round(Executor& executor) : ended(executor) {}
-    Event ended;
-    Status result;
-  };
-  struct Rounds {
-    std::shared_ptr<Round> running, next;
-  };
-
   Executor& executor_;
   std::function<Task<Status>(Thing)> sync_;
-  std::map<Thing, Rounds> things_;
+  std::map<Thing, SharedSync> things_;
 };
 
 }  // namespace plumeria::os
