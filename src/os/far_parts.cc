@@ -66,10 +66,13 @@ bool FarParts::covers(Address from, std::uint64_t end) const {
   return runs(from, end).size() == (end - 1) / reach_ - from.offset / reach_ + 1;
 }
 
-std::vector<Segment> FarParts::visible(std::vector<Segment> with_files) const {
+std::vector<Segment> FarParts::visible(std::vector<Segment> with_files, Segment first,
+                                       std::size_t limit) const {
   std::erase_if(with_files, [this](Segment one) { return is_stand_in(one) || has(one); });
   for (const auto& [segment, parts] : parts_) with_files.push_back(segment);
   std::sort(with_files.begin(), with_files.end());
+  with_files.erase(with_files.begin(), std::ranges::lower_bound(with_files, first));
+  if (with_files.size() > limit) with_files.resize(limit);
   return with_files;
 }
 

@@ -44,8 +44,10 @@ class FarParts {
   // Whether all of these bytes have a place.
   bool covers(disk::Address from, std::uint64_t end) const;
   bool has(disk::Segment segment) const { return parts_.contains(segment); }
-  // Of the segments that have files, those that users see, ascending.
-  std::vector<disk::Segment> visible(std::vector<disk::Segment> with_files) const;
+  // Of the segments that have files, those that users see, ascending: the first `limit` from
+  // `first` on.
+  std::vector<disk::Segment> visible(std::vector<disk::Segment> with_files, disk::Segment first,
+                                     std::size_t limit) const;
 
   // Gives all of these bytes a place. Requires: from.offset < end <= disk::segment_limit.
   void add(disk::Address from, std::uint64_t end);

@@ -1,6 +1,5 @@
 #include "os/host_store.h"
 
-#include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -119,22 +118,6 @@ std::uint64_t longest_file(const std::string& folder) {
   return possible;
 }
 
-Result<std::vector<Segment>> scan_segments(const std::string& store) {
-  std::vector<Segment> segments;
-  for (int folder = 0; folder < segment_folders; ++folder) {
-    const std::string path = segment_folder(store, folder);
-    TRY(const std::vector<std::string> names, names_in(path));
-    for (const std::string& name : names) {
-      std::uint64_t number = 0;
-      if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
-      const Result<std::uint64_t> length = length_of(absl::StrCat(path, "/", name));
-      if (!length && length.error().code != Errc::no_entry) return fail(length.error());
-      if (length.value_or(0) > 0) segments.push_back(Segment{number});
-    }
-  }
-  return segments;
-}
-
 }  // namespace
 
 HostStore::State::State(RealExecutor& e, ThreadPool& p, std::string store_path, Options o,
@@ -182,7 +165,7 @@ Result<SegmentFilePointer> HostStore::State::find_or_make(Segment segment) {
     const Status there = directory.still_there();
     return fail(break_down(there ? file.error() : there.error()).error());
   }
-  if (file && made) segments_changed(segment);
+  if (file && made) file_made(segment);
   return file;
 }
 
@@ -288,8 +271,7 @@ Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber 
     }
     CO_TRY(SegmentFilePointer gone, state.files.unlink(from.segment));
     if (!gone) co_return Status();
-    state.dirty_files.erase(from.segment);
-    state.segments_changed(from.segment);
+    state.file_gone(from.segment);
     Task<bool> freeing = state.pool.run([file = std::move(gone)]() mutable {
       file.reset();
       return true;
@@ -495,19 +477,8 @@ Task<Result<std::uint64_t>> HostStore::allocated(Segment segment) {
 }
 
 Task<Result<std::vector<Segment>>> HostStore::list_segments(Segment first, std::size_t limit) {
-  State& state = *state_;
-  if (state.listed_version != state.segments_version) {
-    const std::uint64_t version = state.segments_version;
-    Task<Result<std::vector<Segment>>> scanning =
-        state.pool.run([store = state.path] { return scan_segments(store); });
-    Result<std::vector<Segment>> scanned = co_await scanning;
-    if (!scanned) co_return fail(scanned.error());
-    state.listed = state.far.visible(*std::move(scanned));
-    state.listed_version = version;
-  }
-  const auto begin = std::lower_bound(state.listed.begin(), state.listed.end(), first);
-  const auto count = std::min<std::size_t>(limit, state.listed.end() - begin);
-  co_return std::vector<Segment>(begin, begin + static_cast<std::ptrdiff_t>(count));
+  CO_TRY(std::vector<Segment> found, co_await state_->index.stored(first, limit));
+  co_return state_->far.visible(std::move(found), first, limit);
 }
 
 Task<Result<disk::Usage>> HostStore::usage() {

@@ -31,7 +31,6 @@ Task<Status> HostStore::State::save_far_parts(HostStore& store, FarParts next, L
   CO_TRY_STATUS(
       co_await store.write_register(far_parts_register, before.version, std::move(encoded), lease));
   far = std::move(next);
-  ++segments_version;
   co_return Status();
 }
 

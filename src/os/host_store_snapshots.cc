@@ -138,8 +138,7 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
   while (keeping) co_await keep_ended.next();
   if (!snapshots.needs(segment, {0, no_end})) {
     CO_TRY_STATUS(files.unlink(segment));
-    dirty_files.erase(segment);
-    segments_changed(segment);
+    file_gone(segment);
     co_return Status();
   }
   const KeptSnapshotPointer to = snapshots.newest();
@@ -148,8 +147,7 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
   // What is kept elsewhere need not be kept here.
   const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
   to->whole.insert(segment);
-  dirty_files.erase(segment);
-  segments_changed(segment);
+  file_gone(segment);
   const std::string old_folder = segment_folder(path, folder_of(segment));
   const ChangeInPool moving(*this);  // It is for the new snapshot's flush, and not in dirty_files.
   Task<Status> syncing = pool.run([file, to, had, old_folder]() -> Status {
@@ -396,15 +394,21 @@ Task<Result<std::vector<Segment>>> HostStore::list_snapshot_segments(disk::Snaps
                                                                      std::size_t limit) {
   State& state = *state_;
   CO_TRY(const FarParts far, state.far_parts_of(id));
-  CO_TRY(const std::vector<Segment> present, co_await list_segments(first, no_end));
-  absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
-  with_files.insert(present.begin(), present.end());
-  const std::vector<Segment> all = far.visible({with_files.begin(), with_files.end()});
+  CO_TRY_STATUS(co_await state.index.load());
   std::vector<Segment> found;
-  for (auto it = std::ranges::lower_bound(all, first); it != all.end() && found.size() < limit;
-       ++it) {
-    CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
-    if (extent) found.push_back(*it);
+  while (found.size() < limit) {
+    // Both at one moment, as files go from the present to snapshots. Many may be newer than it.
+    const std::size_t step = std::max<std::size_t>(limit, 1024);
+    absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
+    for (const Segment one : state.index.candidates(first, step)) with_files.insert(one);
+    const std::vector<Segment> next =
+        far.visible({with_files.begin(), with_files.end()}, first, step);
+    for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
+      CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
+      if (extent) found.push_back(*it);
+    }
+    if (next.size() < step || raw(next.back()) == no_end) break;
+    first = Segment{raw(next.back()) + 1};
   }
   co_return found;
 }

@@ -16,6 +16,7 @@
 #include "os/far_parts.h"
 #include "os/host_store.h"
 #include "os/segment_files.h"
+#include "os/segment_index.h"
 #include "os/shared_syncs.h"
 #include "os/snapshot_files.h"
 #include "os/store_directory.h"
@@ -92,7 +93,15 @@ struct HostStore::State {
   }
 
   void mark_dirty(const SegmentFilePointer& file);
-  void segments_changed(Segment segment) { dirty_folders[folder_of(segment)] = ++segments_version; }
+  void file_made(Segment segment) {
+    dirty_folders[folder_of(segment)] = ++segments_version;
+    index.made(segment);
+  }
+  void file_gone(Segment segment) {
+    dirty_folders[folder_of(segment)] = ++segments_version;
+    dirty_files.erase(segment);
+    index.removed(segment);
+  }
 
   void folder_is_durable(int folder, std::uint64_t version) {
     const auto found = dirty_folders.find(folder);
@@ -198,8 +207,7 @@ struct HostStore::State {
   Event pool_changed{executor};
 
   std::uint64_t segments_version = 0;  // counts files made and removed
-  std::uint64_t listed_version = no_end;
-  std::vector<Segment> listed;  // of listed_version
+  SegmentIndex index{executor, pool, path};
 };
 
 }  // namespace plumeria::os

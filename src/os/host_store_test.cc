@@ -105,6 +105,30 @@ class HostStoreTest : public testing::Test {
   ThreadPool pool{executor, 2};
 };
 
+TEST_F(HostStoreTest, ListingReadsTheFoldersOnceAndPassesOverEmptyFiles) {
+  const auto data = [](std::uint64_t number) { return Segment{(1ull << 63) + number}; };
+  auto store = create_with_me();
+  std::ofstream(segment_path(path, data(0))).flush();
+  std::ofstream(segment_path(path, data(1))) << "of an earlier life";
+  ASSERT_TRUE(write(*store, {data(2), 0}, Bytes(1)));
+  EXPECT_EQ(wait(store->list_segments(data(0), 2)).value(), (std::vector{data(1), data(2)}));
+
+  std::ofstream(segment_path(path, data(3))) << "only who reads the folder finds this";
+  ASSERT_TRUE(write(*store, {data(4), 0}, Bytes(1)));
+  ASSERT_TRUE(wait(store->discard({data(1), 0}, ~std::uint64_t{0}, me)));
+  EXPECT_EQ(wait(store->list_segments(data(0), 9)).value(), (std::vector{data(2), data(4)}));
+}
+
+TEST_F(HostStoreTest, ASnapshotListsItsSegmentsAmongManyNewerOnes) {
+  auto store = create_with_me();
+  const std::vector old{Segment{1}, Segment{2000}, Segment{3000}};
+  for (const Segment one : old) ASSERT_TRUE(write(*store, {one, 0}, Bytes(1, std::byte{1})));
+  const disk::SnapshotId id = wait(store->create_snapshot("old", WallTime{1}, me)).value();
+  ASSERT_TRUE(wait(store->discard({old[1], 0}, ~std::uint64_t{0}, me)));
+  for (std::uint64_t i = 2; i < 1100; ++i) std::ofstream(segment_path(path, Segment{i})).flush();
+  EXPECT_EQ(wait(store->list_snapshot_segments(id, Segment{0}, 9)).value(), old);
+}
+
 TEST_F(HostStoreTest, EverythingSurvivesClosingAndOpening) {
   auto store = create_with_me();
   const std::uint64_t incarnation = store->incarnation(), identity = store->identity();
