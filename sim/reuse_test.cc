@@ -70,10 +70,10 @@ class LargeFilesTest : public testing::Test {
     auto listing = cluster_.inspection().list_segments(Segment{0}, 10 * count);
     return cluster_.simulation().run(cluster_.inspector(), std::move(listing)).value().size();
   }
-  void remove_all() {
+  void remove_all(Duration pause = 1s) {
     for (std::size_t i = 0; i < count; ++i)
       CHECK(cluster_.run(0, kernel().unlink(absl::StrCat(i))));
-    cluster_.simulation().run_for(1s);
+    cluster_.simulation().run_for(pause);
   }
 
   Cluster cluster_{
@@ -96,6 +96,80 @@ TEST_F(LargeFilesTest, OneThatTheDiskRefusesToFreeHoldsUpNoOtherAndGoesLater) {
   EXPECT_EQ(segments(), others_);
   ASSERT_TRUE(cluster_.stop_mount(0));
   EXPECT_THAT(cluster_.check(), IsEmpty());
+}
+
+TEST_F(LargeFilesTest, AreFreedBeforeTheirMountEnds) {
+  remove_all(0s);
+  ASSERT_TRUE(cluster_.stop_mount(0));
+  EXPECT_EQ(segments(), others_);
+}
+
+std::size_t data_segments(Cluster& cluster) {
+  const auto holds_data = [](Segment segment) { return format::is_data_segment(raw(segment)); };
+  return std::ranges::count_if(cluster.disk().segments(), holds_data);
+}
+
+enum class Mishap { power_cut, error };
+
+// Removes files whose segments are freed together, with a mishap after 0, 1, 2, ... steps of the
+// disk. No file that is left lacks its bytes, and no segment is left without a file.
+void free_together_despite(Mishap mishap) {
+  constexpr int count = 5;
+  const Bytes content(70'000, std::byte{1});
+  bool came = true;
+  for (std::uint64_t round = 0; came; ++round) {
+    SCOPED_TRACE(round);
+    Cluster cluster({.seed = 1 + round, .mounts = 1, .embedded = true});
+    cluster.start();
+    for (int i = 0; i < count; ++i) {
+      ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), absl::StrCat(i), content)));
+    }
+    cluster.simulation().run_for(3s);
+    const std::uint64_t steps = round / 4;
+    if (mishap == Mishap::power_cut) cluster.disk().cut_power_after(steps);
+    if (mishap == Mishap::error) cluster.disk().fail_after(steps, /*done=*/round % 2 == 0);
+    for (int i = 0; i < count && cluster.is_up(0); ++i) {
+      (void)cluster.try_run(0, cluster.kernel(0).unlink(absl::StrCat(i)));
+    }
+    cluster.simulation().run_for(1s);
+    came = mishap == Mishap::error ? !cluster.disk().call_failure_off()
+                                   : cluster.disk().power_was_cut();
+    ASSERT_TRUE(came || steps > count);
+    cluster.disk().never_cut_power();
+    if (!cluster.disk().power_was_cut()) cluster.power_cut();
+    cluster.wait_until_all_up(100s);
+    cluster.simulation().run_for(1s);
+    std::size_t left = 0;
+    for (int i = 0; i < count; ++i) {
+      const auto file = cluster.run(0, cluster.kernel(0).open(absl::StrCat(i), {}, 0));
+      if (!file) continue;
+      ++left;
+      EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pread(*file, 0, 80'000)).value() == content);
+    }
+    EXPECT_EQ(data_segments(cluster), left);
+    ASSERT_TRUE(cluster.stop_mount(0));
+    EXPECT_THAT(cluster.check(), IsEmpty());
+  }
+}
+
+TEST(ReuseTest, FreeingManySegmentsSurvivesAPowerCut) { free_together_despite(Mishap::power_cut); }
+TEST(ReuseTest, FreeingManySegmentsSurvivesAnError) { free_together_despite(Mishap::error); }
+
+TEST(ReuseTest, WhatADeadMountLeavesIsFreedHoweverManyMountsThereAre) {
+  constexpr std::size_t mounts = 70;
+  Cluster cluster({.mounts = mounts});
+  cluster.start();
+  for (std::size_t i = 0; i < mounts; ++i) {
+    Kernel& kernel = cluster.kernel(i);
+    ASSERT_TRUE(cluster.run(i, write_file(&kernel, "open", Bytes(70'000, std::byte{1}))));
+    ASSERT_TRUE(cluster.run(i, kernel.open("open", {}, 0)));
+    ASSERT_TRUE(cluster.run(i, kernel.unlink("open")));
+    ASSERT_TRUE(cluster.run(i, kernel.sync()));
+  }
+  ASSERT_EQ(data_segments(cluster), mounts);
+  for (std::size_t i = 1; i < mounts; ++i) cluster.crash_mount(i);
+  cluster.simulation().run_for(20s);
+  EXPECT_EQ(data_segments(cluster), 1u);
 }
 
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {

@@ -195,6 +195,19 @@ TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
 }
 
 // To take it apart needs more of the log than there is.
+TEST(WriteBackTest, FilesThatAreDirtyWhenTheirMountEndsShareFlushes) {
+  constexpr std::uint64_t count = 200;
+  Cluster cluster({.mounts = 1, .embedded = true, .log_size = 64u << 20, .cache_size = 256u << 20});
+  cluster.start();
+  for (std::uint64_t i = 0; i < count; ++i) {
+    const Bytes content(i % 2 == 0 ? 20'000 : 70'000);
+    ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), absl::StrCat(i), content)));
+  }
+  const std::uint64_t before = cluster.disk().flushes();
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_LT(cluster.disk().flushes() - before, count / 4);
+}
+
 TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
   const auto come_and_go = [](Kernel* kernel) -> Task<Status> {
     const auto name = [](int i) { return absl::StrCat("large/", std::string(245, 'n'), i); };

@@ -18,6 +18,7 @@
 #include "base/async.h"
 #include "base/number.h"
 #include "base/number_set.h"
+#include "base/shared_sync.h"
 #include "cache/block_cache.h"
 #include "cache/dirty_data.h"
 #include "clerk/clerk.h"
@@ -120,6 +121,9 @@ struct Core {
   Orphans* orphans = nullptr;
   LoggedData* logged_data = nullptr;
   NewBlocks* new_blocks = nullptr;
+  // For files that are written back side by side: the disk syncs many segments at once faster than
+  // each alone.
+  SharedSync shared_flush{world.executor, [this] { return disk.flush_retained(); }};
 
   absl::flat_hash_map<InodeNumber, std::unique_ptr<FileState>> files;
   // Inodes made here whose lock was never given up since: nobody else can have them open.

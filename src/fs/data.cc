@@ -247,7 +247,11 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
     const auto durability = in_log ? disk::Durability::in_log : disk::Durability::retain;
     core.new_blocks->write(plan.blocks, durability, writes);
     written = co_await run_all(core.world.executor, std::move(writes));
-    if (written && flushes) written = co_await core.disk.flush_retained();
+    if (written && flushes) {
+      Task<Status> flushing =
+          small == SmallData::flushed ? core.shared_flush.sync() : core.disk.flush_retained();
+      written = co_await flushing;
+    }
   }
   // With no hole in it, the space cannot have grown.
   std::uint64_t space = view.segment_bytes();

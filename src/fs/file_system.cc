@@ -21,6 +21,8 @@ constexpr Duration preparation_is_short = 20ms;
 // From then on, this long, only so much may be dirty as is written within the pause.
 constexpr Duration careful_for = 2s;
 constexpr std::uint64_t dirty_data_careful = 8u << 20;
+// What a mount that ends has not freed after so long is left to other mounts, or to the next.
+constexpr Duration reclaim_at_end_max = 10s;
 
 }  // namespace
 
@@ -70,6 +72,10 @@ Task<Status> FileSystem::start() {
 
 Task<Status> FileSystem::stop() {
   Status status = co_await commit_everything();
+  const TimePoint enough = core_.world.clock.now() + reclaim_at_end_max;
+  while (status && !is_lost_ && orphans_.is_busy() && core_.world.clock.now() < enough) {
+    co_await sleep_for(core_.world, 1ms);
+  }
   stopping_ = true;
   orphans_.stop();
   look_ahead_.stop();

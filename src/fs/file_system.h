@@ -61,7 +61,8 @@ class FileSystem : public Operations {
   ~FileSystem() override;
 
   Task<Status> start();
-  // Commits everything and ends the background tasks. No operation may be running.
+  // Commits everything, gives removed files some seconds to be freed, and ends the background
+  // tasks. No operation may be running.
   Task<Status> stop();
 
   Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) override;
@@ -124,7 +125,7 @@ class FileSystem : public Operations {
   // done; if it cannot be, not before the lease is lost.
   Task<void> give_up(LockName name, Mode keep);
   // As sync_everything(), but earlier losses are left to be told to whoever syncs those files.
-  Task<Status> commit_everything();
+  Task<Status> commit_everything() { return commit_all_dirty(&FileSystem::commit_or_fail); }
   // A revoke has begun or ended.
   void locks_changed() {
     locks_changed_.notify_all();
@@ -268,6 +269,7 @@ class FileSystem : public Operations {
   using Commit = Task<Status> (FileSystem::*)(InodeNumber);
   Task<Status> commit_all_dirty(Commit commit = &FileSystem::commit_dirty);
   Task<Status> commit_dirty(InodeNumber inode);
+  Task<Status> commit_or_fail(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
   std::uint64_t dirty_data_max() const;
   bool is_half_dirty() const { return core_.dirty_bytes > dirty_data_max() / 2; }

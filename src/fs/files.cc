@@ -371,17 +371,14 @@ Task<Status> FileSystem::sync_everything() {
   co_return co_await commit_everything();
 }
 
-Task<Status> FileSystem::commit_everything() {
-  for (const InodeNumber inode : core_.dirty_files()) {
-    const FileState* file = core_.find_file(inode);
-    if (file == nullptr || !file->is_dirty()) continue;
-    auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
-    if (!pin) co_return fail(std::move(pin).error());
-    CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
-    core_.forget_if_idle(inode);
-  }
-  clean_.notify_all();
-  co_return co_await core_.log.sync_all();
+// What the disk refuses stays dirty.
+Task<Status> FileSystem::commit_or_fail(InodeNumber inode) {
+  const FileState* file = core_.find_file(inode);
+  if (file == nullptr || !file->is_dirty()) co_return Status();
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::flushed));
+  core_.forget_if_idle(inode);
+  co_return Status();
 }
 
 }  // namespace plumeria::fs

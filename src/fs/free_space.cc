@@ -12,9 +12,7 @@ constexpr std::uint64_t space_reserve = 16u << 20;
 // Other mounts are told of the same free space: each uses one such part of it, then asks again.
 constexpr std::uint64_t space_shares = 16;
 
-// So long an operation that finds no space waits for files that are being freed.
-constexpr Duration reclaim_patience = 2s;
-// And so long it has find_space() called again, while others take what that has found.
+// So long who lacks space has find_space() called again, while others take what that has found.
 constexpr Duration search_patience = 4s;
 
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
@@ -61,7 +59,7 @@ Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
 Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve) {
   std::optional<TimePoint> begun;  // to wait
   for (;;) {
-    const bool was_freeing = orphans_.is_busy(reclaim_patience);
+    const bool was_freeing = orphans_.is_busy();
     const std::uint64_t searches_before = space_searches_;
     CO_TRY(const Fit fits, co_await fit(bytes, reserve));
     if (fits == Fit::surely) co_return Status();
@@ -74,7 +72,7 @@ Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve)
       CO_TRY_STATUS(co_await find_space(/*ends_doubts=*/fits == Fit::perhaps));
     } else if (finding_space_) {
       co_await space_search_ended_.next();
-    } else if (was_freeing && waited < reclaim_patience) {
+    } else if (was_freeing && waited < Orphans::patience) {
       co_await sleep_for(core_.world, 2ms);
     } else {
       co_return fail(Errc::no_space);

@@ -17,6 +17,7 @@ namespace {
 constexpr Duration retry_interval = 5s;
 // So many share the two flushes that it takes to free a segment.
 constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
+constexpr std::size_t lists_at_once = 64;
 
 void warn_unless_reclaimed(Orphan orphan, const Status& status) {
   if (status) return;
@@ -371,14 +372,18 @@ void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosit
 
 // Slots that nobody owns (their lock can be had): what stands in their lists moves to ours.
 Task<void> Orphans::adopt_foreign_lists() {
-  auto segments = co_await core_.disk.list_segments(disk::Segment{format::orphan_segment_base}, 64);
-  if (!segments) co_return;
-  for (disk::Segment segment : *segments) {
-    const std::uint64_t slot = raw(segment) - format::orphan_segment_base;
-    if (slot >= format::slot_limit) break;
-    if (slot == core_.slot) continue;
-    const Status status = co_await adopt(static_cast<std::uint32_t>(slot));
-    if (!status && status.error().code == Errc::lost) co_return;
+  for (std::uint64_t next = format::orphan_segment_base; !stopping_;) {
+    const auto segments = co_await core_.disk.list_segments(disk::Segment{next}, lists_at_once);
+    if (!segments) co_return;
+    for (const disk::Segment segment : *segments) {
+      const std::uint64_t slot = raw(segment) - format::orphan_segment_base;
+      if (slot >= format::slot_limit) co_return;
+      if (slot == core_.slot) continue;
+      const Status status = co_await adopt(static_cast<std::uint32_t>(slot));
+      if (!status && status.error().code == Errc::lost) co_return;
+    }
+    if (segments->size() < lists_at_once) co_return;
+    next = raw(segments->back()) + 1;
   }
 }
 

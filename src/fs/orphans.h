@@ -43,6 +43,9 @@ void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosit
 
 class Orphans {
  public:
+  // So long it is worth waiting for the space of an orphan.
+  static constexpr Duration patience = 2s;
+
   explicit Orphans(Core& core);
 
   // Takes the slot's lock and reads what a former owner of the slot left.
@@ -66,7 +69,7 @@ class Orphans {
   void stop();
   // Whether the background task has work that it has not tried yet, and has not been at one orphan
   // for longer than `patience`.
-  bool is_busy(Duration patience) const {
+  bool is_busy() const {
     if (!reclaiming_since_) return !queue_.empty();
     return core_.world.clock.now() - *reclaiming_since_ < patience;
   }
