@@ -21,6 +21,22 @@ constexpr std::uint64_t discard_step = 4u << 20;
 constexpr std::uint64_t kept_reserve_max = 512u << 20;
 // Who changes what follows the last change will go on: more is copied at once, up to this.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
+constexpr std::uint64_t new_segments_ahead = 64;
+
+// Data segments are handed out in the order of their numbers: that the next ones had nothing
+// either is noted with the same sync. An error is met again by who writes to that segment.
+void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, Range>>& wanted) {
+  const auto is_new = [&files](Segment segment) {
+    if (folder_of(segment) == regions_folder || is_stand_in(segment)) return false;
+    const Result<SegmentFilePointer> file = files.find(segment);
+    return file && !*file;
+  };
+  const Segment last = wanted.back().first;
+  if (!is_new(last)) return;
+  for (std::uint64_t i = 1; i < new_segments_ahead && is_new(Segment{raw(last) + i}); ++i) {
+    wanted.emplace_back(Segment{raw(last) + i}, Range{0, no_end});
+  }
+}
 
 }  // namespace
 
@@ -66,6 +82,7 @@ std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
 
 Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
                                           bool looks_ahead) {
+  if (looks_ahead) add_next_new_segments(files, wanted);
   std::vector<ToKeep> round;
   std::uint64_t bytes = 0;
   std::map<Segment, KeptRanges> planned;
@@ -243,14 +260,14 @@ Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) 
   Bytes list = state.snapshots.encode_list({}, snapshot);
   CO_TRY_STATUS(co_await state.write_snapshot_list(std::move(list)));
   snapshot->is_rest = true;
-  co_return co_await state.free_unneeded();
+  co_return co_await state.free_unneeded(snapshot);
 }
 
 // What no snapshot shows any more. Requires: snapshots_mutex.
-Task<Status> HostStore::State::free_unneeded() {
+Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
   co_await come_to_rest();
   std::vector<KeptSnapshotPointer> gone = snapshots.take_unneeded();
-  std::vector<Unneeded> parts = snapshots.unneeded_parts();
+  std::vector<Unneeded> parts = snapshots.unneeded_parts(deleted);
   go_on();
   if (!gone.empty()) {
     Bytes list = snapshots.encode_list();

@@ -132,7 +132,7 @@ struct HostStore::State {
                                                     LeaseNumber lease);
   Task<Status> move_to_snapshot(Segment segment);
   Task<Status> write_snapshot_list(Bytes list);
-  Task<Status> free_unneeded();
+  Task<Status> free_unneeded(KeptSnapshotPointer deleted);
   Task<Status> make_snapshot(std::string name, WallTime created);
   // Bytes that stay free for copies of logs and metadata while there are snapshots.
   std::uint64_t snapshot_reserve() const;

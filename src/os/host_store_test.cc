@@ -13,6 +13,7 @@
 
 #include "base/number.h"
 #include "disk/contract_test.h"
+#include "os/kept_snapshot.h"
 #include "os/slot_file.h"
 #include "os/store_directory.h"
 
@@ -117,6 +118,21 @@ TEST_F(HostStoreTest, ListingReadsTheFoldersOnceAndPassesOverEmptyFiles) {
   ASSERT_TRUE(write(*store, {data(4), 0}, Bytes(1)));
   ASSERT_TRUE(wait(store->discard({data(1), 0}, ~std::uint64_t{0}, me)));
   EXPECT_EQ(wait(store->list_segments(data(0), 9)).value(), (std::vector{data(2), data(4)}));
+}
+
+TEST_F(HostStoreTest, NewSegmentsShareTheRecordThatASnapshotHasNothingOfThem) {
+  const auto data = [](std::uint64_t number) { return Address{Segment{(1ull << 63) + number}, 0}; };
+  const Bytes old(1, std::byte{1}), changed(1, std::byte{2});
+  auto store = create_with_me();
+  ASSERT_TRUE(write(*store, data(20), old));
+  const disk::SnapshotId id = wait(store->create_snapshot("old", WallTime{1}, me)).value();
+  std::set<std::uint64_t> index_lengths;
+  for (std::uint64_t i = 0; i < 40; ++i) {
+    ASSERT_TRUE(write(*store, data(i), changed));
+    index_lengths.insert(length_of(folder_of_snapshot(path + "/snapshots", id) + "/index").value());
+    EXPECT_EQ(wait(store->read_snapshot(id, data(i), 1)).value(), i == 20 ? old : Bytes(1));
+  }
+  EXPECT_EQ(index_lengths.size(), 3u);
 }
 
 TEST_F(HostStoreTest, ASnapshotListsItsSegmentsAmongManyNewerOnes) {

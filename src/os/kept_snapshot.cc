@@ -187,7 +187,10 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
     const auto begin = found < 0 ? stored : std::min(static_cast<std::uint64_t>(found), stored);
     are_zeros(begin);
     if (begin == stored) break;
-    const off_t hole = ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
+    // The host looks as far as it takes, through all extents of a large file.
+    const bool is_one_page = stored - begin <= host_page;
+    const off_t hole = is_one_page ? static_cast<off_t>(stored)
+                                   : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
     if (hole < 0) return fail(unreadable(host_error(errno, "seek", part.file->path)));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
     const std::uint64_t place =

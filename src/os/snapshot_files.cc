@@ -171,10 +171,6 @@ std::vector<Range> SnapshotFiles::covered_before(std::size_t end, Segment segmen
   return found;
 }
 
-void SnapshotFiles::kept(const std::vector<NowKept>& ranges) {
-  for (const NowKept& one : ranges) newest()->kept[one.segment].insert(one.range, one.place);
-}
-
 SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
                                            std::uint64_t offset) const {
   Source source;
@@ -224,9 +220,11 @@ std::vector<KeptSnapshotPointer> SnapshotFiles::take_unneeded() {
   return gone;
 }
 
-std::vector<Unneeded> SnapshotFiles::unneeded_parts() const {
+std::vector<Unneeded> SnapshotFiles::unneeded_parts(const KeptSnapshotPointer& deleted) const {
   std::vector<Unneeded> all;
-  for (std::size_t i = 1; i < chain_.size(); ++i) {
+  const std::size_t first = deleted ? std::ranges::find(chain_, deleted) - chain_.begin() : 1;
+  for (std::size_t i = first; i < chain_.size(); ++i) {
+    if (!chain_[i]->is_rest && deleted) break;
     if (!chain_[i]->is_rest) continue;
     Unneeded unneeded;
     unneeded.rest = chain_[i];

@@ -67,7 +67,6 @@ class SnapshotFiles {
   std::vector<Range> covered(disk::Segment segment, Range range) const {
     return covered_before(chain_.size(), segment, range);
   }
-  void kept(const std::vector<NowKept>& ranges);
 
   // Where the byte of a snapshot is, and all that follow it up to `end`.
   struct Source {
@@ -86,7 +85,9 @@ class SnapshotFiles {
   void add(KeptSnapshotPointer snapshot) { chain_.push_back(std::move(snapshot)); }
   // The rests that no older snapshot needs; they are in the chain no more.
   std::vector<KeptSnapshotPointer> take_unneeded();
-  std::vector<Unneeded> unneeded_parts() const;
+  // Of all rests; or of those for which it matters that `deleted` has become one: itself, and the
+  // rests that follow it directly.
+  std::vector<Unneeded> unneeded_parts(const KeptSnapshotPointer& deleted = {}) const;
 
   // To be written to the list, by write_list(), which blocks: also `added`, as the newest, and
   // `deleted` as a rest.
