@@ -106,8 +106,11 @@ std::uint32_t DataRequests::open_flags_for(std::uint32_t flags) const {
 }
 
 Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
+  cache_.handle_begins(request.inode);
+  if (cache_.has_old_pages(request.inode)) co_await cache_.drop_old_pages(request.inode);
   auto handle = co_await operations_.open(request.inode, flags);
   if (!handle) {
+    cache_.handle_ends(request.inode);
     replies_.failed(request, handle.error());
     co_return;
   }
@@ -122,6 +125,7 @@ Task<void> DataRequests::open_file(Request request, std::uint32_t flags) {
   }
   if (replies_.with(request, out) == 0) co_return;
   cache_.writers().closed(request.inode, flags);
+  cache_.handle_ends(request.inode);
   (void)co_await operations_.release(*handle);
 }
 
@@ -141,6 +145,7 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
     co_await cache_.wait_until_pages_are_forgotten(request.inode);
   }
   cache_.closed(request.inode, in.flags);
+  cache_.handle_ends(request.inode);
   // Before the wait for a flock: a new handle may get the number of these locks' owner.
   co_await locks_.released(request.inode, in.fh);
   if ((in.release_flags & FUSE_RELEASE_FLOCK_UNLOCK) != 0) {

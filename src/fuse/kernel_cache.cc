@@ -114,6 +114,12 @@ bool KernelCache::executing_any(fs::InodeNumber inode) const {
   return found != answering_.end() && found->second.executing > 0;
 }
 
+void KernelCache::handle_ends(fs::InodeNumber inode) {
+  const auto count = handles_.find(inode);
+  CHECK(count != handles_.end());
+  if (--count->second == 0) handles_.erase(count);
+}
+
 void KernelCache::opened(fs::InodeNumber inode, std::uint32_t flags) {
   PageGate* pages = gate(inode);
   if (pages != nullptr && drops_before_direct_write_ && !writers_.any(inode)) {
@@ -303,6 +309,7 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   if (is_directory) listed_.erase(inode);
   if (is_directory) listed_in_part_.erase(inode);
   told_.erase(inode);
+  with_old_pages_.erase(inode);
   sizes_.forgotten(inode);
   const PageGate* pages = gate(inode);
   if (pages != nullptr && pages->quiet()) gates_.erase(inode);

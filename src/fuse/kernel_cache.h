@@ -128,6 +128,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void count_unsure_read() { ++statistics_.unsure_reads; }
   Writers& writers() { return writers_; }
   NewFiles& new_files() { return new_files_; }
+  // Around the life of a handle, from when it is asked for.
+  void handle_begins(fs::InodeNumber inode) { ++handles_[inode]; }
+  void handle_ends(fs::InodeNumber inode);
+  // Whether drop_everything() has left pages of the file, which had no handle. No new one must find
+  // them. To drop them requires: a handle has begun, and nothing is pinned.
+  bool has_old_pages(fs::InodeNumber inode) const { return with_old_pages_.contains(inode); }
+  Task<void> drop_old_pages(fs::InodeNumber inode);
   // OPEN and RELEASE, before their replies; `flags` are those of open(2).
   void opened(fs::InodeNumber inode, std::uint32_t flags);
   void closed(fs::InodeNumber inode, std::uint32_t flags);
@@ -246,6 +253,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> forget_created(fs::InodeNumber inode);
   Task<void> drop_batch(std::vector<Bytes> messages);
   Task<void> drop_one(fs::InodeNumber inode);
+  bool is_in_use(fs::InodeNumber inode);
+  Bytes forget_unused(fs::InodeNumber inode);  // Returns what to tell the kernel.
   Task<void> watch_hole(fs::InodeNumber inode);
   Task<void> drop_while_wanted(fs::InodeNumber inode);
   // Beside a drop that may wait for ever.
@@ -283,6 +292,8 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event settled_;
   std::map<fs::InodeNumber, bool> to_forget_;  // see forget_pages(); true: (once more) to begin
   Event forgot_{executor_};
+  absl::flat_hash_map<fs::InodeNumber, std::uint32_t> handles_;  // never iterated
+  NumberSet<fs::InodeNumber> with_old_pages_;
   std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()
   NumberSet<fs::InodeNumber> listed_;                                      // see begins_listing()
   struct Part {

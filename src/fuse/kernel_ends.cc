@@ -112,6 +112,32 @@ Task<void> KernelCache::drop_listings(std::vector<fs::InodeNumber> directories) 
   }
 }
 
+// Leaves packed what is: there may be a million.
+bool KernelCache::is_in_use(fs::InodeNumber inode) {
+  if (handles_.contains(inode) || untaken_creations_.any(inode) || sizes_.setting(inode))
+    return true;
+  return gates_.contains(inode) &&
+         !gates_.look_at(inode, [](const PageGate& pages) { return pages.quiet(); });
+}
+
+// Nobody gets at the pages of a file without opening it, so they can wait until then. To drop them
+// takes ten times as long as attributes, more than the end of a lease leaves for a large tree.
+Bytes KernelCache::forget_unused(fs::InodeNumber inode) {
+  if (gates_.contains(inode)) {
+    with_old_pages_.insert(inode);
+    sizes_.may_change_elsewhere(inode);
+  } else if (!listed_.contains(inode)) {
+    return forget_range(inode, Range());  // The target of a symbolic link is a page.
+  }
+  return forget_attributes(raw(inode));
+}
+
+Task<void> KernelCache::drop_old_pages(fs::InodeNumber inode) {
+  forget_pages(inode);
+  co_await wait_until_pages_are_forgotten(inode);
+  with_old_pages_.erase(inode);
+}
+
 Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   second_lookup_.let_go_of_all();
   if (stopped_) co_return true;
@@ -124,15 +150,13 @@ Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   Drops drops(executor_, tasks_);
   bool is_any_revoked = false;
   for (const fs::InodeNumber inode : all) {
-    const PageGate* pages = gate(inode);
-    const bool is_directory = lookups_.is_directory(inode);
     if (listed_.contains(inode)) directories.push_back(inode);
-    if (pages == nullptr && !writers_.any(inode) && !untaken_creations_.any(inode)) {
-      plain.push_back(is_directory ? forget_attributes(raw(inode))
-                                   : forget_inode(raw(inode), 0, 0));
+    if (!is_in_use(inode)) {
+      plain.push_back(forget_unused(inode));
       if (plain.size() == batch_size) drops.add(drop_batch(std::exchange(plain, {})));
       continue;
     }
+    const PageGate* pages = gate(inode);
     with_pages.push_back(inode);
     // Its own revoke does it. One that has begun and waits for a pin may wait for longer than the
     // lease lasts.

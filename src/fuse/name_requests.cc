@@ -240,7 +240,10 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   // Past the kernel's cache it takes fewer requests: docs/kernel.md, "New files".
   const bool only_fills = !must_open && is_new && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
   out.open.open_flags = data_.open_flags_for(in.flags) | (only_fills ? FOPEN_DIRECT_IO : 0);
+  // This cannot wait, as it has pins: the kernel drops them by itself (fuse_create_open()).
+  if (cache_.has_old_pages(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
   cache_.sizes().inode_told(inode, made->entry.value.size, is_new);
+  cache_.handle_begins(inode);
   cache_.opened(inode, in.flags);
   if (validity.attributes) cache_.attributes_told(inode);
   if (replies_.with(request, out) == 0) {
@@ -250,6 +253,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   }
   // Nobody waits for it any more, so nobody will release or forget it.
   cache_.writers().closed(inode, in.flags);
+  cache_.handle_ends(inode);
   forget(raw(inode), 1);
   (void)co_await operations_.release(made->handle);
 }

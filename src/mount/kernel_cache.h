@@ -39,6 +39,7 @@ class KernelCache {
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
   // Names, attributes and pages of everything that is not being dropped, as far as it can be done
   // before `deadline` (docs/protocol.md, "Leases"); what is left goes on by itself. True: all done.
+  // Pages of a file that is not open may stay until it is opened.
   virtual Task<bool> drop_everything(TimePoint deadline) = 0;
   // `handler` is told each file whose pages have not gone after half of that time.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;

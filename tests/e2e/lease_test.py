@@ -452,6 +452,49 @@ class Lease(harness.Case):
         reader.kill()
         self.finish()
 
+    def test_a_file_that_was_closed_shows_no_page_of_a_lost_lease(self):
+        self.pair()
+        reader = self.hands()
+        for flags in (os.O_RDONLY, os.O_RDWR):
+            write_synced(self.a / str(flags), b"o" * MAPPED)
+            reader.do(os.open, self.a / str(flags), os.O_PATH)  # Its inode stays in the kernel.
+            self.assertEqual((self.a / str(flags)).read_bytes(), b"o" * MAPPED)
+        os.statvfs(self.a.path)  # It comes after the RELEASE.
+        self.a.signal(signal.SIGSTOP)
+        for flags in (os.O_RDONLY, os.O_RDWR):
+            (self.b / str(flags)).write_bytes(b"n" * MAPPED)
+        self.a.signal(signal.SIGCONT)
+        self.eventually(lambda: self.a.status()["mount"]["rejoins"] >= 1, 30, "a joins again")
+        for flags in (os.O_RDONLY, os.O_RDWR):
+            fd = reader.do(os.open, self.a / str(flags), flags)
+            self.assertEqual(set(reader.do(os.pread, fd, MAPPED, 0)), set(b"n"))
+        reader.kill()
+        self.finish()
+
+    def test_closed_files_cost_little_when_a_lease_ends(self):
+        """A task for each took 2.7 kB, and for a large tree longer than the lease lasts."""
+        count = 20_000
+        self.pair()
+        libc, in_delete_self = ctypes.CDLL(None), 0x400
+        watches = libc.inotify_init()  # They keep the inodes in the kernel.
+        self.addCleanup(os.close, watches)
+        for path in (self.a / str(number) for number in range(count)):
+            path.write_bytes(b"x")
+            self.assertGreater(libc.inotify_add_watch(watches, bytes(path), in_delete_self), 0)
+        time.sleep(2.5)  # All is written back.
+
+        def peak():
+            with open(f"/proc/{self.a.popen.pid}/status", encoding="ascii") as status:
+                return next(int(line.split()[1]) << 10 for line in status if "VmHWM" in line)
+
+        before = peak()
+        self.a.signal(signal.SIGSTOP)
+        (self.b / "0").write_bytes(b"y")
+        self.a.signal(signal.SIGCONT)
+        self.eventually(lambda: self.a.status()["mount"]["rejoins"] >= 1, 30, "a joins again")
+        self.assertLess(peak() - before, 1000 * count)
+        self.finish()
+
     def test_mounts_freeze_in_turn(self):
         self.pair()
         for i in range(2 * ROUNDS):
