@@ -52,6 +52,24 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
 }
 
+TEST(ReuseTest, SmallBlocksOfRemovedFilesAreTakenAgain) {
+  constexpr std::uint64_t piece = format::units_per_piece(format::Unit::small_block);
+  constexpr std::uint64_t count = piece / format::small_count + 10;
+  Cluster cluster({.mounts = 1, .embedded = true, .log_size = 64u << 20});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  for (int round = 0; round < 3; ++round) {
+    for (std::uint64_t i = 0; i < count; ++i) {
+      ASSERT_TRUE(cluster.run(0, write_file(&kernel, absl::StrCat(i), Bytes(format::small_limit))));
+    }
+    cluster.simulation().run_for(3s);
+    for (std::uint64_t i = 0; i < count; ++i)
+      ASSERT_TRUE(cluster.run(0, kernel.unlink(absl::StrCat(i))));
+    cluster.simulation().run_for(3s);
+  }
+  EXPECT_LE(cluster.disk().blocks(Segment{format::small_segment}).size(), 2 * piece);
+}
+
 // Files with a segment each, which are removed faster than the disk flushes.
 class LargeFilesTest : public testing::Test {
  protected:

@@ -129,6 +129,7 @@ std::optional<PinnedPiece> Allocator::try_pin(std::uint64_t number) {
 }
 
 Task<Result<PinnedPiece>> Allocator::pin(Needs needs) {
+  forget_durably_freed();
   const std::optional<std::uint64_t> before = current_;
   CO_TRY(std::optional<PinnedPiece> current, co_await pin_current(needs));
   if (current) co_return std::move(*current);
@@ -350,15 +351,22 @@ std::size_t Allocator::busy_small_blocks(std::uint64_t piece) const {
   return busy == busy_small_.end() ? 0 : busy->second.reserved.size() + busy->second.freed.size();
 }
 
-bool Allocator::small_block_usable(std::uint64_t number) {
+void Allocator::forget_durably_freed() {
+  for (; !freed_small_.empty(); freed_small_.pop_front()) {
+    const auto [record, number] = freed_small_.front();
+    if (record > core_.log.durable()) return;
+    const std::uint64_t piece = format::piece_of(Unit::small_block, number);
+    busy_small_[piece].freed.erase(number);
+    if (busy_small_blocks(piece) == 0) busy_small_.erase(piece);
+    // It may have been passed over as full meanwhile.
+    search_from(Unit::small_block) = std::min(search_from(Unit::small_block), piece);
+  }
+}
+
+bool Allocator::small_block_usable(std::uint64_t number) const {
   const auto busy = busy_small_.find(format::piece_of(Unit::small_block, number));
-  if (busy == busy_small_.end()) return true;
-  if (busy->second.reserved.contains(number)) return false;
-  const auto freed = busy->second.freed.find(number);
-  if (freed == busy->second.freed.end()) return true;
-  if (freed->second > core_.log.durable()) return false;
-  busy->second.freed.erase(freed);
-  return true;
+  return busy == busy_small_.end() ||
+         (!busy->second.reserved.contains(number) && !busy->second.freed.contains(number));
 }
 
 std::optional<std::uint64_t> Allocator::take(Transaction& transaction, const PinnedPiece& piece,
@@ -429,15 +437,12 @@ void Allocator::unreserve_small(const std::vector<std::uint64_t>& numbers) {
 }
 
 void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record) {
+  forget_durably_freed();
   idle_bytes_ += numbers.size() * format::block_size;
   for (std::uint64_t number : numbers) {
     to_give_back_.insert(format::piece_of(Unit::small_block, number));
-    BusyBlocks& busy = busy_small_[format::piece_of(Unit::small_block, number)];
-    busy.freed[number] = record;
-    if (busy.freed.size() <= busy.forget_above) continue;
-    const LogPosition durable = core_.log.durable();
-    absl::erase_if(busy.freed, [durable](const auto& freed) { return freed.second <= durable; });
-    busy.forget_above = std::max<std::size_t>(4096, 2 * busy.freed.size());
+    busy_small_[format::piece_of(Unit::small_block, number)].freed.insert(number);
+    freed_small_.emplace_back(record, number);
   }
 }
 
@@ -492,6 +497,7 @@ Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
   CO_TRY(Pin pin, co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive));
   CO_TRY(const PinnedPiece piece, co_await load(number, std::move(pin)));
   if (piece.block->never_written()) co_return Status();  // It may be damaged.
+  forget_durably_freed();
   std::vector<std::uint64_t> blocks;
   for (auto free = piece.view().find_free(Unit::small_block, 0); free;
        free = piece.view().find_free(Unit::small_block, *free + 1)) {
@@ -529,9 +535,6 @@ void Allocator::given_up(std::uint64_t piece) {
   if (block && !block->never_written()) written_.insert(piece);
   if (block && current_ == piece)
     inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
-  // What was freed in it is durable by now, and its next owner knows nothing of our waiting list.
-  const auto busy = busy_small_.find(piece);
-  if (busy != busy_small_.end()) busy->second.freed.clear();
 }
 
 }  // namespace plumeria::fs

@@ -18,6 +18,7 @@
 
 #include <array>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <optional>
 #include <set>
@@ -116,7 +117,8 @@ class Allocator {
   bool has_room(const PinnedPiece& piece, const Needs& needs) const;
   bool has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const;  // for this alone
   std::uint64_t& search_from(Unit unit) { return search_from_[static_cast<std::size_t>(unit)]; }
-  bool small_block_usable(std::uint64_t number);
+  void forget_durably_freed();
+  bool small_block_usable(std::uint64_t number) const;
   std::vector<std::uint64_t> find_small(const PinnedPiece& piece, std::size_t count,
                                         std::uint64_t from);
   std::size_t busy_small_blocks(std::uint64_t piece) const;
@@ -149,10 +151,10 @@ class Allocator {
   struct BusyBlocks {
     absl::flat_hash_set<std::uint64_t> reserved;
     std::uint64_t after_reserved = 0;  // behind the one that was chosen last
-    absl::flat_hash_map<std::uint64_t, LogPosition> freed;
-    std::size_t forget_above = 4096;  // freed ones: then it is worth a look at which are durable
+    absl::flat_hash_set<std::uint64_t> freed;
   };
-  absl::flat_hash_map<std::uint64_t, BusyBlocks> busy_small_;  // by piece; never iterated
+  absl::flat_hash_map<std::uint64_t, BusyBlocks> busy_small_;      // by piece; never iterated
+  std::deque<std::pair<LogPosition, std::uint64_t>> freed_small_;  // of all pieces, by record
 };
 
 }  // namespace plumeria::fs
