@@ -316,6 +316,10 @@ Mode Clerk::held(LockName name) const { return state_->locks.core().held(name); 
 bool Clerk::revoking(LockName name) const { return state_->locks.core().revoking(name); }
 bool Clerk::giving_up(LockName name) const { return state_->locks.core().giving_up(name); }
 
+bool Clerk::is_undisputed(LockName name) const {
+  return usable() && !state_->locks.core().is_wanted(name);
+}
+
 bool Clerk::has_file_locks(std::uint64_t inode) const { return state_->file_locks.concerns(inode); }
 
 void Clerk::note_change(LockName name) const {

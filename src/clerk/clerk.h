@@ -225,6 +225,9 @@ class Clerk final : public PinOwner {
   bool revoking(LockName name) const;
   // True while the handler gives the lock up: no pin conflicts with what will be kept.
   bool giving_up(LockName name) const;
+  // Whether one more operation may work under a pin that was given: nobody waits for the lock, here
+  // or elsewhere, and the clerk is usable.
+  bool is_undisputed(LockName name) const;
 
   // File locks. set_file_lock waits when `wait`, until granted or cancelled: Errc::again (no wait),
   // deadlock, interrupted. `request` names a waiting call for cancel_file_lock; it is unique among

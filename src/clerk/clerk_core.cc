@@ -675,6 +675,11 @@ bool ClerkCore::giving_up(LockName name) const {
   return entry != nullptr && entry->stage == Entry::Stage::giving_up;
 }
 
+bool ClerkCore::is_wanted(LockName name) const {
+  const Entry* entry = awake(name);
+  return entry != nullptr && needs_advance(*entry);
+}
+
 std::uint32_t ClerkCore::shared_pins(LockName name) const {
   const Entry* entry = awake(name);
   return entry == nullptr ? 0 : entry->shared_pins;

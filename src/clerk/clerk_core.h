@@ -134,6 +134,7 @@ class ClerkCore {
   std::uint64_t fence(LockName name) const;
   bool revoking(LockName name) const;
   bool giving_up(LockName name) const;  // the handler runs; no pin conflicts with what is kept
+  bool is_wanted(LockName name) const;  // by a waiter, or by a revoke at any stage
   std::uint64_t held_shared() const { return held_shared_; }
   std::uint64_t held_exclusive() const { return held_exclusive_; }
   std::size_t entries() const { return entries_.size() + asleep_.size(); }

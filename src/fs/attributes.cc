@@ -101,18 +101,22 @@ Task<Result<Covered<Attributes>>> FileSystem::attributes(InodeNumber inode) {
 
 // Of a file that other mounts may know, its new owner is made known to their kernels.
 Task<Result<FileSystem::ChangeHold>> FileSystem::hold_for_change(InodeNumber inode,
-                                                                 bool changes_owner) {
+                                                                 const Changes& changes) {
   ChangeHold hold;
   CO_TRY(hold.change, co_await begin_change());
-  for (;;) {
-    const bool is_known = !core_.sole.contains(inode);
-    if (changes_owner && is_known) {
-      CO_TRY(hold.owners, co_await core_.clerk.acquire(owners_lock, Mode::exclusive));
-    }
-    CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-    if (!changes_owner || is_known || core_.sole.contains(inode)) co_return hold;
-    hold.inode.drop();
+  CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  if ((!changes.uid && !changes.gid) || core_.sole.contains(inode)) co_return hold;
+  {
+    CO_TRY(const BlockRef block, co_await load_named(inode));
+    const InodeView view(block.bytes());
+    const bool stays = changes.uid.value_or(view.uid()) == view.uid() &&
+                       changes.gid.value_or(view.gid()) == view.gid();
+    if (stays) co_return hold;
   }
+  hold.inode.drop();
+  CO_TRY(hold.owners, co_await core_.clerk.acquire(owners_lock, Mode::exclusive));
+  CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  co_return hold;
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
@@ -131,7 +135,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     hold.pin = std::move(held->pin);
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {
-    CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes.uid || changes.gid));
+    CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes));
     change = std::move(held.change);
     owners = std::move(held.owners);
     hold.pin = std::move(held.inode);

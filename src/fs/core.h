@@ -57,6 +57,13 @@ constexpr LockName preparation_lock{LockClass::snapshot, 1};
 // What one operation may need in the log: the blocks of a directory's path, split, and a few more.
 constexpr std::uint64_t operation_log_bytes = 64u << 10;
 
+// One exclusive pin for reads that are under way together; the last of them drops it.
+struct ReadersPin {
+  explicit ReadersPin(Executor& executor) : answered(executor) {}
+  std::optional<Result<Pin>> pin;
+  Event answered;
+};
+
 // A regular file (or another inode) that is open here, or has data that the disk does not have yet.
 struct FileState {
   InodeNumber inode{};
@@ -75,13 +82,14 @@ struct FileState {
   bool data_written = false;           // data went to the segment ahead of the record
   std::uint64_t early_bytes = 0;       // how many
   TimePoint dirty_since{};
-  bool is_overdue = false;                     // the background writer found its lock in use
+  bool is_overdue = false;                     // a commit waits for its lock, which is in use
   bool was_read = false;                       // since the last fdatasync
   std::optional<std::uint64_t> promised_size;  // see FileSystem::promise_size()
 
   std::uint64_t generation =
       0;  // of the inode that was opened; another one means that it was reclaimed
   std::uint32_t handles = 0, writers = 0;
+  std::weak_ptr<ReadersPin> readers_pin;  // the newest
   Pin open_pin;  // the open lock, from when the inode's lock was given up with handles open
   bool reclaim_on_close = false;
   bool may_be_linked = false;  // it never had a name, and may get one

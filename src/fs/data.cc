@@ -223,8 +223,7 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   }
   const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
   if (writes_over) CO_TRY_STATUS(co_await settle_any_of(core, block));
-  const bool in_log = small == SmallData::logged && !plan.pages.empty() &&
-                      plan.pages.size() <= LoggedData::blocks_max && !writes_over &&
+  const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
                       (core.superblock.features & format::feature_logged_data) != 0 &&
                       core.logged_data->is_worth_it();
   const std::uint64_t for_data = in_log ? LoggedData::log_bytes(plan.pages.size()) : 0;

@@ -205,7 +205,8 @@ ByteView DirectoryPath::area() const {
   return format::leaf_area(blocks.back().bytes());
 }
 
-Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie) {
+Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie,
+                                           bool walks) {
   DirectoryPath path;
   path.inode = std::move(inode);
   const format::InodeView view(path.inode.bytes());
@@ -224,8 +225,8 @@ Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint
       number = format::inner_child(block->bytes(), index).block;
       path.indices.push_back(index);
       // Where there is more than one inner block, a few leaves are no great part of it.
-      const bool is_small = view.directory_levels() == 2;
-      if (is_small && !core.cache.find(format::directory_block(number))) {
+      const bool reads_ahead = level == 2 && (walks || view.directory_levels() == 2);
+      if (reads_ahead && !core.cache.find(format::directory_block(number))) {
         co_await read_leaves(core, *block, index, view.number());
       }
     }
@@ -267,7 +268,7 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
   std::vector<ListedName> names;
   std::uint64_t from = after;
   for (;;) {
-    auto path = co_await directory_path(core, inode, from);
+    auto path = co_await directory_path(core, inode, from, /*walks=*/true);
     if (!path) co_return fail(std::move(path).error());
     for (const format::EntryView& entry : format::sorted_entries(path->area())) {
       if (entry.cookie <= after) continue;

@@ -32,7 +32,9 @@ struct FoundName {
   std::uint64_t cookie = 0;
 };
 
-Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie);
+// `walks`: the leaves beside it will be wanted, too.
+Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie,
+                                           bool walks = false);
 
 // The path to where `name` is or would be.
 struct NamePath {

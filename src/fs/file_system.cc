@@ -178,8 +178,8 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
   co_return true;
 }
 
-// Only if the lock comes at once: whoever takes it away sees to the data as well, and whoever has
-// it pinned leaves it to the next time.
+// Waits for no lock: whoever takes it away sees to the data as well, and one that is pinned is left
+// to a task of its own.
 Task<Status> FileSystem::commit_one(InodeNumber inode) {
   if (auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive)) {
     (void)co_await commit_or_lose(inode);
@@ -187,10 +187,18 @@ Task<Status> FileSystem::commit_one(InodeNumber inode) {
   FileState* file = core_.find_file(inode);
   if (file != nullptr && file->is_dirty() && !is_lost_) {
     core_.becomes_dirty(*file);
-    file->is_overdue = true;
+    const bool may_wait = !stopping_ && core_.clerk.usable();
+    if (may_wait && !std::exchange(file->is_overdue, true)) tasks_.spawn(commit_overdue(inode));
   }
   core_.forget_if_idle(inode);
   co_return Status();
+}
+
+// The lock of a file that is read or written without a pause is never free.
+Task<void> FileSystem::commit_overdue(InodeNumber inode) {
+  rarely<"fs: write-back queues for a lock that is in use">();
+  (void)co_await commit_dirty(inode);  // It fails only when the lease is over.
+  clean_.notify_all();
 }
 
 // A file whose data cannot be written (a full or broken disk) says so at its next fsync; memory is

@@ -278,6 +278,7 @@ class FileSystem : public Operations {
   Task<bool> commit_oldest(TimePoint begun);
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
+  Task<void> commit_overdue(InodeNumber inode);
   // The inode that a request names; `if_gone` if that is gone. Requires: its lock is held.
   Task<Result<BlockRef>> load_named(InodeNumber inode, Errc if_gone = Errc::stale);
   Task<Result<BlockRef>> fetch_named(InodeNumber inode, Errc if_gone);
@@ -323,17 +324,20 @@ class FileSystem : public Operations {
     InodeNumber inode_;
     Mode mode_;
   };
-  // What an operation on a file's data has while it runs: a pin, or the lock that is given up.
   struct ChangeHold {
     Change change;
     Pin owners, inode;
   };
-  Task<Result<ChangeHold>> hold_for_change(InodeNumber inode, bool changes_owner);
+  Task<Result<ChangeHold>> hold_for_change(InodeNumber inode, const Changes& changes);
+  // What an operation on a file's data has while it runs: a pin, or the lock that is given up.
   struct DataHold {
     Pin pin;
     std::optional<UnderRevoke> under_revoke;
+    std::shared_ptr<ReadersPin> with_readers;
   };
   Task<Result<DataHold>> hold_data(InodeNumber inode, Mode mode, Access access);
+  Task<Result<DataHold>> hold_with_readers(InodeNumber inode);
+  Task<void> pin_for_readers(InodeNumber inode, std::shared_ptr<ReadersPin> readers);
   bool may_run_unpinned(InodeNumber inode, Mode mode) const;
 
   FileSystemOptions options_;

@@ -124,6 +124,32 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
   co_return hold;
 }
 
+// A shared pin would not keep a downgrade waiting, and with an exclusive one each, the disk would
+// get one read at a time. Whoever else wants the lock comes before the next readers.
+Task<Result<FileSystem::DataHold>> FileSystem::hold_with_readers(InodeNumber inode) {
+  FileState& file = core_.file(inode);
+  std::shared_ptr<ReadersPin> readers = file.readers_pin.lock();
+  const bool joins =
+      readers && (!readers->pin || (*readers->pin && core_.clerk.is_undisputed(inode_lock(inode))));
+  if (joins) {
+    rarely<"fs: readers share an exclusive pin">();
+  } else {
+    file.readers_pin = readers = std::make_shared<ReadersPin>(core_.world.executor);
+    tasks_.spawn(pin_for_readers(inode, readers));
+  }
+  if (!readers->pin) co_await readers->answered.next();
+  if (!*readers->pin) co_return fail(readers->pin->error());
+  DataHold hold;
+  hold.with_readers = std::move(readers);
+  co_return hold;
+}
+
+// A task of its own: the first reader may be done, and ask for other locks, while the pin stays.
+Task<void> FileSystem::pin_for_readers(InodeNumber inode, std::shared_ptr<ReadersPin> readers) {
+  readers->pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  readers->answered.notify_all();
+}
+
 Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                      Access access) {
   CO_TRY_STATUS(check_lost(inode));
@@ -132,7 +158,11 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
     const bool goes = access == Access::under_revoke && core_.clerk.giving_up(inode_lock(inode)) &&
                       core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
     const bool exclusive = has_writer(inode) && !goes;
-    auto hold = co_await hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
+    Task<Result<DataHold>> holding =
+        exclusive && access == Access::normal
+            ? hold_with_readers(inode)
+            : hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
+    auto hold = co_await holding;
     if (!hold) co_return fail(std::move(hold).error());
     // A writer may have come while we waited for the shared lock.
     if (!exclusive && has_writer(inode) && access == Access::normal) continue;
@@ -254,11 +284,6 @@ Task<void> FileSystem::write_behind(InodeNumber inode, Pin exclusive) {
   if (!is_lost_) (void)co_await write_early(core_, inode);
   // Else a writer who is faster than the disk leaves more for each flush, and last for the pause.
   if (!is_lost_ && awaits_snapshot()) (void)co_await core_.disk.flush_retained();
-  // The lock of a file that is written without a pause is never free for the background writer.
-  if (!is_lost_ && std::exchange(core_.file(inode).is_overdue, false)) {
-    (void)co_await commit_data(core_, inode, SmallData::flushed);
-    core_.forget_if_idle(inode);
-  }
   exclusive.drop();
   clean_.notify_all();
 }

@@ -19,8 +19,6 @@ namespace plumeria::fs {
 
 class LoggedData {
  public:
-  // Of one file: to write more of them twice costs more than a flush.
-  static constexpr std::size_t blocks_max = 4;
   // The record that settle() writes.
   static constexpr std::uint64_t settle_bytes = format::change_header_size;
   // What to reserve in the log for the data of so many blocks, and for the settle() that may

@@ -13,6 +13,7 @@ constexpr std::size_t window_first = 16;  // names
 constexpr std::size_t window_max = 256;
 constexpr std::size_t passed_max = 1024;  // names whose locks are here already, in one fetch
 constexpr Duration patience = 1s;         // between two lookups of one walk
+constexpr std::uint64_t nearby = 2048, neighbours = 16;  // inode numbers
 
 }  // namespace
 
@@ -68,6 +69,25 @@ Task<std::vector<std::optional<Pin>>> LookAhead::take(std::vector<InodeNumber> i
   }
   co_await core_.cache.read_ahead(std::move(blocks));
   co_return pins;
+}
+
+Task<void> LookAhead::read_around(InodeNumber inode) {
+  if (core_.cache.status().evictions == 0) co_return;  // Its lock has just come.
+  const std::uint64_t before = raw(std::exchange(last_absent_, inode));
+  if (std::max(before, raw(inode)) - std::min(before, raw(inode)) > nearby) co_return;
+  std::vector<Pin> pins;
+  std::vector<cache::BlockCache::Wanted> blocks{
+      {format::inode_block(raw(inode)), inode_lock(inode)}};
+  const std::uint64_t first = raw(inode) / neighbours * neighbours;
+  for (std::uint64_t number = first; number < first + neighbours; ++number) {
+    const InodeNumber other{number};
+    if (other == inode || other == all_owners || core_.cache.count(inode_lock(other)) > 0) continue;
+    auto pin = core_.clerk.try_local(inode_lock(other), Mode::shared);
+    if (!pin) continue;
+    pins.push_back(std::move(*pin));
+    blocks.push_back({format::inode_block(number), inode_lock(other)});
+  }
+  if (!pins.empty()) co_await core_.cache.read_ahead(std::move(blocks));
 }
 
 void LookAhead::stop() {

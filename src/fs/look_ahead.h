@@ -31,6 +31,10 @@ class LookAhead {
   // message and few reads. `is_try`: without taking a lock from anybody. Nothing for those whose
   // lock could not be had.
   Task<std::vector<std::optional<Pin>>> take(std::vector<InodeNumber> inodes, bool is_try);
+  // The block of an inode whose lock is held is not here: a mount keeps far more locks than blocks.
+  // If that was so of one nearby just before, reads it with its neighbours, which were probably
+  // made with it. Waits for no lock.
+  Task<void> read_around(InodeNumber inode);
   // fetch() ends soon from now on, whoever has the locks that it waits for.
   void stop();
 
@@ -46,6 +50,7 @@ class LookAhead {
                                              std::size_t max);
 
   Core& core_;
+  InodeNumber last_absent_{};
   std::deque<Walk> walks_;  // the newest last
   bool stopped_ = false;
 };

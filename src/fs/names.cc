@@ -133,6 +133,7 @@ Task<Result<FileSystem::PinnedChild>> FileSystem::pin_child(InodeNumber parent,
         continue;
       }
     }
+    if (!was_asked_for && !core_.find_inode(inode)) co_await look_ahead_.read_around(inode);
     auto child = co_await core_.load_inode(inode);
     if (!child) {
       if (child.error().code != Errc::stale) co_return fail(std::move(child).error());
@@ -157,6 +158,7 @@ Task<Result<BlockRef>> FileSystem::load_named(InodeNumber inode, Errc if_gone) {
 }
 
 Task<Result<BlockRef>> FileSystem::fetch_named(InodeNumber inode, Errc if_gone) {
+  co_await look_ahead_.read_around(inode);
   auto block = co_await core_.load_inode(inode);
   if (block && !is_meant(inode, *block)) {
     rarely<"fs: an inode number means another file than before">();

@@ -17,7 +17,7 @@ namespace {
 constexpr Duration retry_interval = 5s;
 // So many share the two flushes that it takes to free a segment.
 constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
-constexpr std::size_t lists_at_once = 64;
+constexpr std::size_t inodes_together = 256, lists_at_once = 64;
 
 void warn_unless_reclaimed(Orphan orphan, const Status& status) {
   if (status) return;
@@ -138,13 +138,7 @@ void Orphans::stop() {
 Task<void> Orphans::run() {
   TimePoint next_retry = core_.world.clock.now();
   while (!stopping_) {
-    while (!queue_.empty() && !stopping_) {
-      const Orphan first = queue_.front();
-      reclaiming_since_ = core_.world.clock.now();
-      const Status status = co_await reclaim_next();
-      reclaiming_since_.reset();
-      warn_unless_reclaimed(first, status);
-    }
+    while (!queue_.empty() && !stopping_) co_await reclaim_some();
     if (stopping_) break;
     if (core_.world.clock.now() >= next_retry) {
       next_retry = core_.world.clock.now() + retry_interval;
@@ -162,23 +156,39 @@ Task<void> Orphans::run() {
   }
 }
 
-// One inode, or the segments that follow each other in the queue.
-Task<Status> Orphans::reclaim_next() {
-  if (const Orphan first = queue_.front(); first.kind == OrphanKind::inode) {
-    queue_.pop_front();
-    return reclaim_inode(InodeNumber{first.number});
-  }
-  std::vector<Orphan> segments;
-  for (; !queue_.empty() && segments.size() < segments_together; queue_.pop_front()) {
+// The first of the queue: inodes share a message for their open locks, segments their flushes.
+Task<void> Orphans::reclaim_some() {
+  std::vector<Orphan> inodes, segments;
+  std::vector<LockName> open_locks;
+  for (; !queue_.empty() && inodes.size() < inodes_together && segments.size() < segments_together;
+       queue_.pop_front()) {
     const Orphan next = queue_.front();
-    if (next.kind == OrphanKind::inode) break;
-    if (places_.contains(next)) {
+    if (next.kind == OrphanKind::inode) {
+      const InodeNumber inode{next.number};
+      if (is_in_use_here(inode)) continue;
+      inodes.push_back(next);
+      if (!core_.sole.contains(inode)) open_locks.push_back(open_lock(inode));
+    } else if (places_.contains(next)) {
       segments.push_back(next);
     } else {
       std::erase(inherited_, next);
     }
   }
-  return reclaim_segments(std::move(segments));
+  reclaiming_since_ = core_.world.clock.now();
+  if (!segments.empty()) {
+    const Status status = co_await reclaim_segments(segments);
+    warn_unless_reclaimed(segments.front(), status);
+  }
+  if (open_locks.size() > 1 && !stopping_) {
+    co_await core_.clerk.prefetch(std::move(open_locks), Mode::exclusive, /*is_try=*/true);
+  }
+  for (const Orphan inode : inodes) {
+    if (stopping_) break;
+    reclaiming_since_ = core_.world.clock.now();
+    const Status status = co_await reclaim_inode(InodeNumber{inode.number});
+    warn_unless_reclaimed(inode, status);
+  }
+  reclaiming_since_.reset();
 }
 
 Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
@@ -195,7 +205,6 @@ Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
 // Each entry was written by the transaction that took the segment from its file, or by a dead mount
 // that did not live to give it to one: nobody owns it.
 Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
-  if (segments.empty()) co_return Status();
   CO_TRY_STATUS(co_await core_.log.sync_all());
   std::vector<Orphan> discarded;
   for (const Orphan orphan : segments) {

@@ -81,7 +81,7 @@ class Orphans {
     std::size_t index = 0;
   };
   Task<Result<std::optional<BlockRef>>> load(std::uint32_t slot, std::uint64_t number);
-  Task<Status> reclaim_next();
+  Task<void> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
   bool is_in_use_here(InodeNumber inode);
   Task<Status> reclaim_inode(InodeNumber inode);

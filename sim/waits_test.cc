@@ -1,0 +1,149 @@
+// How often much work waits for the disk or the network, in simulated time.
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <gtest/gtest.h>
+
+#include "sim/cluster.h"
+#include "sim/write_file.h"
+
+namespace plumeria::sim::waits_test {
+namespace {
+
+class WaitsTest : public testing::Test {
+ protected:
+  static constexpr Duration round_trip = 1ms;
+
+  WaitsTest() { cluster_.start(); }
+  Kernel& kernel() { return cluster_.kernel(0); }
+  fs::Operations& operations() { return cluster_.mount(0).operations(); }
+  template <class T>
+  T run(Task<T> task) {
+    return cluster_.run(0, std::move(task));
+  }
+  // Since this was last asked.
+  std::int64_t round_trips() {
+    const Duration now = cluster_.simulation().now();
+    return (now - std::exchange(asked_, now)) / round_trip;
+  }
+  void make_files(int count, std::size_t size) {
+    for (int i = 0; i < count; ++i) CHECK(run(write_file(&kernel(), absl::StrCat(i), Bytes(size))));
+    CHECK(run(kernel().sync()));
+  }
+  void mount_again() {
+    CHECK(cluster_.stop_mount(0));
+    cluster_.start();
+  }
+
+  Cluster cluster_{{.mounts = 2,
+                    .log_size = 16u << 20,
+                    .cache_size = 4u << 20,
+                    .network = {.delay_min = round_trip / 2, .delay_max = round_trip / 2},
+                    .disk = {.flush_time_min = 10ms, .flush_time_max = 10ms}}};
+  Duration asked_{};
+};
+
+// Of a file that is open for writing, like a database or the disk of a virtual machine.
+class BusyReadersTest : public WaitsTest {
+ protected:
+  static constexpr int readers = 16;
+
+  BusyReadersTest() {
+    make_files(1, 100'000);
+    inode_ = run(kernel().stat("0")).value().inode;
+    CHECK(run(operations().open(inode_, O_RDWR)));
+    for (int i = 0; i < readers; ++i) cluster_.spawn(0, read_on());
+  }
+  Task<void> read_on() {
+    for (;; ++reads_) {
+      const auto bytes = co_await operations().read(inode_, 4096, 4096, fs::Access::normal);
+      if (!bytes) break;
+    }
+  }
+
+  fs::InodeNumber inode_{};
+  int reads_ = 0;
+};
+
+TEST_F(BusyReadersTest, DoNotWaitForEachOther) {
+  cluster_.simulation().run_for(100 * round_trip);
+  EXPECT_GT(reads_, 50 * readers);
+}
+
+TEST_F(BusyReadersTest, KeepNeitherAWriterNorAnotherMountOut) {
+  round_trips();
+  EXPECT_TRUE(run(write_file(&kernel(), "0", Bytes(1))));
+  EXPECT_LT(round_trips(), 10);
+  EXPECT_TRUE(cluster_.run(1, cluster_.kernel(1).stat("0")));
+  EXPECT_LT(round_trips(), 100);
+}
+
+TEST_F(BusyReadersTest, DoNotKeepWhatIsWrittenFromBecomingDurable) {
+  const Bytes written(10, std::byte{7});
+  ASSERT_TRUE(run(write_file(&kernel(), "0", written, 100'000)));
+  cluster_.simulation().run_for(2200ms);
+  cluster_.crash_mount(0);
+  const Descriptor file = cluster_.run(1, cluster_.kernel(1).open("0", {}, 0)).value();
+  EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, 100'000, 10)).value(), written);
+}
+
+TEST_F(WaitsTest, InodesThatTheCacheHadNoRoomForComeBackTogether) {
+  constexpr int count = 3000;
+  make_files(count, 1);
+  round_trips();
+  for (int i = 0; i < count; ++i) {
+    ASSERT_TRUE(run(kernel().close(run(kernel().open(absl::StrCat(i), {}, 0)).value())));
+  }
+  EXPECT_LT(round_trips(), count / 4);
+}
+
+TEST_F(WaitsTest, ADirectoryOfManyLevelsIsNotListedLeafByLeaf) {
+  constexpr int leaves = 400, names = 14 * leaves;
+  make_files(1, 1);
+  for (int i = 0; i < names; ++i) {
+    ASSERT_TRUE(run(kernel().link("0", absl::StrCat(std::string(250, 'n'), i))));
+  }
+  mount_again();
+  round_trips();
+  EXPECT_EQ(run(operations().readdir(fs::root_inode, 0, 2 * names, false)).value().value.size(),
+            names + 3u);
+  EXPECT_LT(round_trips(), leaves / 4);
+}
+
+TEST_F(WaitsTest, LargeFilesOfAnEarlierMountShareTheFlushesThatFreeThem) {
+  constexpr int count = 300;
+  make_files(count, 70'000);
+  mount_again();
+  const std::uint64_t before = cluster_.disk().flushes();
+  for (int i = 0; i < count; ++i) ASSERT_TRUE(run(kernel().unlink(absl::StrCat(i))));
+  ASSERT_TRUE(cluster_.stop_mount(0));
+  EXPECT_LT(cluster_.disk().flushes() - before, count / 3u);
+  EXPECT_LT(cluster_.disk().segments().size(), 20u);
+}
+
+TEST_F(WaitsTest, OnlyAChownToAnotherOwnerDisturbsOtherMounts) {
+  make_files(1, 1);
+  mount_again();
+  const fs::Attributes file = run(kernel().stat("0")).value();
+  const auto revokes_for = [&](std::uint32_t uid) {
+    cluster_.simulation().run_for(1s);
+    const std::uint64_t before = cluster_.mount(1).status().clerk.revokes;
+    CHECK(run(operations().setattr(file.inode, {.uid = uid}, {}, fs::Access::normal)));
+    return cluster_.mount(1).status().clerk.revokes - before;
+  };
+  EXPECT_EQ(revokes_for(file.uid), 0u);
+  EXPECT_EQ(revokes_for(file.uid + 1), 1u);
+}
+
+TEST_F(WaitsTest, SmallFilesReplaceOthersWithoutAFlushEach) {
+  constexpr int count = 50;
+  make_files(count, 60'000);
+  const std::uint64_t before = cluster_.disk().flushes();
+  for (int i = 0; i < count; ++i) {
+    ASSERT_TRUE(run(write_file(&kernel(), "new", Bytes(60'000, std::byte{1}))));
+    ASSERT_TRUE(run(kernel().rename("new", absl::StrCat(i), 0)));
+  }
+  EXPECT_LT(cluster_.disk().flushes() - before, count / 2u);
+}
+
+}  // namespace
+}  // namespace plumeria::sim::waits_test
