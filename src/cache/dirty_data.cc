@@ -46,13 +46,16 @@ void DirtyData::insert_below(std::uint64_t offset, SharedBytes data) {
   }
 }
 
+DirtyData::Runs::const_iterator DirtyData::first_beyond(std::uint64_t offset) const {
+  const auto next = runs_.lower_bound(offset);
+  if (next == runs_.begin()) return next;
+  const auto before = std::prev(next);
+  return before->first + before->second.size() > offset ? before : next;
+}
+
 void DirtyData::erase(std::uint64_t from, std::uint64_t to) {
   if (from >= to) return;
-  auto run = runs_.lower_bound(from);
-  if (run != runs_.begin()) {
-    const auto before = std::prev(run);
-    if (before->first + before->second.size() > from) run = before;
-  }
+  auto run = first_beyond(from);
   while (run != runs_.end() && run->first < to) {
     const std::uint64_t start = run->first;
     const SharedBytes data = run->second;
@@ -72,12 +75,7 @@ void DirtyData::erase(std::uint64_t from, std::uint64_t to) {
 
 void DirtyData::overlay(std::uint64_t offset, MutableByteView to) const {
   const std::uint64_t end = offset + to.size();
-  auto run = runs_.lower_bound(offset);
-  if (run != runs_.begin()) {
-    const auto before = std::prev(run);
-    if (before->first + before->second.size() > offset) run = before;
-  }
-  for (; run != runs_.end() && run->first < end; ++run) {
+  for (auto run = first_beyond(offset); run != runs_.end() && run->first < end; ++run) {
     const std::uint64_t first = std::max(run->first, offset);
     const std::uint64_t last = std::min(run->first + run->second.size(), end);
     std::memcpy(to.data() + (first - offset), run->second.view().data() + (first - run->first),
@@ -97,10 +95,8 @@ SharedBytes DirtyData::over_zeros(std::uint64_t offset, std::size_t length) cons
 
 DirtyData DirtyData::overlapping(std::uint64_t from, std::uint64_t to) const {
   DirtyData found;
-  auto run = runs_.upper_bound(from);
-  if (run != runs_.begin()) --run;
-  for (; run != runs_.end() && run->first < to; ++run) {
-    if (run->first + run->second.size() > from) found.insert(run->first, run->second);
+  for (auto run = first_beyond(from); run != runs_.end() && run->first < to; ++run) {
+    found.insert(run->first, run->second);
   }
   return found;
 }

@@ -13,6 +13,8 @@ namespace plumeria::cache {
 
 class DirtyData {
  public:
+  using Runs = std::map<std::uint64_t, SharedBytes>;  // by offset
+
   // Newer bytes replace older ones. Requires: data is not empty, offset + size does not overflow.
   void insert(std::uint64_t offset, SharedBytes data);
   // The same, but only where nothing newer is.
@@ -43,10 +45,11 @@ class DirtyData {
   std::uint64_t end() const {
     return empty() ? 0 : runs_.rbegin()->first + runs_.rbegin()->second.size();
   }
-  const std::map<std::uint64_t, SharedBytes>& runs() const { return runs_; }
+  const Runs& runs() const { return runs_; }
+  Runs::const_iterator first_beyond(std::uint64_t offset) const;  // that ends behind it
 
  private:
-  std::map<std::uint64_t, SharedBytes> runs_;  // by offset
+  Runs runs_;
   std::uint64_t bytes_ = 0;
 };
 
