@@ -133,15 +133,17 @@ class HostilePeerTest : public testing::Test {
     request.session = one_in(50) ? disk::wire::SessionId{number(), number()} : session_;
     request.number = wild ? number() : ++requests_;
     request.answered_below = wild ? number() : 0;
-    request.operation = static_cast<Operation>(wild ? below(256) : 1 + below(12));
+    request.operation = static_cast<Operation>(wild ? below(256) : 1 + below(14));
     request.address = {disk::Segment{number()}, number()};
     request.length = number();
     if (request.operation == Operation::read && !wild) request.length = 1 + below(100'000);
     request.lease = lock::LeaseNumber{one_in(2) ? number() | 1ull << 40 : 0};
     request.durability = static_cast<disk::Durability>(wild ? below(256) : below(2));
     if (one_in(2)) request.name = std::string(below(200), static_cast<char>(below(256)));
+    if (one_in(2)) request.flushed.resize(below(wild ? 200 : 4), disk::Segment{number()});
     Bytes bytes = encode(request);
-    const bool carries = request.operation == Operation::write ||
+    const bool carries = request.operation == Operation::write_and_flush ||
+                         request.operation == Operation::write ||
                          request.operation == Operation::write_register || wild;
     const Bytes payload = noise(carries ? 1 + below(20'000) : 0);
     bytes.insert(bytes.end(), payload.begin(), payload.end());

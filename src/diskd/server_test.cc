@@ -220,7 +220,8 @@ TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   const RemoteDisk::Counters before = remote->counters();
   const auto error_under = [&](LeaseNumber lease) {
-    const Status done = wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), lease, {}));
+    const Status done =
+        wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), lease, {}));
     return done ? std::nullopt : std::optional(done.error().code);
   };
   EXPECT_EQ(error_under(LeaseNumber{999}), Errc::fenced);
