@@ -56,6 +56,21 @@ TEST(FullDiskTest, AWriteUnderARevokeIsRefusedOrKept) {
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
+TEST(FullDiskTest, FreeSmallBlocksAreGivenBackWhenSpaceBecomesScarceLater) {
+  Cluster cluster({.mounts = 1});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(60'000, std::byte{7}))));
+  cluster.simulation().run_for(3s);
+  ASSERT_TRUE(cluster.run(0, kernel.unlink("file")));
+  cluster.simulation().run_for(3s);
+  const Segment small{format::small_segment};
+  ASSERT_FALSE(cluster.disk().blocks(small).empty());
+  cluster.disk().set_capacity(cluster.disk().used_bytes() + (8u << 20));
+  cluster.simulation().run_for(6s);
+  EXPECT_TRUE(cluster.disk().blocks(small).empty());
+}
+
 TEST(FullDiskTest, WhatWentOutOfANewFileThatLosesItsDataIsGivenBack) {
   Cluster cluster({.mounts = 2});
   cluster.start();

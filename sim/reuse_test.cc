@@ -52,6 +52,19 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
 }
 
+TEST(ReuseTest, InodesOfFilesThatAnotherMountRemovedAreTakenAgain) {
+  Cluster cluster({.mounts = 2, .log_size = 64u << 20, .cache_size = 128u << 20});
+  cluster.start();
+  for (int round = 0; round < 2; ++round) {
+    ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0))));
+    if (round == 0) CHECK(cluster.run(1, remove_files(&cluster.kernel(1))));
+    cluster.simulation().run_for(10s);
+  }
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_LE(cluster.disk().blocks(Segment{format::inode_segment}).size(),
+            2 * format::units_per_piece(format::Unit::inode) + 1);
+}
+
 TEST(ReuseTest, SmallBlocksOfRemovedFilesAreTakenAgain) {
   constexpr std::uint64_t piece = format::units_per_piece(format::Unit::small_block);
   constexpr std::uint64_t count = piece / format::small_count + 10;
@@ -188,6 +201,63 @@ TEST(ReuseTest, WhatADeadMountLeavesIsFreedHoweverManyMountsThereAre) {
   for (std::size_t i = 1; i < mounts; ++i) cluster.crash_mount(i);
   cluster.simulation().run_for(20s);
   EXPECT_EQ(data_segments(cluster), 1u);
+}
+
+// Each block of the list that gets an entry is logged whole then.
+TEST(ReuseTest, OrphansAreAdoptedIntoAListWhoseFreePlacesAreScattered) {
+  constexpr std::size_t blocks = 20, per_block = format::orphans_per_block;
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  const auto make_orphans = [&](std::size_t mount, std::size_t count) {
+    Kernel& kernel = cluster.kernel(mount);
+    std::vector<Descriptor> open;
+    while (open.size() < count) {
+      open.push_back(
+          cluster.run(mount, kernel.open("f", {.writable = true, .create = true}, 0600)).value());
+      CHECK(cluster.run(mount, kernel.unlink("f")));
+    }
+    CHECK(cluster.run(mount, kernel.sync()));
+    return open;
+  };
+  const std::vector<Descriptor> open = make_orphans(0, blocks * per_block);
+  for (std::size_t i = 0; i < 2 * per_block; ++i) {
+    ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(open[i % blocks * per_block + i / blocks])));
+  }
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "", 3000)));  // a checkpoint
+  make_orphans(1, per_block);
+  cluster.crash_mount(1);
+  cluster.simulation().run_for(15s);
+  ASSERT_TRUE(cluster.stop_mount(0));
+  EXPECT_THAT(cluster.check(), IsEmpty());
+}
+
+// A file that grew slowly in a busy store. Each piece is logged whole.
+TEST(ReuseTest, AFileIsFreedWhosePartsAreInAsManyPiecesAsCanBe) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  for (std::uint64_t piece = 0; piece < 2 + format::small_count; ++piece) {
+    cluster.start();
+    Kernel& kernel = cluster.kernel(0);
+    const Bytes page(format::block_size, std::byte{1});
+    ASSERT_TRUE(cluster.run(0, piece == 0 ? write_file(&kernel, "f", Bytes(1))
+                               : piece == 1
+                                   ? kernel.setxattr("f", "user.a", Bytes(1), 0)
+                                   : write_file(&kernel, "f", page, (piece - 2) * page.size())));
+    ASSERT_TRUE(cluster.stop_mount(0));
+    const format::BlockId id = format::piece_block(piece);
+    Bytes block = cluster.disk().peek({Segment{id.segment}, id.offset()}, format::block_size);
+    for (const auto unit : {format::Unit::directory_block, format::Unit::small_block}) {
+      while (const auto free = format::PieceView(block).find_free(unit, 0)) {
+        format::PieceEditor(block).set_used(unit, *free, true);
+      }
+    }
+    format::seal(block, id);
+    cluster.disk().poke({Segment{id.segment}, id.offset()}, block);
+  }
+  cluster.start();
+  const InodeNumber inode = cluster.run(0, cluster.kernel(0).stat("f")).value().inode;
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).unlink("f")));
+  cluster.simulation().run_for(1s);
+  EXPECT_FALSE(cluster.run(0, cluster.mount(0).operations().getattr(inode)));
 }
 
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {

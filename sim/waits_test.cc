@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include "format/piece.h"
 #include "sim/cluster.h"
 #include "sim/write_file.h"
 
@@ -132,6 +133,36 @@ TEST_F(WaitsTest, OnlyAChownToAnotherOwnerDisturbsOtherMounts) {
   };
   EXPECT_EQ(revokes_for(file.uid), 0u);
   EXPECT_EQ(revokes_for(file.uid + 1), 1u);
+}
+
+TEST_F(WaitsTest, WhoUsesAFileThatWasRemovedElsewhereKeepsItsLock) {
+  make_files(1, 70'000);
+  const Descriptor file = run(kernel().open("0", {}, 0)).value();
+  ASSERT_TRUE(cluster_.run(1, cluster_.kernel(1).unlink("0")));
+  const std::uint64_t before = cluster_.mount(0).status().clerk.revokes;
+  for (int i = 0; i < 10; ++i) {
+    cluster_.simulation().run_for(6s);
+    ASSERT_TRUE(run(kernel().pread(file, 0, 1)));
+  }
+  EXPECT_LT(cluster_.mount(0).status().clerk.revokes - before, 3u);
+}
+
+TEST_F(WaitsTest, TheFirstNewFileDoesNotAskForEachFullPiece) {
+  constexpr std::uint64_t pieces = 400, inodes = format::units_per_piece(format::Unit::inode);
+  for (std::uint64_t piece = 0; piece < pieces; ++piece) {
+    Bytes block(format::block_size);
+    format::format_piece(block, piece, 9);
+    for (std::uint64_t i = piece == 0 ? 1 : 0; i < inodes; ++i) {
+      format::PieceEditor(block).set_used(format::Unit::inode, piece * inodes + i, true);
+    }
+    const format::BlockId id = format::piece_block(piece);
+    format::seal(block, id);
+    cluster_.disk().poke({Segment{id.segment}, id.offset()}, block);
+  }
+  round_trips();
+  make_files(1, 1);
+  EXPECT_LT(round_trips(), std::int64_t{pieces / 4});
+  EXPECT_EQ(raw(run(kernel().stat("0")).value().inode), pieces * inodes);
 }
 
 TEST_F(WaitsTest, SmallFilesReplaceOthersWithoutAFlushEach) {

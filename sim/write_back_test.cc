@@ -195,6 +195,46 @@ TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
 }
 
 // To take it apart needs more of the log than there is.
+TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable) {
+  Cluster cluster({.mounts = 2, .lease = 20s});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  for (const char* name : {"grows", "first", "second"}) {
+    ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, Bytes(1))));
+  }
+  ASSERT_TRUE(cluster.run(0, kernel.link("second", "third")));
+  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("first")));  // That takes their piece.
+  cluster.simulation().run_for(100ms);
+  ASSERT_TRUE(cluster.run(0, kernel.unlink("third")));  // The directory comes back.
+  cluster.crash_mount(1);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(10'000))));
+  cluster.simulation().run_for(2s);
+  ASSERT_TRUE(cluster.run(0, kernel.unlink("second")));
+  cluster.simulation().run_for(2s);
+  ASSERT_GT(cluster.mount(0).status().dirty_data, 0u);
+  cluster.crash_mount(0);
+  cluster.wait_until_all_up(100s);
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).stat("second")));
+}
+
+// Else each stat(2) and lseek(2) goes through tens of thousands of runs.
+TEST(WriteBackTest, ScatteredBytesOfALargeFileDoNotPileUp) {
+  constexpr std::uint64_t pages = 5000;
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  const Descriptor file =
+      cluster.run(0, kernel.open("f", {.writable = true, .create = true}, 0644)).value();
+  for (std::uint64_t page = 0; page < pages; ++page) {
+    ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, page * 4096, Bytes(1, std::byte{1}))));
+    ASSERT_LE(cluster.mount(0).status().dirty_data, 2048u);
+  }
+  ASSERT_TRUE(cluster.run(0, kernel.ftruncate(file, 2 * pages * 4096)));
+  auto seeking = cluster.mount(0).operations().seek(kernel.inode_of(file), 0, /*hole=*/true,
+                                                    fs::Access::normal);
+  EXPECT_EQ(cluster.run(0, std::move(seeking)).value(), pages * 4096);
+}
+
 TEST(WriteBackTest, FilesThatAreDirtyWhenTheirMountEndsShareFlushes) {
   constexpr std::uint64_t count = 200;
   Cluster cluster({.mounts = 1, .embedded = true, .log_size = 64u << 20, .cache_size = 256u << 20});

@@ -22,6 +22,10 @@ constexpr std::uint32_t operations_side_by_side = 32;
 constexpr std::size_t held_blocks_passed_over = 256;
 
 constexpr Duration give_back_pause = 5s;  // before a piece is tried again
+constexpr Duration piece_idle_max = 5s;
+// A search begins at the first piece again only so often that it costs this many looks for each
+// piece that is found. So of as many pieces one may be begun although others have room.
+constexpr std::uint64_t looks_per_piece_found = 64, pieces_read_max = 256;
 
 // What one piece takes of the longest region.
 constexpr std::uint64_t piece_bytes_max =
@@ -49,26 +53,27 @@ Error never_written(std::uint64_t piece) {
 
 }  // namespace
 
-bool Allocator::has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const {
+bool Allocator::has_room(const format::PieceView& piece, const Needs& needs, Unit unit) const {
   const std::uint64_t wanted = wanted_of(needs, unit);
   if (wanted == 0) return true;
   const bool small = unit == Unit::small_block;
-  const std::uint64_t busy = small ? busy_small_blocks(piece.number) : 0;
+  const std::uint64_t busy = small ? busy_small_blocks(piece.number()) : 0;
   // One number may be the one that is never handed out.
-  return piece.view().used(unit) + busy + wanted + 1 <= format::units_per_piece(unit);
+  return piece.used(unit) + busy + wanted + 1 <= format::units_per_piece(unit);
 }
 
-bool Allocator::has_room(const PinnedPiece& piece, const Needs& needs) const {
+bool Allocator::has_room(const format::PieceView& piece, const Needs& needs) const {
   for (const Unit unit : all_units) {
     if (!has_room(piece, needs, unit)) return false;
   }
-  return piece.view().next_segment() + 1 < format::segments_per_piece;
+  return piece.next_segment() + 1 < format::segments_per_piece;
 }
 
 Task<Result<PinnedPiece>> Allocator::load(std::uint64_t number, Pin pin) {
   PinnedPiece piece;
   piece.number = number;
   piece.pin = std::move(pin);
+  if (current_ != number) last_used_[number] = core_.world.clock.now();
   auto block = co_await core_.cache.get(format::piece_block(number), piece_lock(number));
   if (!block) co_return fail(std::move(block).error());
   piece.block = std::move(*block);
@@ -125,6 +130,7 @@ std::optional<PinnedPiece> Allocator::try_pin(std::uint64_t number) {
   if (!pin) return std::nullopt;
   BlockRef block = core_.cache.find(format::piece_block(number));
   if (!block || block->never_written()) return std::nullopt;
+  if (current_ != number) last_used_[number] = core_.world.clock.now();
   return PinnedPiece{std::move(*pin), std::move(block), number};
 }
 
@@ -150,7 +156,7 @@ Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
   CO_TRY(Pin pin, co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive));
   auto piece = co_await load(number, std::move(pin));
   if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
-  if (!piece || !has_room(*piece, needs)) co_return std::nullopt;
+  if (!piece || !has_room(piece->view(), needs)) co_return std::nullopt;
   const auto before = current_ == number ? std::exchange(inodes_when_given_up_, {}) : std::nullopt;
   if (!before || needs.stays || piece->view().used(Unit::inode) <= *before)
     co_return std::move(*piece);
@@ -163,36 +169,67 @@ Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
 void Allocator::leave(std::uint64_t piece) {
   rarely<"fs: a piece is left to another mount that takes from it">();
   if (current_ == piece) current_.reset();
+  pieces_found_ = 0;
   for (std::uint64_t& from : search_from_) from = std::max(from, piece + 1);
   core_.clerk.give_back(piece_lock(piece));
 }
 
-// Requires: search_.
-Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
+std::uint64_t Allocator::first_to_search(const Needs& needs) {
   std::uint64_t number = 0;
   for (const Unit unit : all_units) {
     if (wanted_of(needs, unit) > 0) number = std::max(number, search_from(unit));
   }
-  // Not the piece `number`: it lacks room for some units, or cannot be had (nullptr).
-  const auto pass = [&](const PinnedPiece* piece) {
-    for (const Unit unit : all_units) {
-      if (wanted_of(needs, unit) == 0 || search_from(unit) != number) continue;
-      if (piece == nullptr || !has_room(*piece, needs, unit)) ++search_from(unit);
+  return number;
+}
+
+// It lacks room for some units, or cannot be had (nullptr).
+void Allocator::passed_over(std::uint64_t number, const Needs& needs,
+                            const format::PieceView* piece) {
+  for (const Unit unit : all_units) {
+    if (wanted_of(needs, unit) == 0 || search_from(unit) != number) continue;
+    if (piece == nullptr || !has_room(*piece, needs, unit)) ++search_from(unit);
+  }
+}
+
+// The first from there on that may have room. They are read many at once and without their locks,
+// which will do for a hint; what cannot be read so is looked at under its lock.
+Task<std::uint64_t> Allocator::skip_full_pieces(std::uint64_t first, Needs needs) {
+  for (std::uint64_t number = first;;) {
+    const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, pieces_read_max);
+    const disk::Address from{disk::Segment{format::piece_segment},
+                             format::piece_block(number).offset()};
+    const Result<Bytes> blocks = co_await core_.disk.read(from, count * format::block_size);
+    if (!blocks) co_return number;
+    for (std::uint64_t i = 0; i < count; ++i, ++number) {
+      const format::BlockId id = format::piece_block(number);
+      const ByteView stored = ByteView(*blocks).subspan(i * format::block_size, format::block_size);
+      const BlockRef here = core_.cache.find(id);
+      if (!here && !format::verify(stored, id)) co_return number;
+      const format::PieceView piece(here ? here.bytes() : stored, number);
+      if (has_room(piece, needs)) co_return number;
+      passed_over(number, needs, &piece);
     }
-  };
+  }
+}
+
+// Requires: search_.
+Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
   // A host's file may not reach as far as the last piece.
   CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
   const std::uint64_t limit = std::min(format::piece_limit, usage.segment_max / piece_bytes_max);
-  for (std::uint64_t tried = 0; tried < limit; ++tried, ++number) {
-    number %= limit;
+  std::uint64_t next = first_to_search(needs);
+  for (std::uint64_t tried = 0; tried < limit; ++tried) {
+    if (tried > 1) next = co_await skip_full_pieces(next, needs);
+    const std::uint64_t number = next % limit;
+    next = number + 1;
     if (unusable_.contains(number)) {
-      pass(nullptr);
+      passed_over(number, needs, nullptr);
       continue;
     }
     auto pin = co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive);
     if (!pin) {
       if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
-      pass(nullptr);
+      passed_over(number, needs, nullptr);
       continue;
     }
     auto piece = co_await load(number, std::move(*pin));
@@ -202,6 +239,11 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
     const auto is_ours = [&] {
       return !piece->block->never_written() || busy_small_blocks(number) > 0;
     };
+    if (piece && !is_ours() && pieces_found_ > number / looks_per_piece_found) {
+      pieces_found_ = next = 0;
+      search_from_ = {};
+      continue;
+    }
     if (piece && !is_ours()) {
       CO_TRY(const bool touched, co_await was_touched(number));
       if (touched && !is_ours()) {
@@ -212,14 +254,16 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
     if (!damage.empty()) {
       log_error(absl::StrCat(damage, "; nothing is taken from it"));
       unusable_.insert(number);
-      pass(nullptr);
+      passed_over(number, needs, nullptr);
       continue;
     }
-    if (!has_room(*piece, needs)) {
-      pass(&*piece);
+    if (!has_room(piece->view(), needs)) {
+      const format::PieceView view = piece->view();
+      passed_over(number, needs, &view);
       continue;
     }
     current_ = number;
+    ++pieces_found_;
     inodes_when_given_up_.reset();
     revoked_in_vain_ = false;
     batches_refused_ = known_to_take_ = 0;
@@ -305,7 +349,7 @@ Task<void> Allocator::refill(bool stays) {
     const std::uint64_t some = 1 + (count - view.used(Unit::inode)) / looks_per_known_inode;
     if (std::exchange(known_to_take_, some) == 0) co_return;
     // What is free are files whose creation was lost, and that are open here all the same.
-    known_to_take_ = 0;
+    known_to_take_ = pieces_found_ = 0;
     current_.reset();
     search_from(Unit::inode) = piece->number + 1;
     co_return;
@@ -528,6 +572,20 @@ Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
 void Allocator::begin_again() {
   current_.reset();
   search_from_ = {};
+}
+
+void Allocator::give_idle_locks_back() {
+  if (core_.clerk.held(owners_lock) == Mode::exclusive) return;
+  const TimePoint now = core_.world.clock.now();
+  if (current_) last_used_[*current_] = now;
+  std::vector<std::uint64_t> idle;
+  for (const auto& [piece, used] : last_used_) {
+    if (now - used > piece_idle_max) idle.push_back(piece);
+  }
+  for (const std::uint64_t piece : idle) {
+    if (core_.clerk.held(piece_lock(piece)) == Mode::none) last_used_.erase(piece);
+    core_.clerk.give_back(piece_lock(piece));
+  }
 }
 
 void Allocator::given_up(std::uint64_t piece) {

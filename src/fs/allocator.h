@@ -9,6 +9,8 @@
 // Sharing     A mount that has freed something in another's piece has its lock at hand, and may
 //             begin to take from it, too. Whichever of the two notices that moves on, unless the
 //             disk is full.
+// Reuse       Nobody is told of what another mount frees. So each gives back the pieces that it
+//             does not use, and looks at the old ones again before it begins a new one.
 // Damage      A piece whose block is damaged, or is empty while something of it was written, is
 //             named in the log and nothing is taken from it; other pieces serve.
 #pragma once
@@ -20,6 +22,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <vector>
@@ -103,6 +106,8 @@ class Allocator {
   void begin_again();
 
   bool takes_from(std::uint64_t piece) const { return current_ == piece; }
+  // Of pieces that were not used for some seconds, if there are other mounts. To be called often.
+  void give_idle_locks_back();
   // The piece's lock is gone.
   void given_up(std::uint64_t piece);
 
@@ -110,12 +115,15 @@ class Allocator {
   Task<Result<PinnedPiece>> load(std::uint64_t number, Pin pin);
   Task<Result<std::optional<PinnedPiece>>> pin_current(Needs needs);
   Task<Result<PinnedPiece>> find_piece(Needs needs);
+  Task<std::uint64_t> skip_full_pieces(std::uint64_t first, Needs needs);
+  std::uint64_t first_to_search(const Needs& needs);
+  void passed_over(std::uint64_t number, const Needs& needs, const format::PieceView* piece);
   void leave(std::uint64_t piece);
   Task<Status> find_pieces_with_small_blocks();
   Task<Status> discard_free_small_blocks(std::uint64_t piece);
   Task<Result<bool>> was_touched(std::uint64_t piece);
-  bool has_room(const PinnedPiece& piece, const Needs& needs) const;
-  bool has_room(const PinnedPiece& piece, const Needs& needs, Unit unit) const;  // for this alone
+  bool has_room(const format::PieceView& piece, const Needs& needs) const;
+  bool has_room(const format::PieceView& piece, const Needs& needs, Unit unit) const;
   std::uint64_t& search_from(Unit unit) { return search_from_[static_cast<std::size_t>(unit)]; }
   void forget_durably_freed();
   bool small_block_usable(std::uint64_t number) const;
@@ -137,7 +145,9 @@ class Allocator {
   // No piece below has room for this unit, as far as is known. What is freed lowers it: else files
   // that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
-  std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
+  std::uint64_t pieces_found_ = 0;  // since a search began at the first, or a piece had to be left
+  std::map<std::uint64_t, TimePoint> last_used_;  // of the pieces whose locks may be here
+  std::uint64_t inode_hint_ = 0;                  // where pick_inode() looks first
   std::uint64_t idle_bytes_ = 0;
   std::set<std::uint64_t> to_give_back_;  // pieces
   bool knows_all_to_give_back_ = false;   // also of the mounts before this one

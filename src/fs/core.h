@@ -24,6 +24,7 @@
 #include "clerk/clerk.h"
 #include "disk/disk.h"
 #include "format/inode.h"
+#include "format/log_record.h"
 #include "format/superblock.h"
 #include "fs/operations.h"
 #include "lock/name.h"
@@ -56,6 +57,8 @@ constexpr LockName preparation_lock{LockClass::snapshot, 1};
 
 // What one operation may need in the log: the blocks of a directory's path, split, and a few more.
 constexpr std::uint64_t operation_log_bytes = 64u << 10;
+// To free a file: each of its small blocks, its inode and its attributes may be of another piece.
+constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
 
 // One exclusive pin for reads that are under way together; the last of them drops it.
 struct ReadersPin {

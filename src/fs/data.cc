@@ -25,8 +25,9 @@ using format::InodeView;
 using format::small_count;
 using format::small_limit;
 
-// Dirty bytes from which on a large file's data go to the disk ahead of their record.
-constexpr std::uint64_t early_write_bytes = 1u << 20;
+// Dirty bytes, or runs of them, from which on a large file's data go to the disk ahead of their
+// record.
+constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 2048;
 
 struct ReadPart {
   std::uint64_t at = 0;  // in the result
@@ -327,7 +328,7 @@ Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& bloc
 }
 
 Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint64_t size) {
-  auto reservation = co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true);
+  auto reservation = co_await core.log.reserve(freeing_log_bytes, /*for_revoke=*/true);
   if (!reservation) co_return fail(std::move(reservation).error());
   CO_TRY_STATUS(co_await core.orphans->make_room(2));
   const FreedPages freed =
@@ -436,7 +437,9 @@ Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, Shared
 }
 
 bool wants_early_write(ByteView inode_block, const FileState& file) {
-  return file.dirty.bytes() >= early_write_bytes && size_of(inode_block, &file) > small_limit;
+  const bool is_much =
+      file.dirty.bytes() >= early_write_bytes || file.dirty.runs().size() >= early_write_runs;
+  return is_much && size_of(inode_block, &file) > small_limit;
 }
 
 Task<Status> write_early(Core& core, InodeNumber inode) {

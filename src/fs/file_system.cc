@@ -64,6 +64,7 @@ Task<Status> FileSystem::start() {
   core_.cache.on_pressure([this] { wake_trimmer_.notify_all(); });
   tasks_.spawn(orphans_.run());
   tasks_.spawn(background());
+  tasks_.spawn(log_syncer());
   tasks_.spawn(trimmer());
   tasks_.spawn(fetch(preparation_lock));
   tasks_.spawn(fetch(owners_lock));
@@ -79,6 +80,7 @@ Task<Status> FileSystem::stop() {
   stopping_ = true;
   orphans_.stop();
   look_ahead_.stop();
+  wake_syncer_.notify_all();
   clean_.notify_all();  // The trimmer may end before it has made room for who waits for it.
   wake_.notify_all();
   wake_trimmer_.notify_all();
@@ -109,6 +111,7 @@ void FileSystem::lose() {
   clean_.notify_all();
   wake_.notify_all();
   wake_trimmer_.notify_all();
+  wake_syncer_.notify_all();
   locks_changed();
 }
 
@@ -147,12 +150,25 @@ Task<void> FileSystem::background() {
     // What kept writers waiting may have been removed instead of written.
     if (core_.dirty_bytes <= dirty_data_max()) clean_.notify_all();
     tasks_.spawn(mind_freed_space());
+    allocator_.give_idle_locks_back();
     const TimePoint next = core_.world.clock.now() + options_.write_back_interval / 2;
     const TimerId timer = core_.world.executor.at(next, [this] { wake_.notify_all(); });
     do {
       co_await wake_.next();
     } while (!stopping_ && core_.world.clock.now() < next && !is_half_dirty());
     core_.world.executor.cancel(timer);
+  }
+}
+
+// For when a round of background() takes long: many files, or one whose piece a dead mount has.
+Task<void> FileSystem::log_syncer() {
+  while (!stopping_) {
+    const LogPosition due = core_.log.end();
+    const TimePoint next = core_.world.clock.now() + options_.write_back_interval * 3 / 4;
+    const TimerId timer = core_.world.executor.at(next, [this] { wake_syncer_.notify_all(); });
+    co_await wake_syncer_.next();
+    core_.world.executor.cancel(timer);
+    if (!stopping_ && core_.log.durable() < due) (void)co_await core_.log.sync_all();
   }
 }
 
@@ -194,10 +210,14 @@ Task<Status> FileSystem::commit_one(InodeNumber inode) {
   co_return Status();
 }
 
-// The lock of a file that is read or written without a pause is never free.
+// The lock of a file that is read or written without a pause is never free. What the disk refuses
+// stays dirty, for a write or an fsync that tells of it.
 Task<void> FileSystem::commit_overdue(InodeNumber inode) {
   rarely<"fs: write-back queues for a lock that is in use">();
-  (void)co_await commit_dirty(inode);  // It fails only when the lease is over.
+  const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  if (pin) (void)co_await commit_data(core_, inode, SmallData::flushed);
+  if (FileState* file = core_.find_file(inode)) file->is_overdue = false;
+  core_.forget_if_idle(inode);
   clean_.notify_all();
 }
 

@@ -276,6 +276,7 @@ class FileSystem : public Operations {
   bool awaits_snapshot() const;  // It has been prepared for, and not been made yet.
   Task<void> background();
   Task<bool> commit_oldest(TimePoint begun);
+  Task<void> log_syncer();
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
   Task<void> commit_overdue(InodeNumber inode);
@@ -353,6 +354,7 @@ class FileSystem : public Operations {
   std::uint64_t space_ = 0;  // bytes that may still be written before the disk is asked again
   std::uint64_t space_under_way_ = 0;  // bytes promised to writes that have not ended
   std::uint64_t bytes_minded_ = 0;     // Allocator::idle_bytes() at the last look
+  TimePoint minds_again_{};            // although they have not grown
   std::uint64_t space_searches_ = 0;   // calls of find_space() that have ended
   bool finding_space_ = false;
   Event space_search_ended_{core_.world.executor};
@@ -361,6 +363,7 @@ class FileSystem : public Operations {
   Event clean_;  // dirty data were written back
   Event wake_;   // work for the background task
   Event wake_trimmer_;
+  Event wake_syncer_{core_.world.executor};
   Event locks_changed_;
   struct Unpinned {
     std::uint32_t shared = 0, exclusive = 0;

@@ -125,7 +125,7 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
 }
 
 // A shared pin would not keep a downgrade waiting, and with an exclusive one each, the disk would
-// get one read at a time. Whoever else wants the lock comes before the next readers.
+// get one read at a time. Once it is given, none joins while anybody else wants the lock.
 Task<Result<FileSystem::DataHold>> FileSystem::hold_with_readers(InodeNumber inode) {
   FileState& file = core_.file(inode);
   std::shared_ptr<ReadersPin> readers = file.readers_pin.lock();

@@ -112,7 +112,10 @@ Task<Status> FileSystem::write_and_give_back(bool ends_doubts) {
 // Free small blocks keep their space, where the next file is written faster, until it matters.
 Task<void> FileSystem::mind_freed_space() {
   const std::uint64_t idle = allocator_.idle_bytes();
-  if (finding_space_ || idle <= std::exchange(bytes_minded_, idle)) co_return;
+  if (finding_space_) co_return;
+  const bool has_grown = idle > std::exchange(bytes_minded_, idle);
+  if (!has_grown && (idle == 0 || core_.world.clock.now() < minds_again_)) co_return;
+  minds_again_ = core_.world.clock.now() + 5s;  // Others may fill the disk.
   const auto usage = co_await core_.disk.usage();
   if (!usage || finding_space_ || stopping_) co_return;
   const std::uint64_t little =

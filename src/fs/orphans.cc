@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/log.h"
 #include "base/rare.h"
+#include "format/log_record.h"
 #include "fs/allocator.h"
 #include "fs/directory.h"
 #include "fs/xattr_blocks.h"
@@ -18,6 +19,9 @@ constexpr Duration retry_interval = 5s;
 // So many share the two flushes that it takes to free a segment.
 constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
 constexpr std::size_t inodes_together = 256, lists_at_once = 64;
+// In one record: each may go to another block of our list, and that be logged whole.
+constexpr std::size_t adopted_together = 12;
+static_assert(format::record_size_bound(adopted_together + 1) <= operation_log_bytes);
 
 void warn_unless_reclaimed(Orphan orphan, const Status& status) {
   if (status) return;
@@ -232,9 +236,19 @@ bool Orphans::is_in_use_here(InodeNumber inode) {
   return true;
 }
 
+// Errc::again if another mount has it open.
+Task<Result<Pin>> Orphans::keep_openers_out(InodeNumber inode) {
+  if (core_.sole.contains(inode)) co_return Pin();
+  auto open = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
+  if (!open) rarely<"fs: an orphan is open elsewhere">();
+  co_return open;
+}
+
 Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   const Orphan orphan{OrphanKind::inode, raw(inode)};
   if (is_in_use_here(inode)) co_return fail(Errc::again);
+  // Only a hint as yet; but who has it open would lose its pages with the inode's lock, each time.
+  CO_TRY_STATUS(co_await keep_openers_out(inode));
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
   if (!pin) co_return fail(std::move(pin).error());
   auto block = co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode));
@@ -245,15 +259,7 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
     co_return co_await drop_entry(orphan, /*has_lock=*/true);
   }
   if (is_in_use_here(inode)) co_return fail(Errc::again);
-  Pin open_pin;
-  if (!core_.sole.contains(inode)) {
-    auto open = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
-    if (!open) {
-      rarely<"fs: an orphan is open elsewhere">();
-      co_return fail(std::move(open).error());
-    }
-    open_pin = std::move(*open);
-  }
+  CO_TRY(const Pin open_pin, co_await keep_openers_out(inode));
   if (view.is_directory()) CO_TRY_STATUS(co_await take_directory_apart(inode));
   co_return co_await free_inode(inode, std::move(*block));
 }
@@ -296,7 +302,7 @@ Task<Result<BlockRef>> Orphans::take_xattrs_apart(BlockRef inode_block) {
 Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   const Orphan orphan{OrphanKind::inode, raw(inode)};
   CO_TRY(const BlockRef xattrs, co_await take_xattrs_apart(block));
-  auto reservation = co_await core_.log.reserve(operation_log_bytes, true);
+  auto reservation = co_await core_.log.reserve(freeing_log_bytes, true);
   if (!reservation) co_return fail(std::move(reservation).error());
   std::vector<std::uint64_t> numbers = pieces_to_free(block.bytes());
   auto pieces = co_await core_.allocator->pin_numbers(std::move(numbers));
@@ -403,26 +409,33 @@ Task<Status> Orphans::adopt(std::uint32_t slot) {
     CO_TRY(std::optional<BlockRef> block, co_await load(slot, number));
     if (!block) continue;
     if ((*block)->never_written()) break;
-    auto reservation = co_await core_.log.reserve(operation_log_bytes);
-    if (!reservation) co_return fail(std::move(reservation).error());
-    CO_TRY_STATUS(co_await make_room(format::orphans_per_block));
-    Transaction transaction(core_.cache);
-    MutableByteView bytes = transaction.edit(*block);
     for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
-      Orphan orphan = format::orphan_at(bytes, i);
-      if (orphan.kind == OrphanKind::none) continue;
-      format::set_orphan(bytes, i, Orphan{});
-      // A pending segment has lost its owner with the slot.
-      if (orphan.kind == OrphanKind::pending_segment) orphan.kind = OrphanKind::segment;
-      rarely<"fs: an orphan of a dead mount is adopted">();
-      add(transaction, orphan);
-      queue_.push_back(orphan);
+      if (format::orphan_at(block->bytes(), i).kind == OrphanKind::none) continue;
+      CO_TRY_STATUS(co_await adopt_some(*block, i));
     }
-    auto position = transaction.commit(*reservation);
-    if (!position) co_return fail(std::move(position).error());
   }
   pin->drop();
   core_.clerk.give_back(slot_lock(slot));
+  co_return Status();
+}
+
+// From entry `first` of a block of another list on.
+Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
+  CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes));
+  CO_TRY_STATUS(co_await make_room(adopted_together));
+  Transaction transaction(core_.cache);
+  MutableByteView bytes = transaction.edit(block);
+  for (std::size_t i = first; i < first + adopted_together && i < format::orphans_per_block; ++i) {
+    Orphan orphan = format::orphan_at(bytes, i);
+    if (orphan.kind == OrphanKind::none) continue;
+    format::set_orphan(bytes, i, Orphan{});
+    // A pending segment has lost its owner with the slot.
+    if (orphan.kind == OrphanKind::pending_segment) orphan.kind = OrphanKind::segment;
+    rarely<"fs: an orphan of a dead mount is adopted">();
+    add(transaction, orphan);
+    queue_.push_back(orphan);
+  }
+  CO_TRY_STATUS(transaction.commit(reservation));
   co_return Status();
 }
 

@@ -84,6 +84,7 @@ class Orphans {
   Task<void> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
   bool is_in_use_here(InodeNumber inode);
+  Task<Result<Pin>> keep_openers_out(InodeNumber inode);
   Task<Status> reclaim_inode(InodeNumber inode);
   Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
   Task<Status> free_inode(InodeNumber inode, BlockRef block);
@@ -91,6 +92,7 @@ class Orphans {
   Task<Status> drop_entry(Orphan orphan, bool has_lock);
   Task<void> adopt_foreign_lists();
   Task<Status> adopt(std::uint32_t slot);
+  Task<Status> adopt_some(BlockRef block, std::size_t first);
   MutableByteView edit(Transaction& transaction, std::uint64_t block);
 
   struct Less {

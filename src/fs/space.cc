@@ -23,7 +23,7 @@ Task<Status> free_small(Core& core, FileState& file, BlockRef block, std::uint64
   auto plan = plan_freed_pages(InodeView(block.bytes()), first, last);
   if (plan.pages.empty()) co_return Status();
   CO_TRY(wal::Reservation reservation,
-         co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true));
+         co_await core.log.reserve(freeing_log_bytes, /*for_revoke=*/true));
   CO_TRY(const std::vector<PinnedPiece> pieces, co_await core.allocator->pin_numbers(plan.pieces));
   Transaction transaction(core.cache);
   free_pages(core, transaction, InodeEditor(transaction.edit(block)), plan, pieces);
@@ -45,9 +45,9 @@ Task<Result<std::optional<disk::Extent>>> next_run(Core& core, BlockRef block, I
   };
   if (map.is_inline()) candidate(0, page_up(InodeView(block.bytes()).inline_length()));
   if (file != nullptr) {
-    for (const auto& [start, data] : file->dirty.runs()) {
-      candidate(page_down(start), page_up(start + data.size()));
-      if (first && start >= first->offset) break;
+    const auto run = file->dirty.first_beyond(page_down(offset));
+    if (run != file->dirty.runs().end()) {
+      candidate(page_down(run->first), page_up(run->first + run->second.size()));
     }
   }
   for (std::uint64_t page = offset / block_size; page < small_count; ++page) {
