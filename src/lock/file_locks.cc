@@ -14,35 +14,31 @@ bool mergeable(const FileLock& left, const FileLock& right) {
 
 }  // namespace
 
+std::span<const FileLock> overlapping(const std::vector<FileLock>& held, const FileLock& lock) {
+  const auto first = std::ranges::lower_bound(held, lock.start, {}, &FileLock::end);
+  return {first, std::ranges::upper_bound(first, held.end(), lock.end, {}, &FileLock::start)};
+}
+
 void apply(std::vector<FileLock>& held, const FileLock& lock) {
   CHECK(lock.start <= lock.end);
-  std::vector<FileLock> next;
-  next.reserve(held.size() + 2);
-  for (const FileLock& old : held) {
-    if (!overlap(old, lock)) {
-      next.push_back(old);
-      continue;
-    }
-    if (old.start < lock.start) {
-      next.push_back(old);
-      next.back().end = lock.start - 1;
-    }
-    if (old.end > lock.end) {
-      next.push_back(old);
-      next.back().start = lock.end + 1;
-    }
+  const std::span<const FileLock> old = overlapping(held, lock);
+  auto first = held.begin() + (old.data() - held.data()), end = first + std::ssize(old);
+  std::vector<FileLock> next;  // in the place of these and their neighbours
+  const auto add = [&next](FileLock piece, std::uint64_t start, std::uint64_t last) {
+    piece.start = start;
+    if (next.empty() || !mergeable(next.back(), piece)) next.push_back(piece);
+    next.back().end = last;
+  };
+  if (first != held.begin()) next.push_back(*--first);
+  if (!old.empty() && old.front().start < lock.start)
+    add(old.front(), old.front().start, lock.start - 1);
+  if (lock.mode != Mode::none) add(lock, lock.start, lock.end);
+  if (!old.empty() && old.back().end > lock.end) add(old.back(), lock.end + 1, old.back().end);
+  if (end != held.end()) {
+    add(*end, end->start, end->end);
+    ++end;
   }
-  if (lock.mode != Mode::none) next.push_back(lock);
-  std::sort(next.begin(), next.end(),
-            [](const FileLock& a, const FileLock& b) { return a.start < b.start; });
-  held.clear();
-  for (const FileLock& piece : next) {
-    if (!held.empty() && mergeable(held.back(), piece)) {
-      held.back().end = std::max(held.back().end, piece.end);
-    } else {
-      held.push_back(piece);
-    }
-  }
+  held.insert(held.erase(first, end), next.begin(), next.end());
 }
 
 }  // namespace plumeria::lock

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <vector>
 
 #include "lock/name.h"
@@ -25,7 +26,10 @@ inline bool overlap(const FileLock& a, const FileLock& b) {
   return a.start <= b.end && b.start <= a.end;
 }
 
-// Replaces what `held` (the locks of one owner on one file: disjoint, by start) has in the range of
+// Those of `held` (the locks of one owner on one file: disjoint, by start) in the range of `lock`.
+std::span<const FileLock> overlapping(const std::vector<FileLock>& held, const FileLock& lock);
+
+// Replaces what `held` has in the range of
 // `lock` by `lock`, or by nothing if its mode is none. Splits what sticks out, merges neighbours
 // of the same mode.
 void apply(std::vector<FileLock>& held, const FileLock& lock);

@@ -1,5 +1,7 @@
 #include <gtest/gtest.h>
 
+#include <random>
+
 #include "base/number.h"
 #include "base/seeded_random.h"
 #include "lock/lease_clock.h"
@@ -257,6 +259,25 @@ TEST(FileLocksTest, RangesSplitMergeAndChangeMode) {
     auto held = row.held;
     apply(held, row.change);
     EXPECT_EQ(held, row.expected) << to_string(row.change);
+  }
+}
+
+TEST(FileLocksTest, RangesAreTheRunsOfAModeForEachByte) {
+  std::mt19937 random(1);
+  std::vector<Mode> bytes(40, Mode::none);
+  std::vector<FileLock> held;
+  for (int step = 0; step < 5000; ++step) {
+    const std::uint64_t start = random() % 32, end = start + random() % 8;
+    const auto mode = static_cast<Mode>(random() % 3);
+    std::fill(&bytes[start], &bytes[end + 1], mode);
+    lock::apply(held, range(start, end, mode));
+    std::vector<FileLock> runs;
+    for (std::uint64_t at = 0; at < bytes.size(); ++at) {
+      if (bytes[at] == Mode::none) continue;
+      if (at == 0 || bytes[at - 1] != bytes[at]) runs.push_back(range(at, at, bytes[at]));
+      runs.back().end = at;
+    }
+    ASSERT_EQ(held, runs) << step;
   }
 }
 

@@ -11,16 +11,25 @@ using lock::FileLockKind;
 using lock::FileLockResult;
 using lock::Mode;
 
+namespace {
+
+const FileLock* first_in_the_way(const std::vector<FileLock>& held, const FileLock& lock) {
+  for (const FileLock& other : lock::overlapping(held, lock)) {
+    if (!lock::compatible(lock.mode, other.mode)) return &other;
+  }
+  return nullptr;
+}
+
+}  // namespace
+
 const FileLock* FileLockTable::conflicting(LeaseNumber from, const FileLock& lock) const {
   auto file = files_.find(file_of(lock));
   if (file == files_.end() || lock.mode == Mode::none) return nullptr;
   const FileLock* first = nullptr;
   for (const auto& [owner, held] : file->second) {
     if (owner == Owner{from, lock.owner}) continue;
-    for (const FileLock& other : held) {
-      if (!lock::overlap(lock, other) || lock::compatible(lock.mode, other.mode)) continue;
-      if (first == nullptr || other.start < first->start) first = &other;
-    }
+    const FileLock* other = first_in_the_way(held, lock);
+    if (other != nullptr && (first == nullptr || other->start < first->start)) first = other;
   }
   return first;
 }
@@ -31,10 +40,8 @@ const FileLock* FileLockTable::own(LeaseNumber from, const FileLock& lock) const
   if (file == files_.end()) return nullptr;
   const auto owner = file->second.find(Owner{from, lock.owner});
   if (owner == file->second.end()) return nullptr;
-  for (const FileLock& held : owner->second) {
-    if (lock::overlap(lock, held)) return &held;
-  }
-  return nullptr;
+  const auto held = lock::overlapping(owner->second, lock);
+  return held.empty() ? nullptr : &held.front();
 }
 
 std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
@@ -44,10 +51,7 @@ std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
   if (file == files_.end()) return owners;
   for (const auto& [owner, held] : file->second) {
     if (owner == Owner{from, lock.owner}) continue;
-    const bool blocks = std::any_of(held.begin(), held.end(), [&](const FileLock& other) {
-      return lock::overlap(lock, other) && !lock::compatible(lock.mode, other.mode);
-    });
-    if (blocks) owners.push_back(owner);
+    if (first_in_the_way(held, lock) != nullptr) owners.push_back(owner);
   }
   return owners;
 }
@@ -177,9 +181,10 @@ void FileLockTable::wake(File file, Answers& out) {
       continue;
     }
     waiting_.erase(waiting_.begin() + static_cast<std::ptrdiff_t>(i));
+    const bool replaces = own(waiting.lease, waiting.lock) != nullptr;
     change(waiting.lease, waiting.lock);
     finish(waiting.lease, {waiting.call, FileLockResult::ok, waiting.lock}, out);
-    i = 0;  // An owner's own change (exclusive to shared) may let an earlier one in.
+    if (replaces) i = 0;  // An owner's own change (exclusive to shared) may let an earlier one in.
   }
 }
 
