@@ -5,6 +5,15 @@
 #include "base/check.h"
 
 namespace plumeria::cache {
+namespace {
+
+// A small rest must not keep all the memory of a run, of which only it is counted.
+SharedBytes rest_of(const SharedBytes& run, std::size_t from, std::size_t length) {
+  SharedBytes rest = run.slice(from, length);
+  return length < run.size() / 2 ? SharedBytes::copy_of(rest.view()) : rest;
+}
+
+}  // namespace
 
 void DirtyData::insert(std::uint64_t offset, SharedBytes data) {
   CHECK(!data.empty());
@@ -64,11 +73,11 @@ void DirtyData::erase(std::uint64_t from, std::uint64_t to) {
     run = runs_.erase(run);
     if (start < from) {
       bytes_ += from - start;
-      runs_.emplace(start, data.slice(0, from - start));
+      runs_.emplace(start, rest_of(data, 0, from - start));
     }
     if (end > to) {
       bytes_ += end - to;
-      run = runs_.emplace(to, data.slice(to - start, end - to)).first;
+      run = runs_.emplace(to, rest_of(data, to - start, end - to)).first;
     }
   }
 }

@@ -24,6 +24,15 @@ TEST(DirtyData, NewerBytesReplaceOlderOnes) {
   EXPECT_EQ(data.bytes(), 8u);
 }
 
+TEST(DirtyData, ASmallRestDoesNotKeepItsRun) {
+  DirtyData data;
+  const SharedBytes run = text("abcdefgh");
+  data.insert(0, run);
+  data.erase(1, 7);
+  EXPECT_EQ(read(data, 0, 8), "a......h");
+  for (const auto& [at, rest] : data.runs()) EXPECT_NE(rest.view().data(), &run.view()[at]);
+}
+
 TEST(DirtyData, OverZerosSharesARunThatHasItAll) {
   DirtyData data;
   const SharedBytes run = text("abcd");
