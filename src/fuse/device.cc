@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include <array>
+#include <fstream>
 #include <vector>
 
 #include "base/check.h"
@@ -240,6 +241,13 @@ Status Device::set_read_ahead(std::uint32_t kibibytes) const {
   if (fd >= 0) ::close(fd);
   if (error != 0) return fail(system_error(absl::StrCat("cannot write ", path), error));
   return {};
+}
+
+// Documentation/filesystems/fuse.rst of Linux, "Control filesystem".
+std::optional<std::uint64_t> Device::unanswered() const {
+  std::ifstream file(absl::StrCat(control_folder, "/", connection_, "/waiting"));
+  std::uint64_t count = 0;
+  return file >> count ? std::optional(count) : std::nullopt;
 }
 
 Status Device::abort() {

@@ -65,6 +65,8 @@ class Device {
   // How far the kernel reads ahead of who reads a file from front to back. INIT can only lower its
   // 128 KiB, so this is for afterwards. Needs a /sys that can be written.
   Status set_read_ahead(std::uint32_t kibibytes) const;
+  // Requests, read or not, without FORGETs and INTERRUPTs. Nothing if fusectl cannot be read.
+  std::optional<std::uint64_t> unanswered() const;
 
   // The name of the connection in /sys/fs/fuse/connections.
   std::uint32_t connection() const { return connection_; }

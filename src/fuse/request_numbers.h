@@ -24,15 +24,18 @@ class RequestNumbers {
       ahead_.push_back(unique);
       return false;
     }
+    ++queued_;
     for (++seen_; !ahead_.empty() && ahead_.front() < unique; ++seen_) ahead_.pop_front();
     last_ = std::max(last_, unique);
     const std::uint64_t missing = last_ / 2 - std::min(seen_, last_ / 2);
     return missing > std::exchange(missing_, missing);
   }
+  // How many were read of those that wait in the kernel's queue, first come first served.
+  std::uint64_t queued() const { return queued_; }
 
  private:
   std::deque<std::uint64_t> ahead_;  // of `last_`
-  std::uint64_t last_ = 0, seen_ = 0, missing_ = 0;
+  std::uint64_t last_ = 0, seen_ = 0, missing_ = 0, queued_ = 0;
 };
 
 }  // namespace plumeria::fuse

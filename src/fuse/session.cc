@@ -23,8 +23,10 @@ namespace {
 
 constexpr std::size_t buffer_size = fs::io_size_max + 4096;
 constexpr std::size_t spare_buffers_max = 2;
-constexpr int drains_max = 8;                  // within each other
-constexpr std::size_t requests_per_wake = 64;  // before others of the executor get their turn
+constexpr int drains_max = 8;  // within each other
+// Before others of the executor get their turn.
+constexpr std::size_t requests_per_wake = 64;
+constexpr Duration time_per_wake = 1ms;
 
 }  // namespace
 
@@ -52,10 +54,7 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device, Ses
       options_(std::move(options)),
       device_(std::move(device)),
       cache_(executor, *device_, options_.notification_threads_max, options_.name_cache,
-             [this] {
-               while (serving_ && drain()) {
-               }
-             }),
+             [this] { drain_what_waits(); }),
       replies_(executor, *device_, cache_) {}
 
 Session::~Session() {
@@ -119,6 +118,7 @@ bool Session::drain() {
   ++draining_;
   Bytes buffer = take_buffer();
   bool any = false;
+  TimePoint enough{};
   for (std::size_t i = 0; i < requests_per_wake && serving_; ++i) {
     const Result<std::size_t> length = device_->read(buffer);
     if (!length) {
@@ -128,13 +128,28 @@ bool Session::drain() {
     }
     if (*length == 0) break;
     handle(ByteView(buffer).first(*length));
-    any = true;
+    const TimePoint now = executor_.now();
+    if (!std::exchange(any, true)) enough = now + time_per_wake;
+    if (now > enough) break;
   }
   --draining_;
   if (spare_buffers_.size() < spare_buffers_max) spare_buffers_.push_back(std::move(buffer));
   cache_.pack();
   heap_.follow();
   return any;
+}
+
+// Who is answered may be back at once, and with many of them the device is never empty: then it
+// ends after as many requests as can have been there. No lease is renewed meanwhile.
+void Session::drain_what_waits() {
+  const std::uint64_t begun = numbers_.queued();
+  while (numbers_.queued() - begun < requests_per_wake) {
+    if (!drain()) return;
+  }
+  const std::optional<std::uint64_t> left = device_->unanswered();
+  const std::uint64_t counted = numbers_.queued();
+  while ((!left || numbers_.queued() - counted < *left) && drain()) {
+  }
 }
 
 // What a request sets going may drain the device in turn, before the request is taken apart.

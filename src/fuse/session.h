@@ -72,6 +72,7 @@ class Session {
   Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options);
 
   bool drain();
+  void drain_what_waits();
   Bytes take_buffer();
   void handle(ByteView bytes);
   void handle_names(Request request, Arguments& arguments);

@@ -62,6 +62,13 @@ def flush_and_write(fd):
     os.pwrite(fd, b"a" * PAGE, 0)
 
 
+def list_attributes_until(path, end):
+    libc, fd = ctypes.CDLL(None), os.open(path, os.O_RDONLY)
+    while time.monotonic() < end:
+        libc.flistxattr(fd, None, ctypes.c_size_t(0))
+    os.close(fd)
+
+
 def cut_in_half(fd):
     os.ftruncate(fd, MAPPED // 2)
 
@@ -493,6 +500,29 @@ class Lease(harness.Case):
         self.a.signal(signal.SIGCONT)
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] >= 1, 30, "a joins again")
         self.assertLess(peak() - before, 1000 * count)
+        self.finish()
+
+    def test_callers_who_never_pause_hold_up_neither_locks_nor_the_lease(self):
+        """A lock that goes has all requests read that wait, and there always are more."""
+        self.server, self.a, self.b = self.world.served_pair(lease=2 * LEASE)
+        for name in ("asked", "shared"):
+            write_synced(self.a / name, b"x")
+        for number in range(1500):  # To list them costs the daemon more than the caller.
+            os.setxattr(self.a / "asked", f"user.{number}", b"x")
+        callers = [self.hands() for _ in range(100)]
+        end = time.monotonic() + 6 * LEASE
+        for caller in callers:
+            caller.begin(list_attributes_until, self.a / "asked", end)
+        rounds = 0
+        while time.monotonic() < end:
+            rounds += 1
+            content = os.urandom(8)
+            (self.b / "shared").write_bytes(content)
+            self.assertEqual((self.a / "shared").read_bytes(), content)
+        for caller in callers:
+            caller.result()
+        self.assertGreater(rounds, 3, "a lock takes as long to go as the lease lasts")
+        self.assertEqual(self.a.status()["mount"]["rejoins"], 0)
         self.finish()
 
     def test_mounts_freeze_in_turn(self):
