@@ -30,7 +30,7 @@ class RequestNumbers {
     const std::uint64_t missing = last_ / 2 - std::min(seen_, last_ / 2);
     return missing > std::exchange(missing_, missing);
   }
-  // How many were read of those that wait in the kernel's queue, first come first served.
+  // How many were read so far, without FORGETs and INTERRUPTs, which overtake the others.
   std::uint64_t queued() const { return queued_; }
 
  private:

@@ -29,9 +29,8 @@ inline bool overlap(const FileLock& a, const FileLock& b) {
 // Those of `held` (the locks of one owner on one file: disjoint, by start) in the range of `lock`.
 std::span<const FileLock> overlapping(const std::vector<FileLock>& held, const FileLock& lock);
 
-// Replaces what `held` has in the range of
-// `lock` by `lock`, or by nothing if its mode is none. Splits what sticks out, merges neighbours
-// of the same mode.
+// Replaces what `held` has in the range of `lock` by `lock`, or by nothing if its mode is none.
+// Splits what sticks out, merges neighbours of the same mode.
 void apply(std::vector<FileLock>& held, const FileLock& lock);
 
 }  // namespace plumeria::lock
