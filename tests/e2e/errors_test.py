@@ -18,8 +18,8 @@ import harness
 from harness import PLUMERIA, TREE, run
 
 fork = multiprocessing.get_context("fork")
-VERSION = 8
-GREETING_CHECKSUM = "e22e21dbdecbd3f4"  # XXH3 of the 40 bytes before it
+VERSION = 9
+GREETING_CHECKSUM = "e3bcddc6500d657f"  # XXH3 of the 40 bytes before it
 
 
 def greeting(version=VERSION):
