@@ -87,6 +87,22 @@ TEST_F(BusyReadersTest, DoNotKeepWhatIsWrittenFromBecomingDurable) {
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, 100'000, 10)).value(), written);
 }
 
+TEST_F(BusyReadersTest, WhatTheDiskRefusesBetweenThemStaysDirtyAndIsWrittenLater) {
+  const Bytes written(10, std::byte{7});
+  cluster_.simulation().run_for(100ms);  // The log has had its last write.
+  ASSERT_TRUE(run(write_file(&kernel(), "0", written)));
+  cluster_.disk().fail_next(DiskOperation::write, Errc::io);
+  const std::uint64_t before = cluster_.disk().changes();
+  ASSERT_TRUE(
+      cluster_.simulation().run_until([&] { return cluster_.disk().changes() > before; }, 2s));
+  cluster_.simulation().run_for(200ms);  // A commit would be over.
+  EXPECT_EQ(cluster_.mount(0).status().dirty_data, written.size());
+  cluster_.simulation().run_for(2200ms);
+  cluster_.crash_mount(0);
+  const Descriptor file = cluster_.run(1, cluster_.kernel(1).open("0", {}, 0)).value();
+  EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, 0, 10)).value(), written);
+}
+
 TEST_F(WaitsTest, InodesThatTheCacheHadNoRoomForComeBackTogether) {
   constexpr int count = 3000;
   make_files(count, 1);

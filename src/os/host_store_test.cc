@@ -120,6 +120,17 @@ TEST_F(HostStoreTest, ListingReadsTheFoldersOnceAndPassesOverEmptyFiles) {
   EXPECT_EQ(wait(store->list_segments(data(0), 9)).value(), (std::vector{data(2), data(4)}));
 }
 
+TEST_F(HostStoreTest, AFolderThatCouldNotBeListedIsReadTheNextTime) {
+  const Segment segment{(1ull << 63) + 7};
+  const std::string folder = segment_folder(path, folder_of(segment));
+  auto store = create_with_me();
+  std::ofstream(segment_path(path, segment)) << "of an earlier life";
+  std::filesystem::rename(folder, directory / "away");
+  EXPECT_FALSE(wait(store->list_segments(Segment{0}, 9)));
+  std::filesystem::rename(directory / "away", folder);
+  EXPECT_EQ(wait(store->list_segments(Segment{0}, 9)).value(), std::vector{segment});
+}
+
 TEST_F(HostStoreTest, NewSegmentsShareTheRecordThatASnapshotHasNothingOfThem) {
   const auto data = [](std::uint64_t number) { return Address{Segment{(1ull << 63) + number}, 0}; };
   const Bytes old(1, std::byte{1}), changed(1, std::byte{2});
