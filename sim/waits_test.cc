@@ -103,6 +103,48 @@ TEST_F(BusyReadersTest, WhatTheDiskRefusesBetweenThemStaysDirtyAndIsWrittenLater
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).pread(file, 0, 10)).value(), written);
 }
 
+// A MiB of ones is on its way to the disk.
+class WriteBehindTest : public WaitsTest {
+ protected:
+  WriteBehindTest() {
+    make_files(1, 100'000);
+    inode_ = run(kernel().stat("0")).value().inode;
+    CHECK(run(operations().open(inode_, O_RDWR)));
+    for (std::uint64_t at = 0; at < (1u << 20); at += 8192) write(at, 8192, 1);
+    cluster_.simulation().run_for(round_trip / 10);
+    began_ = cluster_.simulation().now();
+  }
+  void write(std::uint64_t offset, std::size_t length, std::uint8_t value) {
+    const SharedBytes bytes(Bytes(length, std::byte{value}));
+    CHECK(
+        run(operations().write(inode_, offset, bytes, false, nullptr, false, fs::Access::normal)));
+    expected_.resize(std::max(expected_.size(), offset + length));
+    std::ranges::copy(bytes.view(), expected_.begin() + offset);
+  }
+  bool has_waited() { return cluster_.simulation().now() - began_ > round_trip / 2; }
+  void TearDown() override {
+    const Descriptor file = cluster_.run(1, cluster_.kernel(1).open("0", {}, 0)).value();
+    EXPECT_TRUE(cluster_.run(1, cluster_.kernel(1).pread(file, 0, 3u << 20)).value() == expected_);
+  }
+
+  fs::InodeNumber inode_{};
+  Bytes expected_;
+  Duration began_{};
+};
+
+TEST_F(WriteBehindTest, TheWriterGoesOnAlsoOverWhatIsOnItsWay) {
+  write(0, 8192, 2);
+  write(8192, 100, 3);
+  write(20'000, 10'000, 4);
+  write(1u << 20, 5000, 5);
+  EXPECT_FALSE(has_waited());
+}
+
+TEST_F(WriteBehindTest, ButNotForMoreThanAsMuchAgain) {
+  for (int i = 0; i < 130; ++i) write(expected_.size(), 8192, 2);
+  EXPECT_TRUE(has_waited());
+}
+
 TEST_F(WaitsTest, InodesThatTheCacheHadNoRoomForComeBackTogether) {
   constexpr int count = 3000;
   make_files(count, 1);

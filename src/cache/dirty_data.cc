@@ -82,6 +82,19 @@ void DirtyData::erase(std::uint64_t from, std::uint64_t to) {
   }
 }
 
+// Bytes never change, and `earlier` keeps their memory from being used again.
+void DirtyData::erase_unchanged(const DirtyData& earlier) {
+  for (const auto& [start, data] : earlier.runs_) {
+    const auto run = runs_.find(start);
+    if (run == runs_.end() || run->second.view().data() != data.view().data() ||
+        run->second.size() != data.size()) {
+      continue;
+    }
+    bytes_ -= data.size();
+    runs_.erase(run);
+  }
+}
+
 void DirtyData::overlay(std::uint64_t offset, MutableByteView to) const {
   const std::uint64_t end = offset + to.size();
   for (auto run = first_beyond(offset); run != runs_.end() && run->first < end; ++run) {

@@ -21,6 +21,8 @@ class DirtyData {
   void insert_below(std::uint64_t offset, SharedBytes data);
   // Forgets everything in [from, to).
   void erase(std::uint64_t from, std::uint64_t to);
+  // Forgets the runs that are still as they are in `earlier`, a copy of this.
+  void erase_unchanged(const DirtyData& earlier);
   void truncate(std::uint64_t size) { erase(size, ~std::uint64_t{0}); }
   void clear() {
     runs_.clear();

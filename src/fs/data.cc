@@ -27,7 +27,7 @@ using format::small_limit;
 
 // Dirty bytes, or runs of them, from which on a large file's data go to the disk ahead of their
 // record.
-constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 2048;
+constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 1024;
 
 struct ReadPart {
   std::uint64_t at = 0;  // in the result
@@ -285,10 +285,11 @@ std::optional<disk::Address> single_place(const Map& map, const FileState& file)
   return to;
 }
 
-// The disk has all that was dirty, ahead of the record.
-void went_out(Core& core, FileState& file) {
-  file.early_bytes += file.dirty.bytes();
-  file.dirty.clear();
+// The disk has what was dirty, ahead of the record.
+void went_out(Core& core, FileState& file, const cache::DirtyData& sent) {
+  const std::uint64_t before = file.dirty.bytes();
+  file.dirty.erase_unchanged(sent);
+  file.early_bytes += before - file.dirty.bytes();
   core.account(file);
 }
 
@@ -296,11 +297,12 @@ void went_out(Core& core, FileState& file) {
 Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
   const Map map(block.bytes(), &file);
   std::vector<Task<Status>> writes;
-  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
+  const cache::DirtyData sent = file.dirty;
+  for (const auto& [start, data] : sent.joined(write_size_max)) {
     write_mapped(core, map, start, data, writes);
   }
   CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
-  went_out(core, file);
+  went_out(core, file, sent);
   co_return Status();
 }
 
@@ -442,6 +444,15 @@ bool wants_early_write(ByteView inode_block, const FileState& file) {
   return is_much && size_of(inode_block, &file) > small_limit;
 }
 
+bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,
+                         std::uint64_t offset, std::uint64_t length) {
+  const std::uint64_t size = size_of(inode_block, &file);
+  const bool grows = offset > size || length > size - offset;
+  return (!grows || core.clean_tails.contains(file.inode)) &&
+         file.dirty.bytes() + length < 2 * early_write_bytes &&
+         file.dirty.runs().size() + 2 < 2 * early_write_runs;
+}
+
 Task<Status> write_early(Core& core, InodeNumber inode) {
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState& file = core.file(inode);
@@ -491,9 +502,10 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
   const bool flushes = may_flush && !has_readers && core.log.durable() == core.log.end();
   const auto to = flushes ? single_place(Map(block.bytes(), file), *file) : std::nullopt;
   if (to) {
-    const SharedBytes data = file->dirty.runs().begin()->second;
+    const cache::DirtyData sent = file->dirty;
+    const SharedBytes data = sent.runs().begin()->second;
     CO_TRY_STATUS(co_await disk::write_and_flush(core.disk, *to, data, core.lease));
-    went_out(core, *file);
+    went_out(core, *file, sent);
   } else {
     CO_TRY_STATUS(co_await write_all(core, *file, block));
   }

@@ -26,6 +26,10 @@ Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, Shared
 // and has a segment or wants_early_write().
 bool wants_early_write(ByteView inode_block, const FileState& file);
 Task<Status> write_early(Core& core, InodeNumber inode);
+// Whether write_data() may run while write_early() waits: it would not wait itself, and there is
+// room for its bytes.
+bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,
+                         std::uint64_t offset, std::uint64_t length);
 
 // Sets the size. What is cut off never shows again.
 Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size);

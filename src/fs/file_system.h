@@ -251,6 +251,7 @@ class FileSystem : public Operations {
   Task<bool> has_snapshots();
   Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
   Task<void> write_behind(InodeNumber inode, Pin exclusive);
+  bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<void> make_sure_of_space(InodeNumber inode);
   Task<Status> commit_or_lose(InodeNumber inode);
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
@@ -371,6 +372,7 @@ class FileSystem : public Operations {
   std::map<InodeNumber, Unpinned> under_revoke_;   // operations that run without a pin
   absl::flat_hash_set<InodeNumber> writing_back_;  // while their locks are given up
   Event under_revoke_changed_;                     // one of these two
+  absl::flat_hash_set<InodeNumber> writing_behind_;
   // Lost changes that no writer has been told of, with the generation of their inode (0: any).
   std::map<InodeNumber, std::uint64_t> lost_unsaid_;
   std::uint64_t losses_noted_ = 0;

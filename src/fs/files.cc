@@ -2,6 +2,7 @@
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>
 #include <linux/falloc.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 
@@ -224,7 +225,12 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const absl::Cleanup ended = [this, promised] { space_under_way_ -= promised; };
   if (is_half_dirty()) CO_TRY_STATUS(co_await wait_while_too_dirty(inode, access));
   CO_TRY(const Pin barrier, co_await hold_barrier(inode, access));
-  auto hold = co_await hold_data(inode, Mode::exclusive, access);
+  const std::uint64_t furthest = kind == WriteKind::append ? file_size_max : offset;
+  const bool joins =
+      !under_revoke && has_space && !durable && may_join_write_behind(inode, furthest, data.size());
+  Task<Result<DataHold>> holding =
+      joins ? Task<Result<DataHold>>::ready(DataHold()) : hold_data(inode, Mode::exclusive, access);
+  auto hold = co_await holding;
   if (!hold) co_return fail(std::move(hold).error());
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
@@ -264,7 +270,9 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const bool was_dirty = core_.file(inode).is_dirty();
   CO_TRY_STATUS(co_await write_data(core_, *block, reply.offset, std::move(data)));
   if (!was_dirty && is_half_dirty()) wake_.notify_all();
-  if (durable) {
+  if (joins) {
+    CHECK(writing_behind_.contains(inode));
+  } else if (durable) {
     CO_TRY_STATUS(co_await commit_written(inode));
   } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
     // The file has the bytes: an error now would make the writer repeat them.
@@ -280,12 +288,30 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
 // The writer is answered first, and has his next bytes ready when these are on the disk. What
 // fails stays dirty, for a write or an fsync that tells of it.
 Task<void> FileSystem::write_behind(InodeNumber inode, Pin exclusive) {
+  writing_behind_.insert(inode);
   co_await yield_to(core_.world.executor);
   if (!is_lost_) (void)co_await write_early(core_, inode);
+  writing_behind_.erase(inode);
   // Else a writer who is faster than the disk leaves more for each flush, and last for the pause.
   if (!is_lost_ && awaits_snapshot()) (void)co_await core_.disk.flush_retained();
   exclusive.drop();
   clean_.notify_all();
+}
+
+// Whether a write can be done under the pin of write_behind(), in one step. Else who writes little
+// at a time would take turns with the disk.
+bool FileSystem::may_join_write_behind(InodeNumber inode, std::uint64_t offset,
+                                       std::uint64_t length) {
+  if (!writing_behind_.contains(inode) || !core_.clerk.is_undisputed(inode_lock(inode))) {
+    return false;
+  }
+  const BlockRef block = core_.find_inode(inode);
+  if (!block || !is_meant(inode, block)) return false;
+  const InodeView view(block.bytes());
+  const bool may_have_privileges =
+      view.xattr_block() != 0 || (view.mode() & (S_ISUID | S_ISGID)) != 0;
+  return !may_have_privileges &&
+         may_write_meanwhile(core_, block.bytes(), core_.file(inode), offset, length);
 }
 
 // Under the lock of the write: fsync() would ask for it again, and if somebody else wants it, it
