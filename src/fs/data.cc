@@ -481,7 +481,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size) {
     file.size = size;
     file.has_holes = true;
   } else if (Map(block.bytes(), &file).segment() != 0 &&
-             space_of(InodeView(block.bytes()), &file, size) > page_up(size)) {
+             (file.has_holes || space_of(InodeView(block.bytes()), &file, size) != page_up(size))) {
     // What was reserved behind the end goes, as on Linux's own file systems.
     core.clean_tails.erase(inode);
     file.space_changed = true;

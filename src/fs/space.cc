@@ -255,12 +255,16 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
       CO_TRY_STATUS(co_await take_segment(core, file));
       file.data_written = true;  // The next commit tells whose segment it is.
     }
-    disk::Address where{disk::Segment{map.segment()}, page_down(offset)};
-    while (where.offset < end && map.small(where.offset) != 0) where.offset += block_size;
-    const std::uint64_t length = std::min(page_up(end), disk::segment_limit) - where.offset;
     file.space_changed = true;
     if (end > before) file.cut_tail = false;  // It has been cleared.
-    if (length > 0) CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
+    const std::uint64_t last = std::min(page_up(end), disk::segment_limit);
+    for (std::uint64_t at = page_down(offset); at < last;) {
+      std::uint64_t length = last - at;
+      const disk::Address where = map.find(at, length);
+      if (map.small(at) == 0)
+        CO_TRY_STATUS(co_await core.disk.preallocate(where, length, core.lease));
+      at += length;
+    }
     co_await ask_for_space(core, file, map.segment());
   } else if (after > inline_room || !map.is_inline()) {
     const std::uint64_t last = std::min(end, after);

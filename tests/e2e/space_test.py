@@ -32,6 +32,19 @@ class Space(harness.SharedCase):
             call(*arguments)
         self.assertEqual(errno.errorcode[caught.exception.errno], errno.errorcode[number])
 
+    def test_what_has_a_place_behind_a_hole_gets_no_second_one(self):
+        fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR | os.O_SYNC)
+        os.pwrite(fd, bytes(60 * KIB), PAGE)
+        fallocate(fd, 0, 0, 128 * KIB)
+        self.assertEqual(os.stat(self.b / "f").st_blocks * 512, 128 * KIB)
+
+    def test_a_sparse_file_is_cut_to_the_size_that_it_has(self):
+        fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR)
+        os.ftruncate(fd, 10 * MIB)
+        fallocate(fd, KEEP, 10 * MIB, 5 * MIB)
+        os.ftruncate(fd, 10 * MIB)
+        self.assertEqual(os.stat(self.b / "f").st_blocks, 0)
+
     def test_each_kind_on_files_of_each_size(self):
         """Against a plain bytearray, seen through the other mount after each step."""
         chance = random.Random(5)
