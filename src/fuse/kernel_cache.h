@@ -70,6 +70,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
 
   // Nobody else changes the files: names stay right when a lock goes, unless the lease does.
   void set_alone(bool is_alone) { is_alone_ = is_alone; }
+  bool is_alone() const { return is_alone_; }
   // The kernel drops the pages of every direct write before it sends the WRITE.
   void set_drops_before_direct_write(bool drops) { drops_before_direct_write_ = drops; }
   CachedNames& cached_names() { return cached_names_; }
@@ -245,6 +246,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> drop_listing(fs::InodeNumber directory);
   Task<void> drop_late_listings(fs::InodeNumber directory);
   Task<void> drop_owners();
+  Task<void> drop_late_owners();
   Task<void> drop_pages(fs::InodeNumber inode, std::vector<Range> ranges, bool is_revoked);
   Task<void> wait_for_late_cuts(fs::InodeNumber inode, bool is_revoked);
   Task<void> forget_attributes_of(fs::InodeNumber inode);

@@ -205,8 +205,18 @@ Task<void> KernelCache::drop_late_listings(fs::InodeNumber directory) {
 // but a name that is looked up again tells the present one.
 Task<void> KernelCache::drop_owners() {
   const bool taken = co_await untaken_listings_.wait({});
-  if (!taken) tasks_.spawn(drop_owners());  // Once more when they have been.
+  if (!taken) tasks_.spawn(drop_late_owners());
   raise_epoch();
+}
+
+// Once more whenever one of those has been taken, which may be never.
+Task<void> KernelCache::drop_late_owners() {
+  for (std::size_t left = untaken_listings_.overdue(); left > 0 && !stopped_;) {
+    co_await sleep_until(executor_, executor_.now() + 1ms);
+    untaken_listings_.look_at_overdue();
+    const std::size_t before = std::exchange(left, untaken_listings_.overdue());
+    if (left < before && !stopped_) raise_epoch();
+  }
 }
 
 Task<void> KernelCache::forget_attributes_of(fs::InodeNumber inode) {

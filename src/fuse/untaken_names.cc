@@ -69,7 +69,8 @@ bool UntakenListings::any_untaken(std::optional<fs::InodeNumber> directory, bool
   bool any = false;
   for (auto at = listings_.begin(); at != listings_.end();) {
     auto& [thread, listing] = *at;
-    const bool counts = (!directory || listing.directory == directory) && listing.is_late == late;
+    const bool is_meant = directory ? listing.directory == directory : !listing.is_overdue;
+    const bool counts = is_meant && listing.is_late == late;
     const bool taken = counts && is_taken(thread, listing);
     any |= counts && !taken;
     at = taken ? listings_.erase(at) : std::next(at);
@@ -81,12 +82,26 @@ Task<bool> UntakenListings::wait(std::optional<fs::InodeNumber> directory) {
   const TimePoint longest = executor_.now() + patience;
   while (any_untaken(directory, false)) {
     if (executor_.now() > longest) {
-      for (auto& [thread, listing] : listings_) listing.is_late |= listing.directory == directory;
+      for (auto& [thread, listing] : listings_) {
+        listing.is_late |= listing.directory == directory;
+        listing.is_overdue |= !directory;
+      }
       co_return false;
     }
     co_await sleep_until(executor_, executor_.now() + listing_look_interval);
   }
   co_return true;
+}
+
+std::size_t UntakenListings::overdue() const {
+  return std::ranges::count_if(listings_, [](const auto& one) { return one.second.is_overdue; });
+}
+
+void UntakenListings::look_at_overdue() {
+  for (auto at = listings_.begin(); at != listings_.end();) {
+    const bool taken = at->second.is_overdue && is_taken(at->first, at->second);
+    at = taken ? listings_.erase(at) : std::next(at);
+  }
 }
 
 Task<void> UntakenListings::wait_for_late(fs::InodeNumber directory) {

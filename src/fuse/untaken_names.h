@@ -69,6 +69,9 @@ class UntakenListings {
   // Until all of this directory, or of any, have been taken. False: some are late.
   Task<bool> wait(std::optional<fs::InodeNumber> directory);
   Task<void> wait_for_late(fs::InodeNumber directory);
+  // How many are left of those for which a wait for any has given up; it waits for them no more.
+  std::size_t overdue() const;
+  void look_at_overdue();
   // Of those that are not known to have been taken.
   std::vector<fs::InodeNumber> directories() const;
   // For who waits for an inode that some listing may be about to bring.
@@ -80,7 +83,7 @@ class UntakenListings {
     fs::InodeNumber directory{};
     Entries entries;
     std::optional<Duration> ran;  // at the first look
-    bool is_late = false;
+    bool is_late = false, is_overdue = false;
   };
   static constexpr std::size_t sweep_least = 64;
 

@@ -123,5 +123,16 @@ TEST_F(UntakenNamesTest, ALateListingAnswersNothingAndHoldsNoFurtherLockUp) {
   EXPECT_EQ(listers[7], Lister::left);
 }
 
+TEST_F(UntakenNamesTest, AListingThatIsNeverTakenHoldsTheOwnersLockUpOnce) {
+  listings.sent(7, made, {});
+  EXPECT_FALSE(run(listings.wait({})));
+  EXPECT_TRUE(run(listings.wait({})));
+  listings.look_at_overdue();
+  EXPECT_EQ(listings.overdue(), 1u);
+  listers[7] = Lister::left;
+  listings.look_at_overdue();
+  EXPECT_EQ(listings.overdue(), 0u);
+}
+
 }  // namespace
 }  // namespace plumeria::fuse::untaken_names_test
