@@ -169,7 +169,7 @@ Task<Status> Kernel::unlink(std::string path) {
   if (!found->inode) co_return fail(Errc::no_entry);
   if (found->type == S_IFDIR) co_return fail(Errc::is_directory);
   co_await request_time();
-  auto done = co_await operations_->unlink(at->parent, at->name);
+  auto done = co_await operations_->unlink(at->parent, at->name, {});
   if (!done) co_return done;
   inode_at(at->parent).entries.erase(at->name);
   directory_changed(at->parent);
@@ -187,7 +187,7 @@ Task<Status> Kernel::rmdir(std::string path) {
   if (!found->inode) co_return fail(Errc::no_entry);
   if (found->type != S_IFDIR) co_return fail(Errc::not_directory);
   co_await request_time();
-  auto done = co_await operations_->rmdir(at->parent, at->name);
+  auto done = co_await operations_->rmdir(at->parent, at->name, {});
   if (!done) co_return done;
   inode_at(at->parent).entries.erase(at->name);
   directory_changed(at->parent);
@@ -218,7 +218,7 @@ Task<Status> Kernel::rename(std::string from, std::string to, std::uint32_t flag
   const std::uint64_t drops_before = old_parent.names_dropped + new_parent.names_dropped;
   co_await request_time();
   auto done = co_await operations_->rename(source->parent, source->name, target->parent,
-                                           target->name, flags);
+                                           target->name, flags, {});
   if (!done) co_return done;
   const auto kept_entry = old_parent.entries.find(source->name);
   const bool still_covered = drops_before == old_parent.names_dropped + new_parent.names_dropped &&

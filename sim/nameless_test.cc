@@ -63,7 +63,7 @@ TEST_F(NamelessTest, StaysWithTheNameThatItGot) {
   const auto linked = link("named");
   ASSERT_TRUE(linked);
   EXPECT_EQ(linked->links, 1u);
-  EXPECT_TRUE(cluster_.run(0, operations().unlink(fs::root_inode, "named")));
+  EXPECT_TRUE(cluster_.run(0, operations().unlink(fs::root_inode, "named", {})));
   EXPECT_EQ(link("again").error().code, Errc::no_entry) << "its last name is gone";
   release_and_wait();
   make_file(O_RDWR);

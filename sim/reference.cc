@@ -207,7 +207,7 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::link(InodeNumber inode, I
   co_return reply(*node);
 }
 
-Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name) {
+Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name, fs::ActsAs) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = child(**in, name);
@@ -219,7 +219,7 @@ Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name) {
   co_return Status{};
 }
 
-Task<Status> ReferenceFileSystem::rmdir(InodeNumber parent, std::string name) {
+Task<Status> ReferenceFileSystem::rmdir(InodeNumber parent, std::string name, fs::ActsAs) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = child(**in, name);
@@ -307,7 +307,7 @@ Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& nam
 
 Task<Status> ReferenceFileSystem::rename(InodeNumber parent, std::string name,
                                          InodeNumber new_parent, std::string new_name,
-                                         std::uint32_t flags) {
+                                         std::uint32_t flags, fs::ActsAs) {
   co_return do_rename(parent, name, new_parent, new_name, flags);
 }
 

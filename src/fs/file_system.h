@@ -82,10 +82,10 @@ class FileSystem : public Operations {
                                             std::string target, Caller caller) override;
   Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
                                          std::string name) override;
-  Task<Status> unlink(InodeNumber parent, std::string name) override;
-  Task<Status> rmdir(InodeNumber parent, std::string name) override;
+  Task<Status> unlink(InodeNumber parent, std::string name, ActsAs acts_as) override;
+  Task<Status> rmdir(InodeNumber parent, std::string name, ActsAs acts_as) override;
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                      std::string new_name, std::uint32_t flags) override;
+                      std::string new_name, std::uint32_t flags, ActsAs acts_as) override;
   Task<Result<CreateReply>> create(InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, Caller caller) override;
   Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) override;
@@ -210,7 +210,9 @@ class FileSystem : public Operations {
   };
   Task<Result<LookupReply>> lookup_by_number(InodeNumber inode, bool parent);
   Task<Result<PinnedChild>> pin_child(InodeNumber parent, const std::string& name, Mode mode);
-  Task<Status> remove(InodeNumber parent, std::string name, bool directory);
+  Task<Status> remove(InodeNumber parent, std::string name, bool directory, ActsAs acts_as);
+  static Status check_sticky(const BlockRef& directory, const BlockRef& child,
+                             const ActsAs& acts_as);
   // What taking one link away does, decided before and finished after the transaction.
   struct LinkDrop {
     BlockRef child;
@@ -225,6 +227,7 @@ class FileSystem : public Operations {
     InodeNumber parent, new_parent;
     std::string name, new_name;
     std::uint32_t flags = 0;
+    ActsAs acts_as;
   };
   struct RenamePeek;
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);

@@ -21,6 +21,16 @@ bool may_outlive_names(const FileSystemOptions& options, const InodeView& view) 
 
 }  // namespace
 
+// The kernel has checked the file that it had looked up, or none; another mount may have given the
+// name to somebody else's since.
+Status FileSystem::check_sticky(const BlockRef& directory, const BlockRef& child,
+                                const ActsAs& acts_as) {
+  const InodeView view(directory.bytes());
+  if (!acts_as || (view.mode() & S_ISVTX) == 0) return {};
+  if (acts_as(InodeView(child.bytes()).uid()) || acts_as(view.uid())) return {};
+  return fail(Errc::not_permitted);
+}
+
 FileSystem::LinkDrop FileSystem::plan_link_drop(const BlockRef& child, std::uint32_t links) {
   LinkDrop drop;
   drop.child = child;

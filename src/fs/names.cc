@@ -458,7 +458,8 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   co_return reply;
 }
 
-Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool directory) {
+Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool directory,
+                                ActsAs acts_as) {
   if (name == ".") co_return fail(Errc::invalid);
   if (name == "..") co_return fail(Errc::not_empty);
   auto reservation = co_await begin_change();
@@ -466,6 +467,7 @@ Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool direc
   auto child = co_await pin_child(parent, name, Mode::exclusive);
   if (!child) co_return fail(std::move(child).error());
   if (!child->child) co_return fail(Errc::no_entry);
+  CO_TRY_STATUS(check_sticky(child->directory, child->child, acts_as));
   const InodeView view(child->child.bytes());
   if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
@@ -485,11 +487,11 @@ Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool direc
   co_return Status();
 }
 
-Task<Status> FileSystem::unlink(InodeNumber parent, std::string name) {
-  return remove(parent, std::move(name), false);
+Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, ActsAs acts_as) {
+  return remove(parent, std::move(name), false, std::move(acts_as));
 }
-Task<Status> FileSystem::rmdir(InodeNumber parent, std::string name) {
-  return remove(parent, std::move(name), true);
+Task<Status> FileSystem::rmdir(InodeNumber parent, std::string name, ActsAs acts_as) {
+  return remove(parent, std::move(name), true, std::move(acts_as));
 }
 
 Task<Result<Covered<std::vector<DirectoryEntry>>>> FileSystem::readdir(InodeNumber inode,

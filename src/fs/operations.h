@@ -2,16 +2,15 @@
 // simulator's workloads.
 //
 // Coverage    What a reply tells may be cached by the caller without time limit, because locks are
-// held; the pins come with the reply (Covered), and
-//             the caller hands the reply to the kernel before it drops them. When a lock goes,
-//             mount/kernel_cache.h is told.
+//             held; the pins come with the reply (Covered), and the caller hands the reply to the
+//             kernel before it drops them. When a lock goes, mount/kernel_cache.h is told.
 // Access      Permission bits are checked by the kernel (default_permissions), not here; what the
-// kernel cannot know
-//             (sticky target inode, setgid inheritance, clearing of suid on write) is done here.
+//             kernel cannot know (whose file has a name of a sticky directory by now, setgid
+//             inheritance, clearing of suid on write) is done here.
 // Access::under_revoke  The caller answers a request that blocks a revoke (docs/kernel.md): the
-// operation takes no inode lock, because
-//             the revoked one is still held and nobody else pins it. Only read, write and setattr,
-//             between KernelCache::hold and KernelCache::release of this inode, while drop() runs.
+//             operation takes no inode lock, because the revoked one is still held and nobody else
+//             pins it. Only read, write and setattr, between KernelCache::hold and
+//             KernelCache::release of this inode, while drop() runs.
 // Errc::again From read, write and a setattr of the size, with Access::normal: the inode's lock was
 //             being given up (Clerk::revoking) before the operation could pin it; nothing was done.
 //             The caller keeps the request until KernelCache::release and calls again. Such an
@@ -23,6 +22,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -77,6 +77,10 @@ class Unprivileged {
  protected:
   ~Unprivileged() = default;
 };
+
+// Whether who removes or replaces a name in a sticky directory has the rights of this owner. Asked
+// only there. Empty: he has everybody's.
+using ActsAs = std::function<bool(std::uint32_t uid)>;
 
 enum class Access { normal, under_revoke };
 
@@ -169,12 +173,12 @@ class Operations {
                                                     std::string target, Caller caller) = 0;
   virtual Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
                                                  std::string name) = 0;
-  virtual Task<Status> unlink(InodeNumber parent, std::string name) = 0;
-  virtual Task<Status> rmdir(InodeNumber parent, std::string name) = 0;
+  virtual Task<Status> unlink(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
+  virtual Task<Status> rmdir(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
   // flags: RENAME_NOREPLACE, RENAME_EXCHANGE, RENAME_WHITEOUT of <linux/fs.h>; others
   // Errc::invalid.
   virtual Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                              std::string new_name, std::uint32_t flags) = 0;
+                              std::string new_name, std::uint32_t flags, ActsAs acts_as) = 0;
 
   // flags: open(2)'s; O_CREAT is the caller's business, O_TRUNC comes as a setattr. `writable`
   // opens hold the inode exclusively before they return (docs/kernel.md).

@@ -32,7 +32,7 @@ struct FileSystem::RenamePeek {
 };
 
 Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                                std::string new_name, std::uint32_t flags) {
+                                std::string new_name, std::uint32_t flags, ActsAs acts_as) {
   if ((flags & ~(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) != 0 ||
       ((flags & RENAME_EXCHANGE) != 0 && flags != RENAME_EXCHANGE)) {
     co_return fail(Errc::invalid);
@@ -50,6 +50,7 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
   request.name = std::move(name);
   request.new_name = std::move(new_name);
   request.flags = flags;
+  request.acts_as = std::move(acts_as);
   CO_TRY(Change change, co_await begin_change());
   for (;;) {
     auto peek = co_await peek_rename(request);
@@ -117,7 +118,9 @@ Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ances
     auto pin = co_await core_.clerk.acquire(inode_lock(at), Mode::shared);
     if (!pin) co_return fail(std::move(pin).error());
     auto block = co_await core_.load_inode(at);
-    if (!block) co_return fail(std::move(block).error());
+    if (!block && block.error().code != Errc::stale) co_return fail(std::move(block).error());
+    // That lock keeps nobody from removing it.
+    if (!block || !InodeView(block->bytes()).is_directory()) co_return fail(Errc::no_entry);
     const InodeNumber up{InodeView(block->bytes()).parent()};
     if (raw(up) == 0 || up == at) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (directory without parent)"));
@@ -174,6 +177,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   if (peek.target && peek.target->inode == source_number) co_return true;  // two links of one file
   auto source = co_await core_.load_inode(source_number);
   if (!source) co_return fail(std::move(source).error());
+  CO_TRY_STATUS(check_sticky(*from, *source, request.acts_as));
   const bool source_is_directory = InodeView(source->bytes()).is_directory();
   // Who writes a file anew and puts it in the place of the old one would replace it by less than he
   // wrote, and if he does not sync, this is the last time to tell him.
@@ -184,6 +188,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     auto loaded = co_await core_.load_inode(peek.target->inode);
     if (!loaded) co_return fail(std::move(loaded).error());
     target = std::move(*loaded);
+    CO_TRY_STATUS(check_sticky(*to, target, request.acts_as));
     const InodeView view(target.bytes());
     target_is_directory = view.is_directory();
     if (!exchange) {

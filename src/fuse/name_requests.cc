@@ -165,12 +165,20 @@ Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string 
   reply_linked(request, made, {});
 }
 
+// Where there is no other mount, what the kernel has checked still holds.
+fs::ActsAs NameRequests::rights_of(const Request& request) const {
+  if (request.caller.uid == 0 || cache_.is_alone()) return {};
+  return [uid = request.caller.uid, thread = request.thread](std::uint32_t owner) {
+    return owner == uid || overrides_owner(thread, owner);
+  };
+}
+
 Task<void> NameRequests::remove(Request request, std::string name) {
   if (request.opcode == FUSE_RMDIR) {
-    auto done = co_await operations_.rmdir(request.inode, std::move(name));
+    auto done = co_await operations_.rmdir(request.inode, std::move(name), rights_of(request));
     replies_.status(request, done);
   } else {
-    auto done = co_await operations_.unlink(request.inode, std::move(name));
+    auto done = co_await operations_.unlink(request.inode, std::move(name), rights_of(request));
     cache_.removal_sent(request.thread);
     replies_.status(request, done);
   }
@@ -189,7 +197,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
   auto done = co_await operations_.rename(request.inode, std::move(name), target,
-                                          std::move(new_name), flags);
+                                          std::move(new_name), flags, rights_of(request));
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
   if (done && target != request.inode) {

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <sstream>
 #include <string>
 
 #include "fuse/onlookers.h"
@@ -48,11 +49,26 @@ Status check_proc() {
   return fail(Errc::not_supported, "mounting without the /proc of this PID namespace");
 }
 
-std::string lacking_capabilities() {
-  __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
+// The first 32 that are in effect; thread 0 is the caller.
+static std::optional<std::uint32_t> capabilities_of(std::uint32_t thread) {
+  __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, static_cast<int>(thread)};
   std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> sets{};
   if (::syscall(SYS_capget, &header, sets.data()) != 0) return {};
-  const auto lacks = [&](int capability) { return (sets[0].effective & (1u << capability)) == 0; };
+  return sets[0].effective;
+}
+
+bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
+  if (thread == 0 || (capabilities_of(thread).value_or(0) & (1u << CAP_FOWNER)) == 0) return false;
+  std::istringstream map{std::string(ProcFile(thread, "uid_map").read())};
+  for (std::uint64_t inside = 0, outside = 0, count = 0; map >> inside >> outside >> count;) {
+    if (outside <= uid && uid < outside + count) return true;
+  }
+  return false;
+}
+
+std::string lacking_capabilities() {
+  const std::uint32_t ours = capabilities_of(0).value_or(~0u);
+  const auto lacks = [ours](int capability) { return (ours & (1u << capability)) == 0; };
   std::vector<std::string> names;
   if (lacks(CAP_DAC_READ_SEARCH)) names.emplace_back("CAP_DAC_READ_SEARCH");
   if (lacks(CAP_SYS_PTRACE)) names.emplace_back("CAP_SYS_PTRACE");

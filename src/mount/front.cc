@@ -168,16 +168,16 @@ Task<Result<Covered<Attributes>>> Front::link(InodeNumber inode, InodeNumber par
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.link(inode, parent, name); });
 }
-Task<Status> Front::unlink(InodeNumber parent, std::string name) {
-  return run<Status>([=](FileSystem& f) { return f.unlink(parent, name); });
+Task<Status> Front::unlink(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
+  return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, acts_as); });
 }
-Task<Status> Front::rmdir(InodeNumber parent, std::string name) {
-  return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name); });
+Task<Status> Front::rmdir(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
+  return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, acts_as); });
 }
 Task<Status> Front::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                           std::string new_name, std::uint32_t flags) {
+                           std::string new_name, std::uint32_t flags, fs::ActsAs acts_as) {
   return run<Status>(
-      [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags); });
+      [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags, acts_as); });
 }
 Task<Result<Front::CreateReply>> Front::create(InodeNumber parent, std::string name,
                                                std::uint32_t mode, std::uint32_t flags,
