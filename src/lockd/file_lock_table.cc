@@ -173,10 +173,26 @@ void FileLockTable::cancel(LeaseNumber from, const lock::FileLockCall& call, Ans
   finish(from, {call.call, FileLockResult::interrupted, held != nullptr ? *held : FileLock{}}, out);
 }
 
+// Asked of all who wait at each change, so not all owners are gone through each time.
+bool FileLockTable::is_blocked(Waiting& waiting) const {
+  const auto file = files_.find(file_of(waiting.lock));
+  if (file == files_.end()) return false;
+  const Owners& owners = file->second;
+  const auto blocks = [&waiting](const Owners::value_type& owner) {
+    return owner.first != Owner{waiting.lease, waiting.lock.owner} &&
+           first_in_the_way(owner.second, waiting.lock) != nullptr;
+  };
+  auto found = owners.find(waiting.blocker);
+  if (found == owners.end() || !blocks(*found)) found = std::ranges::find_if(owners, blocks);
+  if (found == owners.end()) return false;
+  waiting.blocker = found->first;
+  return true;
+}
+
 void FileLockTable::wake(File file, Answers& out) {
   for (std::size_t i = 0; i < waiting_.size();) {
     const Waiting waiting = waiting_[i];
-    if (file_of(waiting.lock) != file || conflicting(waiting.lease, waiting.lock) != nullptr) {
+    if (file_of(waiting.lock) != file || is_blocked(waiting_[i])) {
       ++i;
       continue;
     }

@@ -60,6 +60,7 @@ class FileLockTable {
     LeaseNumber lease{};
     CallNumber call{};
     FileLock lock;
+    Owner blocker;  // the one that was last found in its way
   };
   struct Client {
     CallNumber done_below{}, answered_last{};
@@ -77,6 +78,7 @@ class FileLockTable {
   void drop(LeaseNumber from, const FileLock& lock);
   void cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
   void finish(LeaseNumber from, lock::FileLockAnswer answer, Answers& out);
+  bool is_blocked(Waiting& waiting) const;
   void wake(File file, Answers& out);
 
   std::map<File, Owners> files_;

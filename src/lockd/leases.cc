@@ -309,7 +309,10 @@ void Leases::drop(LeaseNumber lease) {
 
 void Leases::note_ending(LeaseNumber lease, std::string why) {
   endings_[lease] = std::move(why);
-  if (endings_.size() > endings_max) endings_.erase(endings_.begin());
+  ended_.push_back(lease);
+  if (ended_.size() <= endings_max) return;
+  endings_.erase(ended_.front());
+  ended_.pop_front();
 }
 
 // Only what the view says may be told: a lease that dies but is still recorded live hears nothing.

@@ -14,6 +14,7 @@
 #include <absl/container/btree_set.h>
 
 #include <cstdint>
+#include <deque>
 #include <string>
 
 #include "base/result.h"
@@ -85,6 +86,7 @@ class Leases {
   absl::btree_set<std::uint64_t> joining_;             // instances
   absl::btree_set<LeaseNumber> unadmitted_;            // minded, but the disk has refused them
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
+  std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
   std::uint64_t expired_ = 0, recovered_ = 0;
 };
 

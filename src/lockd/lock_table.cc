@@ -1,6 +1,7 @@
 #include "lockd/lock_table.h"
 
 #include <algorithm>
+#include <functional>
 
 #include "base/check.h"
 #include "base/fault.h"
@@ -67,7 +68,8 @@ LockTable::Waiter* LockTable::find_range_waiter(Entry& entry, LeaseNumber lease,
   return nullptr;
 }
 
-LockTable::Contention& LockTable::contention_of(Entry& entry) {
+LockTable::Contention& LockTable::contention_of(LockName name, Entry& entry) {
+  contended_.insert(name);
   if (!entry.contention) entry.contention = std::make_unique<Contention>();
   return *entry.contention;
 }
@@ -128,7 +130,7 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   if (request.is_try && (waiter.ahead > 0 || (!may_ask && conflicts(entry, waiter)))) {
     out.push_back(refusal(request.name, waiter));
   } else {
-    contention_of(entry).queue.push_back(waiter);
+    contention_of(request.name, entry).queue.push_back(waiter);
     ++waiting_;
   }
   const bool has_freed = entry.holders.size() < holders_before;
@@ -276,26 +278,47 @@ void LockTable::forget(const lock::GroupSet& groups) {
     for (const RangeHolder& holder : entry.ranges) count_less(holder.lease);
     if (!entry.contention) return;
     timers_.erase({entry.contention->again_at, name});
+    contended_.erase(name);
     waiting_ -= entry.contention->queue.size();
   });
   for (LockName name : names) erase(name);
 }
 
-// Leases come and go with each command, so a large table is searched only for holds that are not
-// among the entries in use. Those that are contended always are.
-std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) const {
-  std::vector<LockName> names;
-  std::uint64_t holds_left = contended ? 0 : held_by(lease);
+std::uint64_t LockTable::holds_in(const Entry& entry, LeaseNumber lease) {
   const auto is_it = [lease](const auto& one) { return one.lease == lease; };
-  entries_.for_each_whole([&](LockName name, const Entry& entry) {
-    if (contended && !entry.contention) return;
-    const std::uint64_t holds = std::count_if(entry.holders.begin(), entry.holders.end(), is_it) +
-                                std::count_if(entry.ranges.begin(), entry.ranges.end(), is_it);
-    holds_left -= std::min(holds, holds_left);
-    if (holds > 0 || (entry.contention && std::ranges::any_of(entry.contention->queue, is_it))) {
-      names.push_back(name);
+  return std::count_if(entry.holders.begin(), entry.holders.end(), is_it) +
+         std::count_if(entry.ranges.begin(), entry.ranges.end(), is_it);
+}
+
+std::vector<LockName> LockTable::contended_with(LeaseNumber lease) const {
+  std::vector<LockName> names;
+  for (const LockName name : contended_) {
+    if (holds_in(*entries_.find(name), lease) > 0 || waits(lease, name)) names.push_back(name);
+  }
+  return names;
+}
+
+// Leases come and go with each command, beside mounts that have millions of locks: the search ends
+// as soon as all holds are found.
+std::vector<LockName> LockTable::names_held_by(LeaseNumber lease) const {
+  std::vector<LockName> names;
+  std::uint64_t holds_left = held_by(lease);
+  const auto look_at = [&](LockName name, const Entry& entry) {
+    const std::uint64_t holds = holds_in(entry, lease);
+    holds_left -= holds;
+    if (holds > 0) names.push_back(name);
+  };
+  if (of_programs_.size() < entries_.size() / 8) {
+    for (auto number = of_programs_.begin(); number != of_programs_.end() && holds_left > 0;
+         ++number) {
+      const LockName name{lock::LockClass::program, *number};
+      entries_.look_at(name, std::bind_front(look_at, name));
     }
-  });
+  }
+  if (holds_left == 0) return names;
+  names.clear();
+  holds_left = held_by(lease);
+  entries_.for_each_whole(look_at);
   for (const PackedEntry& packed : entries_.packed()) {
     if (holds_left == 0) break;
     if (LeaseNumber{packed.lease} != lease) continue;
@@ -308,15 +331,15 @@ std::vector<LockName> LockTable::names_with(LeaseNumber lease, bool contended) c
 
 void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
-  for (LockName name : names_with(lease, true)) {
+  for (LockName name : contended_with(lease)) {
     remove_waiters(entries_[name], lease);
     settle(now, name, nothing_freed, out);
   }
 }
 
 void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
-  for (LockName name : names_with(lease, false)) {
-    remove_waiters(entries_[name], lease);
+  dying(now, lease, out);
+  for (LockName name : names_held_by(lease)) {
     remove_holder(entries_[name], lease);
     entries_[name].ranges.remove(lease);
     settle(now, name, lock::all_bytes, out);
@@ -468,7 +491,9 @@ void LockTable::end_transition_if_over(LockName name, Entry& entry) {
   }
   if (awaits_answers(entry)) return;
   schedule(name, *entry.contention, TimePoint::max());
-  if (entry.contention->queue.empty()) entry.contention.reset();
+  if (!entry.contention->queue.empty()) return;
+  entry.contention.reset();
+  contended_.erase(name);
 }
 
 TimePoint LockTable::next_tick() const {
@@ -654,7 +679,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
 }
 
 void LockTable::check_invariants() const {
-  std::uint64_t waiting = 0, timed = 0, listed = 0;
+  std::uint64_t waiting = 0, timed = 0, listed = 0, contended = 0;
   absl::flat_hash_map<LeaseNumber, std::uint64_t> held;
   entries_.for_each([&](LockName name, const Entry& entry) {
     check_entry(name, entry);
@@ -665,10 +690,13 @@ void LockTable::check_invariants() const {
     for (const Holder& holder : entry.holders) ++held[holder.lease];
     for (const RangeHolder& holder : entry.ranges) ++held[holder.lease];
     if (!entry.contention) return;
+    CHECK(contended_.contains(name));
+    ++contended;
     waiting += entry.contention->queue.size();
     if (entry.contention->again_at != TimePoint::max()) ++timed;
   });
   CHECK(waiting == waiting_);
+  CHECK(contended == contended_.size());
   CHECK(held == held_);
   CHECK(listed == of_programs_.size());
   CHECK(timed == timers_.size());

@@ -183,7 +183,7 @@ class LockTable {
   static Parties parties_of(const Entry& entry);
   Holder* find_holder(Entry& entry, LeaseNumber lease);
   Waiter* find_waiter(Entry& entry, LeaseNumber lease);
-  Contention& contention_of(Entry& entry);
+  Contention& contention_of(LockName name, Entry& entry);
   void add_holder(Entry& entry, const Holder& holder);
   void remove_holder(Entry& entry, LeaseNumber lease);
   void count_less(LeaseNumber lease);
@@ -209,13 +209,16 @@ class LockTable {
   void end_transition_if_over(LockName name, Entry& entry);
   void schedule(LockName name, Contention& contention, TimePoint at);
   void tick_entry(TimePoint now, LockName name, Entry& entry, Decisions& out);
-  std::vector<LockName> names_with(LeaseNumber lease, bool contended) const;
+  std::vector<LockName> contended_with(LeaseNumber lease) const;
+  std::vector<LockName> names_held_by(LeaseNumber lease) const;
+  static std::uint64_t holds_in(const Entry& entry, LeaseNumber lease);
   void check_entry(LockName name, const Entry& entry) const;
 
   LockTableOptions options_;
   Duration program_deadline_{};
   PackedMap<LockName, Entry, PackedEntry> entries_;
   absl::btree_set<std::uint64_t> of_programs_;
+  absl::btree_set<LockName> contended_;
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;
   absl::btree_set<LeaseNumber> dying_;
   absl::flat_hash_map<LeaseNumber, std::uint64_t> held_;

@@ -34,6 +34,20 @@ class LockTableTest : public ::testing::Test {
   Decisions out_;
 };
 
+TEST_F(LockTableTest, AllOfALeaseIsFoundWhetherOrNotItHasOnlyLocksOfPrograms) {
+  constexpr LockName of_program{lock::LockClass::program, 5};
+  for (std::uint64_t i = 1; i <= 100; ++i) request(1, Mode::shared, 1, {name.lock_class, i});
+  request(2, Mode::shared, 1, of_program);
+  request(3, Mode::shared, 1, of_program);
+  request(3, Mode::shared);
+  request(2, Mode::exclusive);
+  table_.gone(now_, lease(2), out_);
+  EXPECT_EQ(table_.waiting(), 0u);
+  table_.gone(now_, lease(3), out_);
+  EXPECT_FALSE(table_.has(of_program));
+  EXPECT_EQ(table_.mode_of(lease(3), name), Mode::none);
+}
+
 TEST_F(LockTableTest, GrantsAreNumberedInTheirOrder) {
   table_.number_grants_from(100);
   request(1, Mode::exclusive);
