@@ -151,7 +151,7 @@ Status sync_directory(const std::string& path) {
 }
 
 Status make_directory(const std::string& path) {
-  if (::mkdir(path.c_str(), 0755) != 0) return fail(host_error(errno, "make directory", path));
+  if (::mkdir(path.c_str(), 0700) != 0) return fail(host_error(errno, "make directory", path));
   return {};
 }
 

@@ -40,7 +40,7 @@ class FileDescriptor {
 // file_too_big, access, read_only, exist; else "<path>: cannot <action> (<strerror>)" and io.
 Error host_error(int error_number, const std::string& action, const std::string& path);
 
-Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mode = 0644);
+Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mode = 0600);
 // All of it. Errc::corrupt if it is longer than `limit`.
 Result<Bytes> read_file(const std::string& path, std::size_t limit);
 // The whole range; a hole or the end of the file reads as zeros.

@@ -301,7 +301,7 @@ Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, Snapsh
                                                 std::string name, WallTime created,
                                                 Registers registers) {
   const std::string folder = store + "/snapshots";
-  if (::mkdir(folder.c_str(), 0755) == 0) {
+  if (::mkdir(folder.c_str(), 0700) == 0) {
     TRY_STATUS(sync_directory(store));
   } else if (errno != EEXIST) {
     return fail(host_error(errno, "make directory", folder));

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "base/checksum.h"
+#include "base/log.h"
 #include "base/number.h"
 #include "os/far_parts.h"
 #include "os/real_world.h"
@@ -126,10 +127,19 @@ Status make_files(const std::string& path) {
   return sync_directory(path + "/..");
 }
 
+// As earlier versions made it, or a copy. The modes of files in a mount protect nothing then.
+void warn_if_open_to_all(const std::string& path) {
+  for (const std::string& folder : {path, path + "/segments"}) {
+    struct stat status {};
+    if (::stat(folder.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return;
+  }
+  log_warning(absl::StrCat("other users may be able to read all files; chmod 700 ", path));
+}
+
 }  // namespace
 
 Status StoreDirectory::make(const std::string& path) {
-  const bool made = ::mkdir(path.c_str(), 0755) == 0;
+  const bool made = ::mkdir(path.c_str(), 0700) == 0;
   if (!made && errno != EEXIST) return fail(host_error(errno, "make directory", path));
   TRY(const std::vector<std::string> names, names_in(path));
   if (std::find(names.begin(), names.end(), "store") != names.end()) {
@@ -160,6 +170,7 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
   TRY_STATUS(store.check_parts());
+  if (!read_only) warn_if_open_to_all(store.path_);
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
