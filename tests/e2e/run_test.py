@@ -54,6 +54,15 @@ class Run(harness.Case):
         self.assertEqual([path for path in self.machine.changes() if not path.startswith(STAYS)],
                          [])
 
+    def test_it_does_not_believe_what_another_user_has_put_there(self):
+        self.machine.sh("mkdir /srv/precious")
+        for planting in (f"ln -s /srv/precious {DEMO}", f"install -d -o nobody {DEMO}"):
+            self.machine.sh(planting)
+            for argument in ("--clean", ""):
+                said = self.machine.sh(f"cd {TREE} && ! ./run {argument} 2>&1", timeout=400)
+                self.assertIn("set PLUMERIA_DEMO", said)
+            self.assertEqual(self.machine.sh(f"ls {DEMO}/ && rm -d {DEMO}"), "")
+
     def test_it_needs_nothing_that_only_tests_do(self):
         self.machine.sh("rm -f $(which -a clang++-14 python3)")
         self.machine.sh("! which clang++-14 python3")
