@@ -366,6 +366,9 @@ Exit run_mount(const MountArguments& arguments) {
     target->is_address = place->kind == SnapshotPlace::Kind::server;
     target->text = place->text;
     point.source = absl::StrCat(place->text, "@", wanted.snapshot);
+    // Its set-id programs may have been replaced since, and for good reasons.
+    for (const char* flag : {"nosuid", "nodev"}) fuse::apply_flag(flag, point.flags);
+    (void)apply_options(arguments.options, wanted);
     fuse::apply_flag("ro", point.flags);
   }
   LaunchOptions launch_options = arguments.launch;
