@@ -174,7 +174,7 @@ Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::str
     ++(line.starts_with("lost") ? snapshot_losses : snapshot_repairs);
     tell_of_repair(line);
   };
-  auto disk = os::HostStore::open(runtime.executor, runtime.pool, path, std::move(opening));
+  auto disk = open_when_free(runtime, path, opening);
   if (!disk) return complain(disk.error());
   const Status has_view = runtime.executor.run_until_done(check_view(**disk));
   if (!has_view) return complain_of_repair(has_view.error(), path);

@@ -27,7 +27,8 @@ constexpr Duration patience_with_holder = 300ms;  // who may not have said yet t
 constexpr Duration patience_with_end = 60s;       // with all that he still writes
 constexpr Duration store_look_again = 10ms;
 
-// umount(8) and a signal return before the daemon has written everything back.
+}  // namespace
+
 Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const std::string& path,
                                                       const os::HostStore::Options& options) {
   const TimePoint begun = runtime.executor.now();
@@ -40,8 +41,6 @@ Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const st
     runtime.executor.run_until_done(sleep_for(runtime.world(), store_look_again));
   }
 }
-
-}  // namespace
 
 Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool read_only,
                              bool had_broken) {

@@ -15,7 +15,11 @@ struct OpenStore {
   format::Superblock superblock;
 };
 
-// Errors name the path, and for a store in use its holder.
+// Waits for a daemon that ends: umount(8) and a signal return before it has written everything
+// back.
+Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const std::string& path,
+                                                      const os::HostStore::Options& options);
+// The same, and its superblock. Errors name the path, and for a store in use its holder.
 Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool read_only,
                              bool had_broken = false);
 

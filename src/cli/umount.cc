@@ -21,6 +21,15 @@ struct UmountArguments {
   double patience_seconds = 60;
 };
 
+// Where it is mounted; empty if none is.
+std::string snapshot_read_through(const fuse::MountEntry& mount) {
+  for (const fuse::MountEntry& other : fuse::named_like_snapshots_of(mount)) {
+    const auto status = ask(admin_address_of_connection(other.connection), "status", 5s);
+    if (!status || status->contains("snapshot")) return other.directory;
+  }
+  return {};
+}
+
 Exit run_umount(const UmountArguments& arguments) {
   auto path = directory_path(arguments.directory);
   if (!path) return complain(path.error());
@@ -30,7 +39,7 @@ Exit run_umount(const UmountArguments& arguments) {
     return Exit::failed;
   }
   const bool is_last = fuse::mounts_of(mount->connection).size() <= 1;  // that can be seen
-  const std::string snapshot = fuse::find_snapshot_of(*mount);
+  const std::string snapshot = is_last ? snapshot_read_through(*mount) : "";
   if (!snapshot.empty() && !fuse::is_dead_mount(*path)) {
     complain(absl::StrCat(*path, ": the snapshot at ", snapshot,
                           " is read through this mount; unmount it first"));

@@ -41,13 +41,14 @@ std::vector<MountLine> mount_table() {
     unsigned major = 0, minor = 0;
     if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
       continue;
+    const bool is_synchronous = absl::StrContains(fields.back(), ",sync,");
     all.push_back({fields[0],
                    fields[1],
                    absl::StrContains(line, " - fuse.plumeria "),
                    {.directory = unescaped(fields[4]),
                     .connection = (major << 20) | minor,
                     .is_whole = fields[3] == "/",
-                    .options = fields[5],
+                    .options = fields[5] + (is_synchronous ? ",sync" : ""),
                     .source = unescaped(fields[fields.size() - 2])}});
   }
   return all;
@@ -93,14 +94,15 @@ std::string MountsInside::news() {
   return {};
 }
 
-std::string find_snapshot_of(const MountEntry& mount) {
+std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount) {
   if (!mount.source.starts_with('/')) return {};  // The server shows it.
+  std::vector<MountEntry> found;
   for (const MountLine& line : mount_table()) {
     if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) {
-      return line.entry.directory;
+      found.push_back(line.entry);
     }
   }
-  return {};
+  return found;
 }
 
 std::string mount_point_above(std::string path) {

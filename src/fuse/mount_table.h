@@ -29,9 +29,9 @@ struct MountEntry {
 std::optional<MountEntry> find_mount(const std::string& path);
 // Wherever this connection is mounted, moved or bound to, also if it is covered; the newest first.
 std::vector<MountEntry> mounts_of(std::uint32_t connection);
-// Where a snapshot is mounted that is read through this mount, because it holds the store; else
-// empty.
-std::string find_snapshot_of(const MountEntry& mount);
+// The snapshots that are read through this mount, because it holds the store; and other stores
+// whose paths only look so (STORE@NAME).
+std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount);
 inline bool is_mounted(const std::string& path) { return find_mount(path).has_value(); }
 // The nearest mount point of ours that this absolute path is below, or is; empty if there is none.
 std::string mount_point_above(std::string path);

@@ -219,6 +219,9 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     ::close(ends[0]);
     to_command_ = ends[1];
     wrong = redirect(options_.log);
+    // Else a lock or a pipe of whoever started it would be held for as long as it runs.
+    ::close_range(STDERR_FILENO + 1, to_command_ - 1, 0);
+    ::close_range(to_command_ + 1, ~0u, 0);
     if (wrong.empty() && ::chdir("/") != 0) wrong = "cannot change to /";
   }
   open_log(options_);

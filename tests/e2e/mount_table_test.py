@@ -28,6 +28,35 @@ class MountTable(harness.Case):
         run(PLUMERIA, "mount", self.store, mount.path, "-o", "remount,ro")
         self.survives_a_kill(mount, "f")
 
+    def test_a_remount_leaves_writes_synchronous(self):
+        mount = self.world.mount(self.store, "m", "-o", "sync")
+        for option, flag in (("noexec", os.ST_SYNCHRONOUS), ("async", 0)):
+            run(PLUMERIA, "mount", self.store, mount.path, "-o", f"remount,{option}")
+            self.assertEqual(os.statvfs(mount.path).f_flag & os.ST_SYNCHRONOUS, flag)
+
+    def test_umount_is_refused_only_if_a_snapshot_would_lose_its_store(self):
+        mount = self.world.mount(self.store, "m")
+        self.world.mount(self.world.mkfs("store@2"), "unrelated")
+        run(PLUMERIA, "snapshot", "create", mount.path, "monday")
+        past = self.world.mount(mount.path, "past", "-o", "snapshot=monday")
+        run("mount", "--bind", mount.path, self.other)
+        run(PLUMERIA, "umount", self.other)
+        self.assertIn(str(past.path), run(PLUMERIA, "umount", mount.path, check=False).stderr)
+        past.umount()
+        mount.umount()
+
+    def test_a_repair_waits_for_a_daemon_that_still_writes_back(self):
+        mount = self.world.mount(self.store, "m")
+        for number in range(1000):
+            (mount / str(number)).write_bytes(bytes(70_000))
+        run("umount", "--internal-only", mount.path)
+        run(PLUMERIA, "fsck", "--repair", self.store)
+
+    def test_a_daemon_does_not_keep_the_lock_of_the_job_that_started_it(self):
+        job = ["flock", "--nonblock", self.world.folder / "job.lock", PLUMERIA]
+        run(*job, "mount", self.store, self.other, "--log", self.world.folder / "log")
+        run(*job, "umount", self.other)
+
     def test_umount_of_one_of_two_writes_everything_and_the_other_goes_on(self):
         mount = self.world.mount(self.store, "m")
         run("mount", "--bind", mount.path, self.other)
