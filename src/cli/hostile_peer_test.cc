@@ -4,6 +4,7 @@
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sys/fsuid.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -291,6 +292,42 @@ TEST_F(HostilePeerTest, NothingThatIsSaidHarmsTheServerOrOtherClients) {
   const auto report = wait(check::run(world(), *store_, {}));
   ASSERT_TRUE(report) << report.error().message();
   EXPECT_THAT(report->problems, testing::IsEmpty());
+}
+
+// A socket belongs to the user as whom its maker would make files.
+TEST_F(HostilePeerTest, AnotherUserSpeaksNeitherForAMountNorOfItsLocks) {
+  constexpr uid_t nobody = 65534;
+  ASSERT_EQ(::geteuid(), 0u);
+  os::AsioTransport transport(executor_, random_, {});
+  NothingToGiveUp handler;
+  clerk::Clerk mount(world(), transport, transport.connect(address_), {});
+  mount.set_handler(&handler);
+  const lock::LeaseNumber of_mount = wait(mount.join(10s)).value().lease;
+  const auto run_until = [this](const auto& done) {
+    const TimePoint end = executor_.now() + 10s;
+    while (!done() && executor_.now() < end) run_for(1ms);
+    return done();
+  };
+  const auto is_thrown_out = [&](lock::LeaseNumber lease, const lock::Item& item) {
+    connected_ = false;
+    ::setfsuid(nobody);
+    connect();
+    const bool has_connected = run_until([this] { return connected_; });
+    ::setfsuid(0);
+    const std::uint64_t before = connections_;
+    lock::Outbox outbox;
+    outbox.add(item);
+    hostile_->send(peer_, Channel::lock, outbox.take({.lease = lease}).front(), {});
+    return has_connected && run_until([&] { return connections_ > before; });
+  };
+  constexpr lock::LeaseNumber other{77};
+  constexpr lock::LockName inode{lock::LockClass::inode, 2};
+  EXPECT_TRUE(is_thrown_out(of_mount, lock::Abandon{"forged"}));
+  EXPECT_TRUE(is_thrown_out(other, lock::Join{.instance = 1}));
+  EXPECT_TRUE(is_thrown_out(other, lock::Request{inode, lock::Sequence{1}, lock::Mode::shared}));
+  EXPECT_TRUE(is_thrown_out(other, lock::Release{inode, lock::Sequence{1}}));
+  EXPECT_TRUE(wait(mount.leave()));
+  EXPECT_TRUE(wait(server_->stop()));
 }
 
 }  // namespace

@@ -48,6 +48,7 @@ using Deed = std::function<Task<Result<nlohmann::json>>(World, clerk::Clerk&, di
 Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Duration patience,
                                    const Deed& deed, bool& others_may_wait) {
   CO_TRY_STATUS(co_await source.start(patience, tell_terminal));
+  CO_TRY_STATUS(co_await source.disk().usage());  // The disk tells a guest why he is refused.
   mount::Visit visit(runtime.world(), source.transport(), source.lock_server(),
                      absl::StrCat("snapshot command ", os::process_id()));
   CO_TRY_STATUS(co_await visit.begin(patience));

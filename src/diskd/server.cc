@@ -110,11 +110,12 @@ struct DiskServer::State {
   void receive(PeerId from, ByteView message);
   void open(PeerId from, const disk::wire::Open& message);
   void request(PeerId from, Request message, ByteView payload);
+  void refuse_guest(PeerId guest, const Request& request);
   void disconnected(PeerId peer);
   Task<void> execute(Request request, SharedBytes payload);
   Task<Answer> perform(Request request, SharedBytes payload);
   Task<Answer> perform_on_snapshot(Request request);
-  void send_answer(const Client& client, Bytes head, SharedBytes payload);
+  void send_answer(PeerId to, Bytes head, SharedBytes payload);
   void drop_idle();
   void make_room();
   void garbage(PeerId from, std::string_view what) {
@@ -171,7 +172,10 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
   if (type == disk::wire::MessageType::open) {
     const auto decoded = disk::wire::decode_open(message);
     if (!decoded) return garbage(from, "cannot read the request for a session");
-    return open(from, *decoded);
+    if (!transport.is_guest(from)) return open(from, *decoded);
+    // So that he asks, and is told. What he sends gets to no session, whichever he names.
+    const disk::wire::Opened opened{.nonce = decoded->nonce, .session = {incarnation, 1}};
+    return send_answer(from, encode(opened), {});
   }
   if (type != disk::wire::MessageType::request) return garbage(from, "not a request");
   ByteView payload;
@@ -179,7 +183,16 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
   if (!decoded || !makes_sense(*decoded, payload.size())) {
     return garbage(from, "cannot read a request");
   }
+  if (transport.is_guest(from)) return refuse_guest(from, *decoded);
   request(from, *std::move(decoded), payload);
+}
+
+void DiskServer::State::refuse_guest(PeerId guest, const Request& request) {
+  Reply reply;
+  reply.session = request.session;
+  reply.number = request.number;
+  reply.error = Error{Errc::access, "without --tls the store is for root and the server's user"};
+  send_answer(guest, encode(reply), {});
 }
 
 void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
@@ -230,7 +243,7 @@ void DiskServer::State::request(PeerId from, Request message, ByteView payload) 
       return;
     case Session::Arrival::repeat:
       ++counters.repeated;
-      return send_answer(client, client.session.answer(message.number), {});
+      return send_answer(client.peer, client.session.answer(message.number), {});
     case Session::Arrival::ignore:
       ++counters.repeated;
       return;
@@ -254,15 +267,15 @@ Task<void> DiskServer::State::execute(Request request, SharedBytes payload) {
   } else {
     client.session.answered(number, head);
   }
-  send_answer(client, std::move(head), std::move(answer.payload));
+  send_answer(client.peer, std::move(head), std::move(answer.payload));
   if (--executing == 0) ended.notify_all();
 }
 
-void DiskServer::State::send_answer(const Client& client, Bytes head, SharedBytes payload) {
-  if (transport.queued(client.peer) > options.queued_max) {
-    return garbage(client.peer, "does not read its answers");
+void DiskServer::State::send_answer(PeerId to, Bytes head, SharedBytes payload) {
+  if (transport.queued(to) > options.queued_max) {
+    return garbage(to, "does not read its answers");
   }
-  transport.send(client.peer, Channel::disk, std::move(head), std::move(payload));
+  transport.send(to, Channel::disk, std::move(head), std::move(payload));
 }
 
 Task<Answer> DiskServer::State::perform(Request request, SharedBytes payload) {

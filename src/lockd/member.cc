@@ -14,6 +14,7 @@
 #include "base/rare.h"
 #include "lock/messages.h"
 #include "lockd/groups.h"
+#include "lockd/guests.h"
 #include "lockd/member_table.h"
 
 namespace plumeria::lockd {
@@ -101,6 +102,8 @@ void Member::State::receive(PeerId from, ByteView bytes) {
   }
   if (is_lead) {
     receive_from_lead(*message);
+  } else if (transport.is_guest(from) && !std::ranges::all_of(message->items, guest_may_send)) {
+    transport.disconnect(from, guest_refusal);
   } else {
     receive_from_clerk(from, *message);
   }

@@ -13,6 +13,7 @@
 #include "lock/messages.h"
 #include "lock/view.h"
 #include "lockd/groups.h"
+#include "lockd/guests.h"
 #include "lockd/leases.h"
 #include "lockd/members.h"
 #include "lockd/term.h"
@@ -43,6 +44,7 @@ struct LockServer::State {
   void receive_item(PeerId from, const lock::Header& header, const lock::Item& item);
   void receive_from_stranger(PeerId from, const lock::Message& message);
   void receive_of_another_time(PeerId from, const lock::Message& message);
+  bool is_of_a_program(const lock::Message& message) const;
   void tick();
   void rearm();
 
@@ -84,6 +86,9 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return;
   }
   const lock::Header& header = message->header;
+  if (transport.is_guest(from) && !is_of_a_program(*message)) {
+    return transport.disconnect(from, guest_refusal);
+  }
   if (header.server != 0) return;  // Meant for one that was at this address before.
   if (header.epoch > groups.epoch()) {
     term.check();
@@ -112,6 +117,12 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     receive_item(from, header, item);
   }
   rearm();
+}
+
+bool LockServer::State::is_of_a_program(const lock::Message& message) const {
+  const LeaseRecord* record = term.view().find(message.header.lease);
+  return (record == nullptr || record->slot == lock::no_slot) &&
+         std::ranges::all_of(message.items, guest_may_send);
 }
 
 // From a clerk that has not joined, or from another lock server.

@@ -64,6 +64,10 @@ class Transport {
   // Bytes queued for this peer and not yet taken by the network: for back-pressure.
   virtual std::size_t queued(PeerId peer) const = 0;
 
+  // Server side: whether this is an ordinary user of the server's machine, who has shown no
+  // certificate. He may have locks of programs, and nothing of the file system.
+  virtual bool is_guest(PeerId /*peer*/) const { return false; }
+
   // Ends one connection, with the reason for the log (garbage, a session that is over, …). A
   // client's connects again.
   virtual void disconnect(PeerId peer, std::string_view reason) = 0;

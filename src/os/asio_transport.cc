@@ -22,6 +22,7 @@
 #include "base/log.h"
 #include "base/number.h"
 #include "os/connection.h"
+#include "os/peer_user.h"
 
 namespace plumeria::os {
 
@@ -76,6 +77,8 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::string last_error;
     bool is_foreign = false;     // who answered last is no server for us
     std::uint64_t identity = 0;  // of what it served when it was met first
+    bool is_guest = false;
+    bool was_trusted = false;  // a server of this machine that was run by root, or by our user
   };
   struct Listener {
     Acceptor acceptor;
@@ -92,7 +95,8 @@ struct AsioTransport::State final : public ConnectionOwner,
     greeting.identity = o.identity;
   }
 
-  bool accepts(const Connection& connection) override;
+  Status accepts(Connection& connection) override;
+  Status look_at_user(Peer& peer, Socket& socket);
   void established(Connection& connection) override;
   void message(Connection& connection, Channel channel, ByteView message) override;
   void ended(Connection& connection, const Error& reason) override;
@@ -127,6 +131,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   std::size_t accepted_count = 0;
   std::vector<std::shared_ptr<Listener>> listeners;
   TimerId patience_timer{};
+  bool has_warned_of_users = false;
 };
 
 AsioTransport::AsioTransport(RealExecutor& executor, Random& random, Options options)
@@ -383,10 +388,45 @@ void AsioTransport::State::retry_later(PeerId id) {
 
 // ---- what connections report
 
-bool AsioTransport::State::accepts(const Connection& connection) {
+Status AsioTransport::State::accepts(Connection& connection) {
   Peer& peer = peers.at(connection.peer());
+  TRY_STATUS(look_at_user(peer, connection.socket()));
   if (peer.identity == 0) peer.identity = connection.identity();
-  return peer.identity == connection.identity();
+  if (peer.identity == connection.identity()) return {};
+  return fail(Errc::corrupt, "serves another store than before");
+}
+
+// Unlike a socket's file, a port of loopback is open to all users: to connect to it, and to listen
+// there while the server is away.
+Status AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
+  asio::error_code error;
+  const Endpoint ours = socket.local_endpoint(error);
+  if (error) return fail(Errc::unavailable, error.message());
+  if (options.tls || options.listens_in_the_clear || ours.protocol().family() == AF_UNIX ||
+      !is_of_this_machine(ours)) {
+    return {};
+  }
+  const bool is_server = !peer.address.empty();
+  const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
+  if (!user && user.error().code == Errc::not_supported) {
+    if (is_server || std::exchange(has_warned_of_users, true)) return {};
+    log_warning(absl::StrCat("without the kernel's ", user.error().what, " all users of this ",
+                             "machine can change the store; use a Unix socket, or --tls"));
+    return {};
+  }
+  const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
+  if (is_server && !peer.was_trusted) {
+    peer.was_trusted = is_trusted;
+    return {};
+  }
+  if (!user && (is_server || user.error().code != Errc::no_entry)) {
+    return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
+  }
+  if (is_server && !is_trusted) {
+    return fail(Errc::corrupt, absl::StrCat("is run by another user than before (", *user, ")"));
+  }
+  peer.is_guest = !is_trusted;
+  return {};
 }
 
 void AsioTransport::State::established(Connection& connection) {
@@ -466,6 +506,11 @@ std::size_t AsioTransport::queued(PeerId peer) const {
   const auto found = state_->peers.find(peer);
   if (found == state_->peers.end() || !found->second.connection) return 0;
   return found->second.connection->queued();
+}
+
+bool AsioTransport::is_guest(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() || found->second.is_guest;
 }
 
 void AsioTransport::disconnect(PeerId peer, std::string_view reason) {

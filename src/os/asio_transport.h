@@ -10,7 +10,8 @@
 // 100 ms to 2 s.
 //
 // With an identity (os/tls.h) everything but Unix sockets is encrypted, and both sides show a
-// certificate before the handshake. Without one it listens only where nobody else's machine gets.
+// certificate before the handshake. Without one it listens only where nobody else's machine gets,
+// and all users there but root and its own are guests.
 //
 // Threads     The executor's; sockets share its loop.
 // Ownership   Borrows executor and random. Handlers are not called any more once it is destroyed.
@@ -60,6 +61,7 @@ class AsioTransport final : public net::Transport {
   void on_message(net::Channel channel, MessageHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
+  bool is_guest(net::PeerId peer) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;

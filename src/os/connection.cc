@@ -193,8 +193,8 @@ bool Connection::take_handshake() {
     return false;
   }
   identity_ = theirs->identity;
-  if (!owner_->accepts(*this)) {
-    end(Error{Errc::corrupt, "serves another store than before"});
+  if (const Status accepted = owner_->accepts(*this); !accepted) {
+    end(accepted.error());
     return false;
   }
   begin_ += handshake_size;

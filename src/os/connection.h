@@ -27,7 +27,7 @@ class Connection;
 class ConnectionOwner {
  public:
   // Asked when the peer has greeted.
-  virtual bool accepts(const Connection& connection) = 0;
+  virtual Status accepts(Connection& connection) = 0;
   virtual void established(Connection& connection) = 0;
   virtual void message(Connection& connection, net::Channel channel, ByteView message) = 0;
   virtual void ended(Connection& connection, const Error& reason) = 0;
@@ -50,6 +50,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void close();
 
   net::PeerId peer() const { return peer_; }
+  Socket& socket() { return socket_; }
   std::size_t queued() const { return queued_; }
   std::uint64_t identity() const { return identity_; }  // of what the peer serves
   // Ends it if its peer keeps us waiting.

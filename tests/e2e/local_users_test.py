@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+"""What ordinary users of a machine can do to the stores, servers and mounts of its root."""
+import errno
+import os
+import shutil
+import subprocess
+import time
+
+import harness
+from harness import NOBODY, PLUMERIA, nobody, run
+
+AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+
+
+def race_for_a_name(side, folders, seconds):
+    """Nobody moves his file to a name and back, and root makes a file of that name whenever it is
+    free."""
+    os.chdir(folders[side])
+    end = time.monotonic() + seconds
+    if side == 0:
+        os.setuid(NOBODY)
+        os.mknod("mine")
+    while time.monotonic() < end:
+        try:
+            if side == 0:
+                os.rename("mine", "name")
+                os.rename("name", "mine")
+            else:
+                with open("name", "xb") as file:
+                    time.sleep(0.005)
+                    assert os.fstat(file.fileno()).st_nlink == 1, "root's file was replaced"
+                os.unlink("name")
+        except (PermissionError, FileExistsError):
+            pass
+        time.sleep(0.001)
+
+
+class LocalUsers(harness.Case):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        for folder in (self.world.folder.parent, self.world.folder):
+            folder.chmod(0o755)
+        self.his_plumeria = [*AS_NOBODY, shutil.copy(PLUMERIA, self.world.folder)]
+
+    def test_he_can_open_no_file_of_a_store(self):
+        (self.world.folder / "store").mkdir()
+        store = self.world.mkfs()
+        mount = self.world.mount(store, "m")
+        (mount / "f").write_bytes(bytes(100_000))
+        run(PLUMERIA, "snapshot", "create", mount.path, "monday")
+        mount.umount()
+        self.assertNotIn("chmod", mount.messages())
+        paths = list(store.rglob("*"))
+        with nobody():
+            for path in paths:
+                self.assertErrno(errno.EACCES, os.open, path, os.O_RDONLY)
+        run("chmod", "-R", "a+rX", store)
+        self.assertIn(f"chmod 700 {store}", self.world.mount(store, "m").messages())
+
+    def test_of_a_server_on_loopback_he_gets_locks_and_not_the_disk(self):
+        server = self.world.serve(self.world.mkfs())
+        run(PLUMERIA, "snapshot", "create", server.address, "monday")
+        for command in (["snapshot", "delete", server.address, "monday"],
+                        ["fsck", "--snapshot", "monday", server.address]):
+            done = run(*self.his_plumeria, *command, check=False)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn("for root and the server's user", done.stderr)
+        run(*self.his_plumeria, "lock", "exclusive", "n", "--store", server.address, "--", "true")
+        run(*self.his_plumeria, "status", server.address)
+        done = run(*self.his_plumeria, "lockd", "--store", server.address, "--foreground",
+                   "--listen", "127.0.0.1:0", "--timeout", 1, check=False, timeout=20)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("may only take locks of programs", server.messages())
+
+    def test_unless_it_is_told_to_be_insecure(self):
+        server = self.world.serve(self.world.mkfs(), options=["--insecure"])
+        run(*self.his_plumeria, "snapshot", "create", server.address, "monday")
+
+    def test_he_cannot_take_the_place_of_a_server_that_is_away(self):
+        server = self.world.serve(self.world.mkfs())
+        mount = self.world.mount(server, "m")
+        server.stop()
+        run("chown", "-R", NOBODY, server.store)
+        impostor = subprocess.Popen([*self.his_plumeria, "serve", server.store, "--foreground",
+                                     "--listen", server.address], stderr=subprocess.DEVNULL)
+        self.addCleanup(impostor.wait, 20)
+        self.addCleanup(impostor.kill)
+        self.eventually(lambda: "another user than before" in mount.messages(), 20, "it refuses")
+        run(*self.his_plumeria, "snapshot", "list", server.address)  # His own server trusts him.
+
+    def test_the_sticky_bit_protects_a_file_that_another_mount_has_just_made(self):
+        _, a, b = self.world.served_pair()
+        a.path.chmod(0o1777)
+        harness.together(race_for_a_name, (a.path, b.path), 3)
+        (b / "of_root").touch()
+        run(*AS_NOBODY, "--inh-caps=+fowner", "--ambient-caps=+fowner", "unlink", a / "of_root")
+
+    def test_old_programs_of_a_snapshot_give_him_no_rights(self):
+        mount = self.world.mount(self.world.mkfs(), "m")
+        run(PLUMERIA, "snapshot", "create", mount.path, "monday")
+        both = os.ST_NOSUID | os.ST_NODEV
+        for options, flags in (("", both), (",suid", os.ST_NODEV)):
+            past = self.world.mount(mount.path, "past", "-o", f"snapshot=monday{options}")
+            self.assertEqual(os.statvfs(past.path).f_flag & both, flags)
+            past.umount()
+
+
+if __name__ == "__main__":
+    harness.main()
