@@ -324,9 +324,10 @@ Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNum
     if (room.available < wanted) co_return fail(Errc::no_space, state.path);
   }
   if (end > state.far.reach()) co_return co_await state.preallocate_far(*this, from, end, lease);
+  const State::UnderWay guard(state, lease);
+  if (state.snapshots.any()) CO_TRY_STATUS(co_await state.keep_end(from.segment));
   CO_TRY(const SegmentFilePointer file, state.find_or_make(from.segment));
   const std::uint64_t length_before = file->length;
-  const State::UnderWay guard(state, lease);
   Task<int> allocating = state.pool.run([file, from, length] {
     const int result = ::fallocate(file->file.get(), 0, static_cast<off_t>(from.offset),
                                    static_cast<off_t>(length));

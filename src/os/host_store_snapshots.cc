@@ -67,6 +67,12 @@ Task<Status> HostStore::State::keep(Segment segment, Range range) {
   co_return Status();
 }
 
+Task<Status> HostStore::State::keep_end(Segment segment) {
+  CO_TRY(const SegmentFilePointer file, find(segment));
+  const std::uint64_t page_end = file ? (file->length + host_page - 1) / host_page * host_page : 0;
+  co_return co_await keep(segment, {page_end, no_end});
+}
+
 // How much beyond the range is to be kept with it.
 std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
   constexpr std::size_t remembered_max = 1000;

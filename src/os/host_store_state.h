@@ -125,6 +125,9 @@ struct HostStore::State {
   // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
   // a new snapshot may need it, so he asks again.
   Task<Status> keep(Segment segment, Range range);
+  // Notes that nothing was behind the segment's end: else the space that it gets there would go to
+  // a snapshot with its file.
+  Task<Status> keep_end(Segment segment);
   Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
   std::uint64_t look_ahead(Segment segment, Range range);
   // Of the beginning of the range; returns where that ends.

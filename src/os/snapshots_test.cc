@@ -226,6 +226,18 @@ TEST_F(SnapshotsTest, WhatWasAppendedGoesWithItsFileAndTheSnapshotThatShowsIt) {
   }
 }
 
+TEST_F(SnapshotsTest, WhatWasPreallocatedSinceGoesWithItsFile) {
+  constexpr std::uint64_t size = 4u << 20;
+  write({file, 0}, filled(100, 1));
+  for (const Segment segment : {gone, file}) {
+    const SnapshotId id = make(segment == gone ? "new" : "longer");
+    ASSERT_TRUE(wait(store->preallocate({segment, 0}, size, me)));
+    ASSERT_TRUE(wait(store->discard({segment, 0}, to_the_end, me)));
+    EXPECT_LT(space_of(id), size / 2);
+    EXPECT_EQ(read(id, {file, 0}, 100), filled(100, 1));
+  }
+}
+
 TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
   const SnapshotId id = make("a");
   std::filesystem::create_directories(path + "/snapshots/00000000000000ff/segments");
