@@ -273,7 +273,7 @@ Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) 
 Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
   co_await come_to_rest();
   std::vector<KeptSnapshotPointer> gone = snapshots.take_unneeded();
-  std::vector<Unneeded> parts = snapshots.unneeded_parts(deleted);
+  std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
   go_on();
   if (!gone.empty()) {
     Bytes list = snapshots.encode_list();

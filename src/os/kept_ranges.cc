@@ -55,11 +55,9 @@ void KeptRanges::insert(Range range, std::uint64_t place) {
   ranges_.emplace(range.from, Kept{range.end, place});
 }
 
-std::vector<std::pair<Range, std::uint64_t>> KeptRanges::with_bytes() const {
+std::vector<std::pair<Range, std::uint64_t>> KeptRanges::all() const {
   std::vector<std::pair<Range, std::uint64_t>> found;
-  for (const auto& [from, kept] : ranges_) {
-    if (kept.place != zeros) found.emplace_back(Range{from, kept.end}, kept.place);
-  }
+  for (const auto& [from, kept] : ranges_) found.emplace_back(Range{from, kept.end}, kept.place);
   return found;
 }
 

@@ -34,8 +34,8 @@ class KeptRanges {
   std::vector<Range> gaps(std::uint64_t from, std::uint64_t end) const;
   // Requires: nothing of it is kept yet.
   void insert(Range range, std::uint64_t place);
-  // What is kept with bytes, for a walk: range and place.
-  std::vector<std::pair<Range, std::uint64_t>> with_bytes() const;
+  // For a walk: range and place.
+  std::vector<std::pair<Range, std::uint64_t>> all() const;
   bool has_bytes() const;
   std::size_t size() const { return ranges_.size(); }
 

@@ -46,7 +46,7 @@ TEST(KeptRangesTest, WhatFollowsInBothPlacesIsOneRange) {
   kept.insert({70, no_end}, KeptRanges::zeros);
   EXPECT_EQ(kept.size(), 3u);
   EXPECT_EQ(kept.find(1u << 30).place, KeptRanges::zeros);
-  EXPECT_EQ(kept.with_bytes().size(), 2u);
+  EXPECT_EQ(kept.all().size(), 3u);
 }
 
 }  // namespace

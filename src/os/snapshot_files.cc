@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "base/check.h"
 #include "base/number.h"
 #include "os/store_directory.h"
 
@@ -24,14 +25,75 @@ bool is_damage(const Error& error) {
 }
 
 void remove_unlisted(const std::string& folder, const std::vector<KeptSnapshotPointer>& listed) {
+  absl::btree_set<SnapshotId> ids;
+  for (const KeptSnapshotPointer& snapshot : listed) ids.insert(snapshot->id);
   for (const std::string& name : names_in(folder).value_or(std::vector<std::string>())) {
     std::uint64_t number = 0;
     if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
-    const auto is_it = [&](const KeptSnapshotPointer& s) { return raw(s->id) == number; };
-    if (std::any_of(listed.begin(), listed.end(), is_it)) continue;
+    if (ids.contains(SnapshotId{number})) continue;
     std::error_code ignored;
     std::filesystem::remove_all(absl::StrCat(folder, "/", name), ignored);
   }
+}
+
+// `parts` lie in the range, in order.
+std::vector<Range> all_but(Range range, const std::vector<Range>& parts) {
+  std::vector<Range> found;
+  std::uint64_t at = range.from;
+  for (const Range& part : parts) {
+    if (at < part.from) found.push_back({at, part.from});
+    at = part.end;
+  }
+  if (at < range.end) found.push_back({at, range.end});
+  return found;
+}
+
+// A walk through the rests that follow a snapshot, from the oldest on.
+struct RestWalk {
+  KeptSnapshotPointer shown;
+  absl::btree_map<Segment, KeptRanges> passed;  // what the rests so far keep, without places
+
+  // Returns what the snapshot needs of a range that the next rest keeps.
+  std::vector<Range> pass(Segment segment, Range range) {
+    std::vector<Range> needed;
+    KeptRanges& before = passed[segment];
+    for (const Range& part : before.gaps(range.from, range.end)) {
+      before.insert(part, KeptRanges::zeros);
+      const std::vector<Range> missing = shown->gaps(segment, part);
+      needed.insert(needed.end(), missing.begin(), missing.end());
+    }
+    return needed;
+  }
+};
+
+Unneeded trim_rest(RestWalk& walk, const KeptSnapshotPointer& rest, bool forgets) {
+  Unneeded unneeded;
+  unneeded.rest = rest;
+  absl::btree_map<Segment, KeptRanges> left;
+  for (const auto& [segment, ranges] : rest->kept) {
+    for (const auto& [range, place] : ranges.all()) {
+      const std::vector<Range> needed = walk.pass(segment, range);
+      if (!needed.empty()) left[segment].insert(range, place);
+      if (place == KeptRanges::zeros) continue;
+      for (const Range& part : all_but(range, needed)) {
+        const std::uint64_t from = place + (part.from - range.from);
+        unneeded.of_data.push_back({from, from + (part.end - part.from)});
+      }
+    }
+  }
+  for (const Segment segment : rest->whole) {
+    const std::vector<Range> needed = walk.pass(segment, {0, no_end});
+    if (needed.empty()) {
+      unneeded.whole.push_back(segment);
+    } else {
+      unneeded.parts_of_whole[segment] = all_but({0, no_end}, needed);
+    }
+  }
+  if (forgets) {
+    rest->kept = std::move(left);
+    for (const Segment segment : unneeded.whole) rest->whole.erase(segment);
+  }
+  return unneeded;
 }
 
 }  // namespace
@@ -123,9 +185,10 @@ Status SnapshotFiles::write_decisions() {
 
 Status SnapshotFiles::tidy(bool was_clean) {
   remove_unlisted(folder_, chain_);
+  const std::vector<Unneeded> parts = trim_rests();
   if (was_clean && !list_is_behind_) return {};
   for (const KeptSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
-  for (const Unneeded& unneeded : unneeded_parts()) give_back(unneeded);
+  for (const Unneeded& unneeded : parts) give_back(unneeded);
   return {};
 }
 
@@ -144,10 +207,9 @@ KeptSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
 }
 
 // What a rest keeps is for the older ones alone, and they need nothing that they have.
-std::vector<Range> SnapshotFiles::gaps_before(std::size_t end, Segment segment, Range range) const {
+std::vector<Range> SnapshotFiles::gaps(Segment segment, Range range) const {
   std::vector<Range> left{range};
-  for (auto it = chain_.rend() - static_cast<std::ptrdiff_t>(end);
-       it != chain_.rend() && !left.empty(); ++it) {
+  for (auto it = chain_.rbegin(); it != chain_.rend() && !left.empty(); ++it) {
     std::vector<Range> next;
     for (const Range& part : left) {
       const std::vector<Range> missing = (*it)->gaps(segment, part);
@@ -159,16 +221,8 @@ std::vector<Range> SnapshotFiles::gaps_before(std::size_t end, Segment segment, 
   return left;
 }
 
-std::vector<Range> SnapshotFiles::covered_before(std::size_t end, Segment segment,
-                                                 Range range) const {
-  std::vector<Range> found;
-  std::uint64_t at = range.from;
-  for (const Range& gap : gaps_before(end, segment, range)) {
-    if (at < gap.from) found.push_back({at, gap.from});
-    at = gap.end;
-  }
-  if (at < range.end) found.push_back({at, range.end});
-  return found;
+std::vector<Range> SnapshotFiles::covered(Segment segment, Range range) const {
+  return all_but(range, gaps(segment, range));
 }
 
 SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
@@ -220,31 +274,23 @@ std::vector<KeptSnapshotPointer> SnapshotFiles::take_unneeded() {
   return gone;
 }
 
-std::vector<Unneeded> SnapshotFiles::unneeded_parts(const KeptSnapshotPointer& deleted) const {
+std::vector<Unneeded> SnapshotFiles::trim_rests(const KeptSnapshotPointer& deleted) {
   std::vector<Unneeded> all;
-  const std::size_t first = deleted ? std::ranges::find(chain_, deleted) - chain_.begin() : 1;
-  for (std::size_t i = first; i < chain_.size(); ++i) {
-    if (!chain_[i]->is_rest && deleted) break;
-    if (!chain_[i]->is_rest) continue;
-    Unneeded unneeded;
-    unneeded.rest = chain_[i];
-    for (const auto& [segment, ranges] : chain_[i]->kept) {
-      for (const auto& [range, place] : ranges.with_bytes()) {
-        for (const Range& part : covered_before(i, segment, range)) {
-          const std::uint64_t from = place + (part.from - range.from);
-          unneeded.of_data.push_back({from, from + (part.end - part.from)});
-        }
-      }
+  const auto first = deleted ? std::ranges::find(chain_, deleted) : chain_.begin();
+  if (first == chain_.end()) return all;
+  CHECK(!chain_.front()->is_rest);
+  auto it = first;
+  while ((*it)->is_rest) --it;
+  RestWalk walk{*it, {}};
+  while (++it != chain_.end()) {
+    if (!(*it)->is_rest) {
+      if (deleted) break;
+      walk = {*it, {}};
+      continue;
     }
-    for (const Segment segment : chain_[i]->whole) {
-      const std::vector<Range> parts = covered_before(i, segment, {0, no_end});
-      if (parts == std::vector<Range>{{0, no_end}}) {
-        unneeded.whole.push_back(segment);
-      } else {
-        unneeded.parts_of_whole[segment] = parts;
-      }
-    }
-    all.push_back(std::move(unneeded));
+    // Each change asks the newest first, and would have to go on through all the others.
+    Unneeded unneeded = trim_rest(walk, *it, /*forgets=*/*it != newest());
+    if (it >= first) all.push_back(std::move(unneeded));
   }
   return all;
 }

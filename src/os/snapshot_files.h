@@ -60,13 +60,9 @@ class SnapshotFiles {
   bool needs(disk::Segment segment, Range range) const {
     return any() && !gaps(segment, range).empty();
   }
-  std::vector<Range> gaps(disk::Segment segment, Range range) const {
-    return gaps_before(chain_.size(), segment, range);
-  }
+  std::vector<Range> gaps(disk::Segment segment, Range range) const;
   // All of the range but its gaps: no snapshot reads that from the present.
-  std::vector<Range> covered(disk::Segment segment, Range range) const {
-    return covered_before(chain_.size(), segment, range);
-  }
+  std::vector<Range> covered(disk::Segment segment, Range range) const;
 
   // Where the byte of a snapshot is, and all that follow it up to `end`.
   struct Source {
@@ -85,9 +81,10 @@ class SnapshotFiles {
   void add(KeptSnapshotPointer snapshot) { chain_.push_back(std::move(snapshot)); }
   // The rests that no older snapshot needs; they are in the chain no more.
   std::vector<KeptSnapshotPointer> take_unneeded();
-  // Of all rests; or of those for which it matters that `deleted` has become one: itself, and the
-  // rests that follow it directly.
-  std::vector<Unneeded> unneeded_parts(const KeptSnapshotPointer& deleted = {}) const;
+  // Rests forget, in memory, the ranges and files of which nobody needs anything. Returns what can
+  // be given back: of all rests; or of those for which it matters that `deleted` has become one:
+  // itself, and the rests that follow it directly.
+  std::vector<Unneeded> trim_rests(const KeptSnapshotPointer& deleted = {});
 
   // To be written to the list, by write_list(), which blocks: also `added`, as the newest, and
   // `deleted` as a rest.
@@ -101,9 +98,6 @@ class SnapshotFiles {
  private:
   Status read_list(bool read_only, bool was_clean, const Salvage& salvage);
   Status read_snapshots(bool was_clean, const Salvage& salvage);
-  // As if the chain ended before chain_[end].
-  std::vector<Range> gaps_before(std::size_t end, disk::Segment segment, Range range) const;
-  std::vector<Range> covered_before(std::size_t end, disk::Segment segment, Range range) const;
 
   std::string folder_;
   std::optional<SlotFile> list_;  // none before the first snapshot

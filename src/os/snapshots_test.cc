@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "os/host_file.h"
 #include "os/host_store.h"
+#include "os/snapshot_files.h"
 #include "os/store_directory.h"
 
 namespace plumeria::os {
@@ -236,6 +237,22 @@ TEST_F(SnapshotsTest, WhatWasPreallocatedSinceGoesWithItsFile) {
     EXPECT_LT(space_of(id), size / 2);
     EXPECT_EQ(read(id, {file, 0}, 100), filled(100, 1));
   }
+}
+
+TEST_F(SnapshotsTest, RestsForgetWhatNobodyNeeds) {
+  write({file, 0}, filled(20 * 4096, 1));
+  make("old");
+  write({file, 0}, filled(4096, 2));
+  for (std::uint64_t i = 1; i <= 5; ++i) {
+    const SnapshotId id = make("hourly");
+    for (const std::uint64_t at : {0ul, i * 8192}) write({file, at}, filled(4096, 3));
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+  }
+  make("new");
+  ASSERT_TRUE(wait(store->close()));
+  SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
+  ASSERT_TRUE(files.tidy(true));
+  for (std::size_t i = 1; i <= 5; ++i) EXPECT_EQ(files.chain().at(i)->kept[file].size(), 1u);
 }
 
 TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
