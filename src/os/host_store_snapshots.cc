@@ -274,6 +274,7 @@ Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
   co_await come_to_rest();
   std::vector<KeptSnapshotPointer> gone = snapshots.take_unneeded();
   std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
+  for (const KeptSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
   go_on();
   if (!gone.empty()) {
     Bytes list = snapshots.encode_list();

@@ -295,6 +295,16 @@ std::vector<Unneeded> SnapshotFiles::trim_rests(const KeptSnapshotPointer& delet
   return all;
 }
 
+std::vector<KeptSnapshotPointer> SnapshotFiles::take_empty_rests() {
+  std::vector<KeptSnapshotPointer> gone, left;
+  for (const KeptSnapshotPointer& one : chain_) {
+    const bool is_empty = one->is_rest && one->kept.empty() && one->whole.empty();
+    (is_empty && one != newest() ? gone : left).push_back(one);
+  }
+  chain_ = std::move(left);
+  return gone;
+}
+
 Bytes SnapshotFiles::encode_list(const KeptSnapshotPointer& added,
                                  const KeptSnapshotPointer& deleted) const {
   Writer writer;

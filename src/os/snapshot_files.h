@@ -11,7 +11,7 @@
 // What a snapshot does not keep was not changed before the next newer one, and is to be found
 // there, or at last in the present. So one that is deleted while there are older ones stays as a
 // *rest*: it shows nothing, and gives its space back as far as the same range is kept before
-// it, back to the nearest one that is no rest.
+// it, back to the nearest one that is no rest. If that is all it has, it goes.
 //
 // Invariants  The oldest is no rest. While anything is under way that changes the present, what it
 //             changes is kept.
@@ -85,6 +85,8 @@ class SnapshotFiles {
   // be given back: of all rests; or of those for which it matters that `deleted` has become one:
   // itself, and the rests that follow it directly.
   std::vector<Unneeded> trim_rests(const KeptSnapshotPointer& deleted = {});
+  // The rests that keep nothing after that, but for the newest; they are in the chain no more.
+  std::vector<KeptSnapshotPointer> take_empty_rests();
 
   // To be written to the list, by write_list(), which blocks: also `added`, as the newest, and
   // `deleted` as a rest.

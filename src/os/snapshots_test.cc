@@ -9,6 +9,8 @@
 
 #include <filesystem>
 #include <fstream>
+#include <map>
+#include <random>
 
 #include "base/async.h"
 #include "base/check.h"
@@ -253,6 +255,45 @@ TEST_F(SnapshotsTest, RestsForgetWhatNobodyNeeds) {
   SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
   ASSERT_TRUE(files.tidy(true));
   for (std::size_t i = 1; i <= 5; ++i) EXPECT_EQ(files.chain().at(i)->kept[file].size(), 1u);
+}
+
+TEST_F(SnapshotsTest, RestsOfWhichNothingIsNeededDoNotPileUp) {
+  write({file, 0}, filled(4096, 1));
+  const SnapshotId old = make("old");
+  for (int i = 2; i < 10; ++i) {
+    write({file, 0}, filled(4096, i));
+    const SnapshotId id = make("hourly");
+    write({file, 0}, filled(4096, 0));
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+  }
+  EXPECT_EQ(folders(), 2u);
+  ASSERT_TRUE(reopen(false));
+  EXPECT_EQ(read(old, {file, 0}, 4096), filled(4096, 1));
+}
+
+TEST_F(SnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeleted) {
+  constexpr std::uint64_t pages = 12, size = pages * 4096;
+  std::mt19937 random(1);
+  std::map<SnapshotId, Bytes> shown;
+  for (int step = 0; step < 400; ++step) {
+    const std::uint64_t choice = random() % 16, at = random() % pages * 4096;
+    if (choice < 7) {
+      write({file, at}, filled(1 + random() % 8192, step));
+    } else if (choice == 7) {
+      ASSERT_TRUE(wait(store->discard({file, random() % 2 * at}, to_the_end, me)));
+    } else if (choice == 8) {
+      ASSERT_TRUE(wait(store->preallocate({file, at}, 4096, me)));
+    } else if (choice == 9) {
+      ASSERT_TRUE(reopen(random() % 2 == 0));
+    } else if (shown.size() < 4) {
+      shown[make(absl::StrCat("s", step))] = *wait(store->read({file, 0}, size));
+    } else {
+      const auto one = std::next(shown.begin(), static_cast<int>(random() % 4));
+      ASSERT_TRUE(wait(store->delete_snapshot(one->first, me)));
+      shown.erase(one);
+    }
+    for (const auto& [id, bytes] : shown) ASSERT_TRUE(read(id, {file, 0}, size) == bytes) << step;
+  }
 }
 
 TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
