@@ -205,6 +205,12 @@ Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, Wall
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
   }
+  if (!state.snapshots.list_has_room_for(name)) {
+    co_return fail(
+        Errc::no_space,
+        absl::StrCat("the list of snapshots of ", state.path,
+                     " is full, counting deleted ones that older ones need; delete the oldest"));
+  }
   // Else the logs cannot be written any more, for want of a place for what they overwrite.
   struct statvfs space {};
   if (::statvfs(state.path.c_str(), &space) != 0) {

@@ -15,6 +15,7 @@ constexpr std::uint64_t slot_magic = 0x31544f4c53554c50;  // "PLUSLOT1"
 constexpr std::uint64_t header_size = 32;
 constexpr std::uint64_t slot_size_min = 16u << 10;
 constexpr std::uint64_t slot_file_size_max = 16u << 20;
+static_assert(2 * (header_size + 2 * SlotFile::value_size_max) <= slot_file_size_max);
 
 std::uint64_t checksum_of(std::uint64_t sequence, ByteView value) {
   return checksum(value, sequence ^ slot_magic);

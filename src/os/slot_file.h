@@ -23,6 +23,9 @@ namespace plumeria::os {
 
 class SlotFile {
  public:
+  // Bytes. A longer value may make a file that open() refuses.
+  static constexpr std::uint64_t value_size_max = (4u << 20) - 16;
+
   // Makes directory/name with this value, replacing what is there.
   static Result<SlotFile> create(std::string directory, std::string name, ByteView value,
                                  std::uint64_t sequence);

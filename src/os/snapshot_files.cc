@@ -322,6 +322,12 @@ Bytes SnapshotFiles::encode_list(const KeptSnapshotPointer& added,
   return writer.take();
 }
 
+bool SnapshotFiles::list_has_room_for(const std::string& name) const {
+  const auto added = std::make_shared<KeptSnapshot>();
+  added->name = name;
+  return encode_list(added).size() <= SlotFile::value_size_max;
+}
+
 Status SnapshotFiles::write_list(ByteView list) {
   if (list_) return list_->write(list);
   TRY(list_, SlotFile::create(folder_, "list", list, 1));

@@ -92,6 +92,7 @@ class SnapshotFiles {
   // `deleted` as a rest.
   Bytes encode_list(const KeptSnapshotPointer& added = {},
                     const KeptSnapshotPointer& deleted = {}) const;
+  bool list_has_room_for(const std::string& name) const;
   Status write_list(ByteView list);
   void close_list() {
     if (list_) list_->close();

@@ -296,6 +296,25 @@ TEST_F(SnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeleted) {
   }
 }
 
+TEST_F(SnapshotsTest, NoneIsMadeThatTheListHasNoRoomFor) {
+  const SnapshotId old = make("old");
+  ASSERT_TRUE(wait(store->close()));
+  SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
+  // One long name stands for many snapshots, which fill a slot of 4 MiB.
+  for (const std::size_t length : {1u << 20, (4u << 20) - 80}) {
+    files.newest()->name.resize(length, 'x');
+    ASSERT_TRUE(files.settle());
+  }
+  ASSERT_TRUE(reopen(false));
+  const auto made = wait(store->create_snapshot(std::string(64, 'n'), WallTime{1}, me));
+  const Status opened = reopen(true);
+  ASSERT_TRUE(opened) << opened.error().message();
+  ASSERT_FALSE(made);
+  EXPECT_THAT(made.error().what, testing::HasSubstr("delete the oldest"));
+  ASSERT_TRUE(wait(store->delete_snapshot(old, me)));
+  make("new");
+}
+
 TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
   const SnapshotId id = make("a");
   std::filesystem::create_directories(path + "/snapshots/00000000000000ff/segments");
