@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include "format/directory.h"
 #include "format/piece.h"
 #include "sim/cluster.h"
 #include "sim/write_file.h"
@@ -143,6 +144,37 @@ TEST_F(WriteBehindTest, TheWriterGoesOnAlsoOverWhatIsOnItsWay) {
 TEST_F(WriteBehindTest, ButNotForMoreThanAsMuchAgain) {
   for (int i = 0; i < 130; ++i) write(expected_.size(), 8192, 2);
   EXPECT_TRUE(has_waited());
+}
+
+// Of files that the other mount has made.
+class RemovalTest : public WaitsTest {
+ protected:
+  static constexpr int count = 600;
+
+  RemovalTest() {
+    make_files(count, 1);
+    fs::Operations& other = cluster_.mount(1).operations();
+    names_ = cluster_.run(1, other.readdir(fs::root_inode, format::cookie_dotdot, count, false))
+                 .value()
+                 .value;
+  }
+  void remove(int end, int step) {
+    for (int i = 0; i < end; i += step)
+      CHECK(cluster_.run(1, cluster_.kernel(1).unlink(names_.at(i).name)));
+  }
+
+  std::vector<fs::DirectoryEntry> names_;
+};
+
+TEST_F(RemovalTest, OfAllDoesNotWaitForEach) {
+  round_trips();
+  remove(count, 1);
+  EXPECT_LT(round_trips(), count / 2);
+}
+
+TEST_F(RemovalTest, OfSomeLeavesTheOthersWhereTheyAreCached) {
+  remove(count, 2);
+  EXPECT_GE(cluster_.mount(0).status().clerk.locks_shared, count / 2u);
 }
 
 TEST_F(WaitsTest, InodesThatTheCacheHadNoRoomForComeBackTogether) {

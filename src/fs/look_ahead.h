@@ -6,15 +6,20 @@
 // there, one read here for inodes side by side. Like the read-ahead of a file, the window grows as
 // long as the lookups go on.
 //
+// Who removes them needs each lock exclusively. That takes a file out of other mounts' caches, so
+// it is done ahead only for who leaves no name out, in the order of the directory, as `rm -r` does.
+//
 // Threads: the executor's. Ownership: borrows the core.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "fs/core.h"
+#include "fs/directory.h"
 
 namespace plumeria::fs {
 
@@ -27,6 +32,8 @@ class LookAhead {
   // Fetches what comes after `cookie`, and then from the beginning. A task of its own: it holds
   // nothing while it waits for locks. Ends early, without a word, where something cannot be had.
   Task<void> fetch(InodeNumber directory, std::uint64_t cookie);
+  // The name at `cookie` was removed, and the lock of its file had to be asked for. As fetch().
+  Task<void> follow_removal(InodeNumber directory, std::uint64_t cookie);
   // Takes the locks of these, shared, and reads the inodes; as far as they are not here, with one
   // message and few reads. `is_try`: without taking a lock from anybody. Nothing for those whose
   // lock could not be had.
@@ -44,14 +51,24 @@ class LookAhead {
     std::size_t window = 0;  // names fetched the last time
     TimePoint missed{};
     bool fetching = false;
+    bool removes = false;
+    std::uint64_t removed = format::cookie_dotdot;  // the last cookie that was told
   };
-  Walk* find(InodeNumber directory);
+  Walk* find(InodeNumber directory, bool removes = false);
+  Walk& begin_walk(InodeNumber directory, bool removes);
+  // None where they cannot be had without waiting for a lock.
+  Task<std::vector<ListedName>> names_after(InodeNumber directory, std::uint64_t cookie,
+                                            std::size_t max);
+  Task<bool> take_exclusively(InodeNumber inode);
   Task<std::vector<InodeNumber>> next_inodes(InodeNumber directory, std::uint64_t cookie,
                                              std::size_t max);
 
   Core& core_;
   InodeNumber last_absent_{};
   std::deque<Walk> walks_;  // the newest last
+  TimePoint removed_in_order_{};
+  std::set<std::uint64_t> requests_;  // of take_exclusively(), at the clerk
+  std::uint64_t last_request_ = 0;
   bool stopped_ = false;
 };
 

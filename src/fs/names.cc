@@ -484,6 +484,12 @@ Task<Status> FileSystem::remove(InodeNumber parent, std::string name, bool direc
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
   after_link_drop(drop, *position);
+  if (child->was_asked_for && !directory) {
+    const std::uint64_t cookie = child->name.found->cookie;
+    drop = {};
+    *child = {};  // Its pins.
+    tasks_.spawn(look_ahead_.follow_removal(parent, cookie));
+  }
   co_return Status();
 }
 
