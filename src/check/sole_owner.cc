@@ -168,6 +168,14 @@ Task<Status> SoleOwner::replay(std::vector<std::uint32_t> slots, std::uint64_t l
   for (const std::string& what : second.given_up) {
     account_.lost(absl::StrCat(what, ": what the logs have of it after that is given up"));
   }
+  for (const BlockId id : second.set_back) {
+    if (id.segment == format::inode_segment || id.segment == format::directory_segment) {
+      account_.lost(absl::StrCat("the last changes of ", to_string(id),
+                                 ": it was damaged, and is as a log had it before them"));
+    } else {  // It follows from those.
+      account_.repaired(absl::StrCat(to_string(id), ": it was damaged, and is as a log had it"));
+    }
+  }
   co_return Status{};
 }
 

@@ -296,10 +296,12 @@ class Replayer {
     }
     TRY(const auto needed, needed_changes(block, changes.id, options_, changes.changes));
     if (needed.empty()) return false;
+    const bool goes_back = !can_be_torn(block, changes.changes);
     TRY_STATUS(apply_in_order(block, changes.id, needed));
     if (!options_.geometry.fits(block, changes.id)) {
       return fail(damaged(absl::StrCat(format::to_string(changes.id), " (too long after replay)")));
     }
+    if (goes_back) report_.set_back.insert(changes.id);
     return true;
   }
 

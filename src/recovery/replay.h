@@ -19,6 +19,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -40,6 +41,8 @@ struct ReplayReport {
   std::vector<std::string> given_up;
   std::vector<std::uint32_t> damaged_logs;
   std::vector<format::BlockId> damaged_blocks;
+  // Damaged blocks that claimed to be newer than the image that has replaced them.
+  std::set<format::BlockId> set_back;
 };
 
 struct ReplayOptions {

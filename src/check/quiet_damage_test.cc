@@ -1,0 +1,35 @@
+// Damage that is easily passed over: the check must name it, and the repair tell what it costs.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "check/test_repair.h"
+#include "format/contents.h"
+#include "format/log_chunk.h"
+
+namespace plumeria::check {
+namespace {
+
+using namespace test_store;
+using format::OrphanKind;
+using ::testing::Contains;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::Not;
+
+TEST_F(LoggedRepairTest, AnImageThatIsOlderThanTheDamagedBlockIsALoss) {
+  leave_log(/*as_image=*/true);
+  edit(format::inode_block(file), [](auto block) { format::set_version(block, 100); });
+  for (const int bit : {9000, 9999}) flip(format::inode_block(file), bit);
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("lost: the last changes of inode 2")));
+}
+
+TEST_F(LoggedRepairTest, AnImageOfATornBlockIsNoLoss) {
+  leave_log(/*as_image=*/true);
+  for (const int bit : {9000, 9999}) flip(format::inode_block(file), bit);
+  repair_all();
+  EXPECT_THAT(lines, Not(Contains(HasSubstr("the last changes"))));
+}
+
+}  // namespace
+}  // namespace plumeria::check
