@@ -139,20 +139,8 @@ void Census::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
   }
   for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
     const format::Orphan orphan = format::orphan_at(block, i);
-    switch (orphan.kind) {
-      case OrphanKind::none:
-        continue;
-      case OrphanKind::inode:
-        orphan_inodes_.insert(orphan.number);
-        break;
-      case OrphanKind::segment:
-      case OrphanKind::pending_segment:
-        orphan_segments_.insert(orphan.number);
-        break;
-      default:
-        findings_.problem(absl::StrCat(to_string(id), " has an entry of unknown kind"));
-        continue;
-    }
+    if (orphan.kind == OrphanKind::none) continue;
+    (orphan.kind == OrphanKind::inode ? orphan_inodes_ : orphan_segments_).insert(orphan.number);
     ++findings_.report().orphans;
   }
 }

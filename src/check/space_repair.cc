@@ -63,11 +63,10 @@ bool SpaceRepair::take_wrong_entries_away(BlockId id, MutableByteView block) {
   for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
     const format::Orphan orphan = format::orphan_at(block, i);
     if (orphan.kind == OrphanKind::none) continue;
-    const bool is_known = orphan.kind <= OrphanKind::pending_segment;
-    const bool is_owned = is_known && orphan.kind != OrphanKind::inode &&
-                          parts_.inventory.is_owned_segment(orphan.number);
+    const bool is_owned =
+        orphan.kind != OrphanKind::inode && parts_.inventory.is_owned_segment(orphan.number);
     const bool is_new = seen_.emplace(orphan.kind, orphan.number).second;
-    if (is_known && !is_owned && is_new) continue;
+    if (!is_owned && is_new) continue;
     parts_.account.repaired(absl::StrCat(to_string(id), ": an entry that cannot be is gone"));
     format::set_orphan(block, i, {});
     has_changed = true;
@@ -119,7 +118,7 @@ Task<Status> SpaceRepair::repair_pieces(
   CO_TRY(segments_, co_await parts_.reader.segments(format::data_segment_bit, ~std::uint64_t{0}));
   for (const std::uint64_t segment : segments_) count_.see_segment(segment);
   for (const std::uint64_t segment : parts_.inventory.orphan_segments()) {
-    if (format::is_data_segment(segment)) count_.see_segment(segment);
+    count_.see_segment(segment);
   }
   CO_TRY_STATUS(co_await see_free_directory_blocks());
   auto corrections =
