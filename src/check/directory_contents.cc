@@ -60,6 +60,12 @@ void drop_copies(DirectoryContents& contents) {
 
 }  // namespace
 
+std::uint64_t DirectoryContents::entries() const {
+  std::uint64_t count = 0;
+  for (const List& list : lists) count += list.entries.size();
+  return count;
+}
+
 Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Inventory& inventory,
                                                Node directory) {
   Collector collector(directory.number);
@@ -70,7 +76,11 @@ Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Invent
   if (directory.index_is_lost) {
     collector.fault(absl::StrCat("directory ", directory.number, " has lost its inode"));
   }
-  if (collector.contents.faults.empty()) co_return std::move(collector.contents);
+  // Beside a whole index other leaves count only if names are missed: a repair that was ended
+  // leaves those of the former index.
+  const bool seems_whole = collector.contents.faults.empty();
+  const std::uint64_t known = collector.contents.entries() + directory.entries_gone;
+  if (seems_whole && known >= directory.directory_entries) co_return std::move(collector.contents);
   for (const std::uint64_t number : inventory.leaves_of(directory.number)) {
     if (collector.has_listed(number)) continue;
     const format::BlockId id = format::directory_block(number);
@@ -80,10 +90,11 @@ Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Invent
     if (!format::verify(block, id) || !format::check_directory_block(block, id, directory.number)) {
       continue;
     }
+    if (seems_whole) collector.fault(absl::StrCat(to_string(id), " is missing from its index"));
     const ListPlace leaf{number, 0, ~std::uint64_t{0}};
     collector.list(leaf, format::leaf_area(block));
   }
-  drop_copies(collector.contents);
+  if (!collector.contents.faults.empty()) drop_copies(collector.contents);
   co_return std::move(collector.contents);
 }
 

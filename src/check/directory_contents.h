@@ -22,6 +22,8 @@ struct DirectoryContents {
   // What is wrong with the index. Then it must be made anew, and `lists` also has the leaves that
   // it does not lead to any more, and no name twice for one inode.
   std::vector<std::string> faults;
+
+  std::uint64_t entries() const;  // of all lists
 };
 
 // Requires: the directory's inode is whole. Errors: the disk's.

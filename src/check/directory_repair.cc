@@ -83,8 +83,7 @@ void DirectoryRepair::tell_of_index(const Node& node, const DirectoryContents& c
     parts_.account.repaired(absl::StrCat(fault, "; directory ", node.number, " is made anew"));
   }
   if (contents.faults.empty()) return;
-  std::uint64_t found = 0;
-  for (const auto& list : contents.lists) found += list.entries.size();
+  const std::uint64_t found = contents.entries();
   if (node.index_is_lost) {
     parts_.account.lost(absl::StrCat("names of directory ", node.number, "; found are ", found));
   } else if (found < node.directory_entries) {

@@ -42,5 +42,26 @@ TEST_F(RepairTest, AnOrphanListThatWouldDiscardMetadataIsDamaged) {
   }
 }
 
+// As when the write of the inner block was lost after a leaf was split.
+TEST_F(RepairTest, NamesInALeafThatAWholeIndexLacksAreKept) {
+  const Names before = names_in(directory);
+  edit(inner, [](auto block) { format::inner_remove(block, 1); });
+  repair_all();
+  EXPECT_EQ(names_in(directory), before);
+  EXPECT_THAT(lines, Not(Contains(HasSubstr("lost:"))));
+}
+
+// As when a repair was ended before it had freed the old index.
+TEST_F(RepairTest, ALeafThatNobodyMissesBringsNoNamesBack) {
+  edit(format::directory_block(4), [](MutableByteView block) {
+    format::format_leaf(block, root, 1, 0);
+    add(format::leaf_area(block), "removed", file, file_mode);
+  });
+  edit_piece([](auto& piece) { piece.set_used(Unit::directory_block, 4, true); });
+  fill_with_noise(format::inode_block(directory));  // The root loses a name, and gets one.
+  repair_all();
+  EXPECT_FALSE(names_in(root).contains("removed"));
+}
+
 }  // namespace
 }  // namespace plumeria::check
