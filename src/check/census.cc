@@ -117,11 +117,15 @@ void Census::note_data(const format::InodeView& inode) {
   if (inode.data_segment() != 0) segments_.emplace_back(inode.data_segment(), inode.number());
 }
 
-// A free block may hold anything that a crash left there, as long as its version does not tell that
-// versions would fall.
+// A free block must be whole, too: a mount takes it unread, and the replay of its log refuses it.
+// One that a crash has torn has its image in a log.
 void Census::add_directory_block(BlockId id, ByteView block) {
-  if (is_marked(Unit::directory_block, id.number) || !format::verify(block, id)) return;
-  if (damaged_pieces_.contains(format::piece_of(Unit::directory_block, id.number))) return;
+  const std::uint64_t piece = format::piece_of(Unit::directory_block, id.number);
+  if (is_marked(Unit::directory_block, id.number) || damaged_pieces_.contains(piece)) return;
+  if (const Status status = format::verify(block, id); !status) {
+    if (pieces_.contains(piece)) findings_.problem(status.error().message());
+    return;
+  }
   const std::uint64_t floor = floor_of(Unit::directory_block, id.number);
   if (format::version_of(block) > floor) {
     findings_.problem(absl::StrCat("directory block ", id.number, " is free with version ",

@@ -63,5 +63,12 @@ TEST_F(RepairTest, ALeafThatNobodyMissesBringsNoNamesBack) {
   EXPECT_FALSE(names_in(root).contains("removed"));
 }
 
+TEST_F(RepairTest, ADamagedFreeDirectoryBlockIsNamed) {
+  fill_with_noise(format::directory_block(9));
+  EXPECT_THAT(problems(), ElementsAre(HasSubstr("directory block 9 (bad magic)")));
+  repair_all();
+  EXPECT_THAT(lines, Contains("repaired: directory block 9 was damaged, and is free"));
+}
+
 }  // namespace
 }  // namespace plumeria::check

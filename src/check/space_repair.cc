@@ -92,6 +92,9 @@ Task<Status> SpaceRepair::see_free_directory_blocks() {
     const bool is_of_a_piece = count_.has(piece) || before.pieces().contains(piece) ||
                                before.damaged_pieces().contains(piece);
     if (!is_of_a_piece) continue;  // No mount takes anything from there.
+    if (!before.is_marked(format::Unit::directory_block, id.number)) {
+      parts_.account.repaired(absl::StrCat(to_string(id), " was damaged, and is free"));
+    }
     CO_TRY(const std::uint64_t version,
            co_await parts_.next_version(format::Unit::directory_block, id));
     Bytes block(format::block_size);
