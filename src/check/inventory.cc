@@ -200,6 +200,15 @@ void Inventory::look_at_data(const InodeView& inode) {
   all.inline_is_cut |= change.inline_is_cut;
 }
 
+void Inventory::tell_of_doubt(std::uint64_t small_block) {
+  const auto place = small_blocks_.find(small_block);
+  if (place == small_blocks_.end()) return;
+  const User& user = place->second;
+  account_.lost(absl::StrCat("inode ", user.inode, ": its page at byte ",
+                             user.page * format::block_size,
+                             " was in a damaged log, and may show bytes of a former file"));
+}
+
 // In use, says the piece, but nothing is written there.
 void Inventory::find_empty_inodes() {
   for (const auto& [piece, block] : pieces_) {

@@ -2,7 +2,7 @@
 // blocks and segments belong to whom, and where there is room.
 //
 // scan() reads; what it finds wrong it tells, and it remembers the blocks that have to be written
-// for that. write_back() writes them. In between nothing else may be done.
+// for that. write_back() writes them. In between nothing else may be written.
 //
 // Memory      About 150 bytes for each inode, 40 for each small block, 16 for each leaf of a
 //             directory, 4 KiB a piece.
@@ -64,6 +64,8 @@ class Inventory {
       : reader_(reader), account_(account), observer_(observer) {}
 
   Task<Status> scan();
+  // Names the file, if there is one, whose data may never have come to this block.
+  void tell_of_doubt(std::uint64_t small_block);
   // Blocks with one wrong bit as they were; inodes without what is not theirs or cannot be read.
   Task<Status> write_back(BlockWriter& writer);
 

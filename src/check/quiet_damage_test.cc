@@ -70,5 +70,16 @@ TEST_F(RepairTest, ADamagedFreeDirectoryBlockIsNamed) {
   EXPECT_THAT(lines, Contains("repaired: directory block 9 was damaged, and is free"));
 }
 
+TEST_F(LoggedRepairTest, FilesWhoseDataGoWithADamagedLogAreNamed) {
+  record.add_data(10, Bytes(block_size, std::byte{1}));
+  leave_log();
+  const BlockId id = format::log_header_block(slot, 1);
+  format::LogHeader header = format::decode_log_header(peek(id), id).value();
+  header.durable = header.start + 100'000;  // more than there is
+  put(id, format::encode_log_header(header));
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: its page at byte 0 was in a damaged log")));
+}
+
 }  // namespace
 }  // namespace plumeria::check

@@ -41,8 +41,9 @@ class TreeRepair {
  public:
   explicit TreeRepair(RepairParts& parts) : parts_(parts), directories_(parts), space_(parts) {}
 
-  Task<Status> run() {
+  Task<Status> run(const SoleOwner& owner) {
     CO_TRY_STATUS(co_await parts_.inventory.scan());
+    for (const std::uint64_t block : owner.doubtful_data()) parts_.inventory.tell_of_doubt(block);
     CO_TRY_STATUS(co_await parts_.inventory.write_back(parts_.writer));
     CO_TRY_STATUS(co_await make_sure_of_root());
     CO_TRY_STATUS(co_await directories_.plan());
@@ -274,7 +275,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   Inventory inventory(reader, account, observer);
   RepairParts parts{world, reader, writer, inventory, account, observer, superblock.hash_seed};
   TreeRepair tree(parts);
-  CO_TRY_STATUS(co_await tree.run());
+  CO_TRY_STATUS(co_await tree.run(owner));
   report.replayed_blocks = owner.replayed_blocks();
   report.found = tree.found();
   co_return co_await owner.leave();

@@ -164,6 +164,7 @@ Task<Status> SoleOwner::replay(std::vector<std::uint32_t> slots, std::uint64_t l
   CO_TRY(const recovery::ReplayReport second,
          co_await recovery::replay(world_, disk_, slots, options));
   replayed_blocks_ = first.blocks_written + second.blocks_written;
+  doubtful_data_ = second.doubtful_data;
   damaged_logs_.insert(damaged_logs_.end(), second.damaged_logs.begin(), second.damaged_logs.end());
   for (const std::string& what : second.given_up) {
     account_.lost(absl::StrCat(what, ": what the logs have of it after that is given up"));

@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -43,6 +44,8 @@ class SoleOwner {
   lock::LeaseNumber lease() const { return lease_; }
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().
   std::uint64_t replayed_blocks() const { return replayed_blocks_; }
+  // Small blocks whose data were given up with a damaged log.
+  const std::set<std::uint64_t>& doubtful_data() const { return doubtful_data_; }
   // A block in place that does not decode gets its flipped bit back, if that is all.
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
@@ -68,6 +71,7 @@ class SoleOwner {
   lock::LeaseNumber lease_{};
   std::optional<wal::Log> log_;
   std::vector<std::uint32_t> damaged_logs_;
+  std::set<std::uint64_t> doubtful_data_;
   std::uint64_t replayed_blocks_ = 0;
 };
 

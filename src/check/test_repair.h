@@ -123,7 +123,6 @@ class LoggedRepairTest : public RepairTest {
     format::set_version(after, 2);
     wal::Log log(world, disk, slot, wal::log_size_min, lease);
     ASSERT_TRUE(wait_for(log.start()));
-    format::RecordBuilder record;
     if (as_image) {
       record.add_image(format::inode_block(file), after);
     } else {
@@ -146,6 +145,8 @@ class LoggedRepairTest : public RepairTest {
     const auto content = wait_for(disk.read_register(lock::view_register));
     return *lock::decode_view(content->value);
   }
+
+  format::RecordBuilder record;  // of leave_log(); a test may put more into it before
 };
 
 }  // namespace plumeria::check::test_store

@@ -156,6 +156,7 @@ class Replayer {
     // Those blocks may have changed since, and may be somebody else's. What else a damaged log
     // would say of that may be lost.
     drop_data(before, data_in_place_);
+    if (!log) note_doubtful_data(before);
     data_dropped_ = log ? 0 : drop_data(before, ~std::uint64_t{0});
     if (!log) co_return fail(std::move(log).error());
     ++report_.logs;
@@ -163,6 +164,13 @@ class Replayer {
     report_.bytes_read += log->bytes_read;
     logs_.emplace(slot, *log);
     co_return Status{};
+  }
+
+  void note_doubtful_data(std::ptrdiff_t first) {
+    for (auto at = changes_.begin() + first; at != changes_.end(); ++at) {
+      if (at->change.kind != ChangeKind::data) continue;
+      report_.doubtful_data.insert(at->change.block.number);
+    }
   }
 
   // Forgets data in the records up to `last`, of the changes from `first` on. How many.

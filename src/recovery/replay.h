@@ -43,6 +43,8 @@ struct ReplayReport {
   std::vector<format::BlockId> damaged_blocks;
   // Damaged blocks that claimed to be newer than the image that has replaced them.
   std::set<format::BlockId> set_back;
+  // Small blocks whose data were in a damaged log: they may have what a former file left there.
+  std::set<std::uint64_t> doubtful_data;
 };
 
 struct ReplayOptions {
