@@ -81,5 +81,24 @@ TEST_F(LoggedRepairTest, FilesWhoseDataGoWithADamagedLogAreNamed) {
   EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: its page at byte 0 was in a damaged log")));
 }
 
+class DiskWithABadSector final : public wal::TestDisk {
+ public:
+  using TestDisk::TestDisk;
+  Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
+    constexpr BlockId bad = format::inode_block(linked);
+    const bool covers = from.offset <= bad.offset() && bad.offset() < from.offset + length;
+    if (from.segment == disk::Segment{bad.segment} && covers) co_return fail(Errc::io, "read");
+    co_return co_await TestDisk::read(from, length);
+  }
+};
+
+TEST_F(RepairTest, ABlockThatCannotBeReadIsNamed) {
+  DiskWithABadSector bad(executor, 1, disk.visible());
+  const auto report = wait_for(run(world, bad, {}));
+  ASSERT_FALSE(report);
+  EXPECT_EQ(report.error().code, Errc::io);
+  EXPECT_EQ(report.error().what, "inode 5 at byte 20480 (read)");
+}
+
 }  // namespace
 }  // namespace plumeria::check

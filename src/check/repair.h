@@ -18,7 +18,8 @@
 // cut tears (block_writer.h).
 //
 // Cannot repair  A superblock whose spare is damaged too, or that has none (but for a single bit);
-//                the registers; and data of files, which have no checksums.
+//                the registers; a block that the disk refuses to read; and data of files, which
+//                have no checksums.
 // Requires       Nobody else has the disk.
 // Memory         See inventory.h, and the entries of the largest directory twice.
 // Errors         Errc::interrupted when the observer wants the end; Errc::corrupt, not_a_store and

@@ -23,8 +23,18 @@ StoreReader::StoreReader(World world, disk::VirtualDisk& disk, format::Geometry 
 
 Task<Result<Bytes>> StoreReader::in_place(BlockId first, std::uint64_t count) {
   const disk::Address from{disk::Segment{first.segment}, geometry_.offset(first)};
-  CO_TRY(Bytes stored, co_await disk_.read(from, count * geometry_.stride(first.segment)));
-  co_return geometry_.unpack(first.segment, std::move(stored));
+  Result<Bytes> stored = co_await disk_.read(from, count * geometry_.stride(first.segment));
+  if (stored) co_return geometry_.unpack(first.segment, *std::move(stored));
+  if (stored.error().code != Errc::io) co_return stored;
+  if (count == 1) {
+    co_return fail(Errc::io, absl::StrCat(to_string(first), " at byte ", from.offset, " (",
+                                          stored.error().what, ")"));
+  }
+  // One by one, so that the error names the block.
+  for (BlockId id = first; id.number < first.number + count; ++id.number) {
+    CO_TRY_STATUS(co_await in_place(id, 1));
+  }
+  co_return stored;
 }
 
 Task<Result<Bytes>> StoreReader::block(BlockId id) {
