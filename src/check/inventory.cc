@@ -55,8 +55,10 @@ void Inventory::show_progress(std::string_view phase, std::uint64_t done) {
 Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
   const Status status = format::verify(block, id);
   if (status) return block;
-  if (attempts_ == attempts_max) return fail(status.error());
-  ++attempts_;
+  if (load<std::uint32_t>(block.data()) == format::block_magic) {  // Else it takes no time.
+    if (attempts_ == attempts_max) return fail(status.error());
+    ++attempts_;
+  }
   std::optional<Bytes> right = without_flipped_bit(block, id);
   if (!right || !reader_.geometry().fits(*right, id)) return fail(status.error());
   account_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));

@@ -100,5 +100,14 @@ TEST_F(RepairTest, ABlockThatCannotBeReadIsNamed) {
   EXPECT_EQ(report.error().what, "inode 5 at byte 20480 (read)");
 }
 
+TEST_F(RepairTest, AFlippedBitIsPutRightAfterAnyAmountOfNoise) {
+  const BlockId first = format::directory_block(format::units_per_piece(Unit::directory_block));
+  wal::TestDisk::put(disk.visible(), {disk::Segment{first.segment}, first.offset()},
+                     Bytes(10'000 * block_size, std::byte{0xaa}));
+  flip(orphan_list, 999);
+  ASSERT_TRUE(try_repair());
+  EXPECT_THAT(lines, ElementsAre(HasSubstr("one bit was wrong")));
+}
+
 }  // namespace
 }  // namespace plumeria::check
