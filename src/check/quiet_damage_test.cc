@@ -109,5 +109,12 @@ TEST_F(RepairTest, AFlippedBitIsPutRightAfterAnyAmountOfNoise) {
   EXPECT_THAT(lines, ElementsAre(HasSubstr("one bit was wrong")));
 }
 
+// A hole over all of it may be durable before the record that counts its space anew.
+TEST_F(RepairTest, ASegmentMayHoldNothingAlthoughItsFileCountsSpace) {
+  edit_inode(large_file, [](auto& inode) { inode.segment_bytes(block_size); });
+  disk.visible().erase(disk::Segment{segment});
+  EXPECT_THAT(problems(), IsEmpty());
+}
+
 }  // namespace
 }  // namespace plumeria::check
