@@ -135,6 +135,15 @@ void Census::add_directory_block(BlockId id, ByteView block) {
 }
 
 void Census::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
+  if (id.segment != next_of_list_.segment) {
+    next_of_list_ = format::orphan_block(slot, 0);
+    listed_.clear();
+  }
+  const std::uint64_t gap = id.number - next_of_list_.number;
+  if (gap > 0 && gap <= orphan_gap_max) {
+    findings_.problem(absl::StrCat(to_string(next_of_list_), " is empty, but the list goes on"));
+  }
+  next_of_list_.number = id.number + 1;
   Status status = format::verify(block, id);
   if (status) status = format::check_orphan_list(block, id, slot);
   if (!status) {
@@ -144,6 +153,9 @@ void Census::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
   for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
     const format::Orphan orphan = format::orphan_at(block, i);
     if (orphan.kind == OrphanKind::none) continue;
+    if (!listed_.emplace(orphan.kind, orphan.number).second) {
+      findings_.problem(absl::StrCat(to_string(id), " repeats an entry of its list"));
+    }
     (orphan.kind == OrphanKind::inode ? orphan_inodes_ : orphan_segments_).insert(orphan.number);
     ++findings_.report().orphans;
   }

@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -81,6 +82,9 @@ class Census {
   std::vector<std::pair<std::uint64_t, std::uint64_t>> edges_;  // directory, directory in it
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
   std::vector<std::uint64_t> segments_seen_;
+  // Of the orphan list at hand: the block that is to come, and the entries so far.
+  format::BlockId next_of_list_{};
+  std::set<std::pair<format::OrphanKind, std::uint64_t>> listed_;
 };
 
 }  // namespace plumeria::check

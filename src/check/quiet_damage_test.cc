@@ -116,5 +116,26 @@ TEST_F(RepairTest, ASegmentMayHoldNothingAlthoughItsFileCountsSpace) {
   EXPECT_THAT(problems(), IsEmpty());
 }
 
+TEST_F(RepairTest, AnEntryThatStandsTwiceInOneOrphanListIsNamed) {
+  const auto list_again = [this](std::uint32_t slot, std::uint64_t number) {
+    edit(format::orphan_block(slot, number), [slot](auto block) {
+      format::format_block(block, format::BlockType::orphan_list, slot, 1);
+      format::set_orphan(block, 0, {OrphanKind::inode, orphan});
+    });
+  };
+  list_again(1, 0);
+  EXPECT_THAT(problems(), IsEmpty()) << "two lists may have the same hint";
+  list_again(0, 1);
+  EXPECT_THAT(problems(), ElementsAre(HasSubstr("slot 0, block 1 repeats an entry")));
+  repair_all();
+}
+
+TEST_F(RepairTest, AGapInAnOrphanListIsNamed) {
+  put(format::orphan_block(0, 1), peek(orphan_list));
+  clear(orphan_list);
+  EXPECT_THAT(problems(), ElementsAre(HasSubstr("slot 0, block 0 is empty, but the list goes on")));
+  repair_all();
+}
+
 }  // namespace
 }  // namespace plumeria::check

@@ -14,8 +14,6 @@ namespace {
 using format::BlockId;
 using format::OrphanKind;
 
-constexpr std::uint64_t orphan_gap_max = 4096;  // blocks of a list that are filled up
-
 }  // namespace
 
 Task<Status> SpaceRepair::repair_orphan_lists() {
@@ -29,14 +27,15 @@ Task<Status> SpaceRepair::repair_orphan_lists() {
 
 Task<Status> SpaceRepair::repair_orphan_list(std::uint32_t slot) {
   std::map<std::uint64_t, Bytes> blocks;
-  auto keep = [&blocks](BlockId id, ByteView block) { blocks.emplace(id.number, to_bytes(block)); };
+  auto keep = [&blocks](BlockId id, ByteView block) {
+    // A list ends at its first block of zeros, so a gap would hide what is behind it.
+    std::uint64_t next = blocks.empty() ? 0 : blocks.rbegin()->first + 1;
+    if (id.number - next <= orphan_gap_max) {
+      for (; next < id.number; ++next) blocks.try_emplace(next);
+    }
+    blocks.emplace(id.number, to_bytes(block));
+  };
   CO_TRY_STATUS(co_await parts_.reader.each_block(format::orphan_segment(slot), std::move(keep)));
-  if (blocks.empty()) co_return Status{};
-  // A list ends at its first block of zeros, so a gap would hide what is behind it.
-  const std::uint64_t last = blocks.rbegin()->first;
-  if (last < blocks.size() + orphan_gap_max) {
-    for (std::uint64_t number = 0; number < last; ++number) blocks.try_emplace(number);
-  }
   seen_.clear();
   for (auto& [number, block] : blocks) {
     const BlockId id = format::orphan_block(slot, number);

@@ -24,6 +24,8 @@
 namespace plumeria::check {
 
 constexpr std::uint64_t root_inode = 1;
+// Blocks of zeros within an orphan list. What lies behind more is taken for a stray write.
+constexpr std::uint64_t orphan_gap_max = 4096;
 
 // As reports call it.
 inline std::string segment_name(std::uint64_t segment) {
