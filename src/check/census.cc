@@ -56,7 +56,7 @@ bool Census::is_marked(Unit unit, std::uint64_t number) const {
 void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
   Status status = format::verify(block, id);
   if (status) status = geometry.check_size(block, id);
-  if (status) status = format::check_inode(block, id.number);
+  if (status) status = format::check_inode_strictly(block, id.number);
   if (!status) {
     damaged_inodes_.insert(id.number);
     findings_.problem(status.error().message());
@@ -94,7 +94,12 @@ void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
      : inode.is_regular() ? report.files
      : inode.is_symlink() ? report.symlinks
                           : report.others);
-  if (inode.is_regular()) note_data(inode);
+  if (inode.is_regular()) {
+    note_data(inode);
+  } else if (inode.has_small_blocks() || inode.data_segment() != 0) {
+    findings_.problem(
+        absl::StrCat("inode ", id.number, " is no regular file, but has data blocks"));
+  }
 }
 
 void Census::note_data(const format::InodeView& inode) {
@@ -213,6 +218,10 @@ void Census::count_entries(std::uint64_t directory, std::uint64_t entries) {
   if (inode != nullptr && inode->directory_entries != entries) {
     findings_.problem(absl::StrCat("directory ", directory, " has ", entries,
                                    " entries, its inode counts ", inode->directory_entries));
+  }
+  if (inode != nullptr && inode->links == 0 && entries > 0) {
+    findings_.problem(absl::StrCat("directory ", directory, " has no links, but ", entries,
+                                   " entries stand in it"));
   }
 }
 

@@ -20,26 +20,6 @@ using format::Unit;
 constexpr std::uint64_t version_max = 1ull << 56;  // no store lives so long
 constexpr std::uint64_t attempts_max = 10'000;     // to find one wrong bit: some minutes
 
-// Also of a type that there is, and of a number that is used.
-Status check_inode(ByteView block, std::uint64_t number) {
-  TRY_STATUS(format::check_inode(block, number));
-  const std::uint32_t mode = InodeView(block).mode();
-  if (mode != 0 && number == 0) return fail(Errc::corrupt, "inode 0 (in use)");
-  switch (mode & ~07777u) {
-    case 0010000:  // FIFO
-    case 0020000:  // character device
-    case 0040000:  // directory
-    case 0060000:  // block device
-    case 0100000:  // regular file
-    case 0120000:  // symbolic link
-    case 0140000:  // socket
-      return {};
-    default:
-      if (mode == 0) return {};
-      return fail(Errc::corrupt, absl::StrCat("inode ", number, " (impossible type)"));
-  }
-}
-
 }  // namespace
 
 std::uint64_t claimed_version(ByteView block) {
@@ -107,7 +87,7 @@ void Inventory::see_inode(BlockId id, ByteView block) {
   const std::uint64_t piece = format::piece_of(Unit::inode, id.number);
   untouched_piece_ = std::max(untouched_piece_, piece + 1);
   const Result<ByteView> good = whole(id, block);
-  Status status = good ? check_inode(*good, id.number) : fail(good.error());
+  Status status = good ? format::check_inode_strictly(*good, id.number) : fail(good.error());
   if (status) status = reader_.geometry().check_size(*good, id);
   if (!status) {
     damaged_inodes_.emplace(id.number, claimed_version(block));
@@ -140,7 +120,13 @@ void Inventory::see_inode(BlockId id, ByteView block) {
   if (inode.is_symlink() && inode.size() > inode.inline_length()) {
     target_ends_[id.number] = inode.size() - inode.inline_length();
   }
-  if (inode.is_regular()) look_at_data(inode);
+  if (inode.is_regular()) {
+    look_at_data(inode);
+  } else if (inode.has_small_blocks() || inode.data_segment() != 0) {
+    account_.repaired(
+        absl::StrCat("inode ", id.number, " is no regular file, but had data blocks"));
+    changes_[id.number] = {.pages = ~std::uint32_t{0}, .segment_goes = true};
+  }
 }
 
 // Of two users of one place the one stays that was changed last: when the end of a log is lost, the

@@ -137,5 +137,31 @@ TEST_F(RepairTest, AGapInAnOrphanListIsNamed) {
   repair_all();
 }
 
+TEST_F(RepairTest, OnlyRegularFilesHavePlacesForData) {
+  edit_inode(symlink, [](auto& inode) { inode.small(0, 10); });
+  edit_inode(directory, [](auto& inode) { inode.data_segment(segment); });
+  EXPECT_THAT(problems(), ElementsAre(HasSubstr("inode 3 is no regular file"),
+                                      HasSubstr("inode 4 is no regular file")));
+  repair_all();
+  EXPECT_THAT(lines, ElementsAre(HasSubstr("repaired: inode 3"), HasSubstr("repaired: inode 4")));
+}
+
+TEST_F(RepairTest, AnImpossibleFileTypeIsNamed) {
+  edit_inode(orphan, [](auto& inode) { inode.mode(0030644); });
+  EXPECT_THAT(problems(), ElementsAre(HasSubstr("inode 8 (impossible type)")));
+  repair_all();
+}
+
+TEST_F(RepairTest, ADeletedDirectoryWithEntriesIsNamed) {
+  edit_inode(orphan, [](InodeEditor& inode) {
+    inode.mode(directory_mode);
+    inode.directory_entries(1);
+    add(inode.inline_area(), "third", file, file_mode);
+  });
+  edit_inode(file, [](auto& inode) { inode.links(3); });
+  EXPECT_THAT(problems(), ElementsAre("directory 8 has no links, but 1 entries stand in it"));
+  repair_all();
+}
+
 }  // namespace
 }  // namespace plumeria::check

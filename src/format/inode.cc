@@ -44,4 +44,23 @@ Status check_inode(ByteView block, std::uint64_t number) {
   return {};
 }
 
+Status check_inode_strictly(ByteView block, std::uint64_t number) {
+  TRY_STATUS(check_inode(block, number));
+  const std::uint32_t mode = InodeView(block).mode();
+  if (mode != 0 && number == 0) return damaged(number, "in use");
+  switch (mode & ~07777u) {
+    case 0010000:  // FIFO
+    case 0020000:  // character device
+    case 0040000:  // directory
+    case 0060000:  // block device
+    case 0100000:  // regular file
+    case 0120000:  // symbolic link
+    case 0140000:  // socket
+      return {};
+    default:
+      if (mode == 0) return {};
+      return damaged(number, "impossible type");
+  }
+}
+
 }  // namespace plumeria::format

@@ -137,5 +137,7 @@ class InodeEditor {
 // A block that verify() passed, as inode `number`: Errc::corrupt with what is wrong. A block of
 // zeros is a free inode that was never used and is refused here like any other type.
 Status check_inode(ByteView block, std::uint64_t number);
+// Also of a type that there is, and of a number that is used.
+Status check_inode_strictly(ByteView block, std::uint64_t number);
 
 }  // namespace plumeria::format
