@@ -94,6 +94,7 @@ void DirectoryRepair::tell_of_index(const Node& node, const DirectoryContents& c
 
 DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryContents& contents) {
   Verdict verdict;
+  verdict.kept.reserve(contents.entries());
   for (const auto& list : contents.lists) {
     for (const Entry& entry : list.entries) {
       Node* child = parts_.inventory.find(entry.inode);
@@ -149,13 +150,14 @@ Task<Status> DirectoryRepair::repair(Node& node) {
          co_await read_directory(parts_.reader, parts_.inventory, node));
   tell_of_index(node, contents);
   Verdict verdict = judge(node, contents);
-  SortedEntries sorted = sort_entries(verdict.kept, parts_.hash_seed);
+  SortedEntries sorted = sort_entries(std::move(verdict.kept), parts_.hash_seed);
   drop_unsorted(node, sorted);
   count(node, sorted.entries);
   if (sorted.has_changed && contents.faults.empty()) {
     parts_.account.repaired(absl::StrCat("directory ", node.number, " is made anew"));
   }
   if (sorted.has_changed || !contents.faults.empty()) {
+    contents.lists.clear();  // The new blocks take their room.
     co_return co_await make_anew(node, std::move(sorted.entries));
   }
   blocks_.insert(contents.blocks.begin(), contents.blocks.end());
@@ -227,16 +229,15 @@ Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) 
 
 Task<Status> DirectoryRepair::add_entries(std::uint64_t directory, std::vector<Entry> entries) {
   Node& node = *parts_.inventory.find(directory);
-  CO_TRY(const DirectoryContents contents,
+  CO_TRY(DirectoryContents contents,
          co_await read_directory(parts_.reader, parts_.inventory, node));
   std::vector<Entry> all;
-  std::set<std::string> names;
-  for (const auto& list : contents.lists) {
-    for (const Entry& entry : list.entries) {
-      names.insert(entry.name);
-      all.push_back(entry);
-    }
+  all.reserve(contents.entries() + entries.size());
+  for (auto& list : std::exchange(contents.lists, {})) {
+    std::ranges::move(list.entries, std::back_inserter(all));
   }
+  std::set<std::string> names;
+  for (const Entry& entry : all) names.insert(entry.name);
   for (Entry& entry : entries) {
     std::string name = entry.name;
     for (int i = 2; !names.insert(name).second; ++i) name = absl::StrCat(entry.name, ".", i);

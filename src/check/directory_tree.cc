@@ -22,8 +22,9 @@ format::EntryView view_of(const Entry& entry) {
   return {entry.cookie, entry.inode, entry.type, entry.name};
 }
 
-// Entries of one hash, in the order in which they came.
-void settle_group(std::vector<Entry> group, std::uint64_t base, SortedEntries& sorted) {
+// Entries of one hash, in the order in which they came. Returns those that stay, by cookie.
+std::vector<Entry> settle_group(std::vector<Entry> group, std::uint64_t base,
+                                SortedEntries& sorted) {
   std::set<std::string> names;
   std::uint32_t taken = 0;
   std::vector<Entry> kept, without_cookie;
@@ -52,27 +53,27 @@ void settle_group(std::vector<Entry> group, std::uint64_t base, SortedEntries& s
   }
   std::sort(kept.begin(), kept.end(),
             [](const Entry& a, const Entry& b) { return a.cookie < b.cookie; });
-  std::move(kept.begin(), kept.end(), std::back_inserter(sorted.entries));
+  return kept;
 }
 
 }  // namespace
 
 SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed) {
-  std::vector<std::pair<std::uint64_t, Entry>> keyed;
-  for (Entry& entry : entries) {
-    const std::uint64_t base = format::cookie_base(entry.name, hash_seed);
-    keyed.emplace_back(base, std::move(entry));
-  }
-  std::stable_sort(keyed.begin(), keyed.end(),
-                   [](const auto& a, const auto& b) { return a.first < b.first; });
+  const auto base_of = [hash_seed](const Entry& entry) {
+    return format::cookie_base(entry.name, hash_seed);
+  };
+  // Those of a whole index are in order, and sorting takes memory.
+  if (!std::ranges::is_sorted(entries, {}, base_of)) std::ranges::stable_sort(entries, {}, base_of);
   SortedEntries sorted;
-  for (std::size_t from = 0, to; from < keyed.size(); from = to) {
+  auto settled = entries.begin();
+  for (auto at = entries.begin(); at != entries.end();) {
+    const std::uint64_t base = base_of(*at);
     std::vector<Entry> group;
-    for (to = from; to < keyed.size() && keyed[to].first == keyed[from].first; ++to) {
-      group.push_back(std::move(keyed[to].second));
-    }
-    settle_group(std::move(group), keyed[from].first, sorted);
+    for (; at != entries.end() && base_of(*at) == base; ++at) group.push_back(std::move(*at));
+    for (Entry& entry : settle_group(std::move(group), base, sorted)) *settled++ = std::move(entry);
   }
+  entries.erase(settled, entries.end());
+  sorted.entries = std::move(entries);
   return sorted;
 }
 

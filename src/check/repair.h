@@ -21,7 +21,8 @@
 //                the registers; a block that the disk refuses to read; and data of files, which
 //                have no checksums.
 // Requires       Nobody else has the disk.
-// Memory         See inventory.h, and the entries of the largest directory twice.
+// Memory         See inventory.h, and the entries of the largest directory twice; about three
+//                times if it is made anew.
 // Errors         Errc::interrupted when the observer wants the end; Errc::corrupt, not_a_store and
 //                version when it cannot be repaired; those of the disk. To be begun again after all
 //                but these three.

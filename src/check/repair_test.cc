@@ -613,6 +613,12 @@ TEST(SortEntries, GiveEachNameACookieOfItsOwn) {
   }
 }
 
+TEST(SortEntries, StayInTheirMemory) {
+  std::vector<Entry> entries{{0, 10, 8, "a"}, {0, 11, 8, "b"}, {0, 12, 8, "c"}};
+  const Entry* const memory = entries.data();
+  EXPECT_EQ(sort_entries(std::move(entries), 1).entries.data(), memory);
+}
+
 TEST_F(RepairTest, ATreeOfManyNamesIsWhole) {
   // As many as make two levels above the leaves.
   constexpr std::uint64_t count = 4000;
