@@ -36,7 +36,8 @@ struct FileSystemOptions {
   std::function<std::uint64_t(InodeNumber)> generation_told;
   // Are told of an inode that a request does not name by its number, when its change is committed:
   // that it was renamed; that it has lost a link and has others.
-  std::function<void(InodeNumber)> renamed, lost_link;
+  std::function<void(InodeNumber, InodeNumber parent, std::string_view name)> renamed;
+  std::function<void(InodeNumber)> lost_link;
 };
 
 // An open file or directory, as it survives the loss of a lease.

@@ -53,6 +53,9 @@ class DataRequests {
   // Answers a request for which the kernel keeps writers out, and which takes no turn.
   Task<void> while_writers_wait(Request request, Task<Status> operation);
 
+  // What `look` says of a thread that has sent a request, as soon as it sleeps.
+  Task<bool> caller_is(std::optional<bool> (*look)(std::uint32_t), std::uint32_t thread);
+
   // Of a handle, by the flags of open(2): the FOPEN_* flags for a reply.
   std::uint32_t open_flags_for(std::uint32_t flags) const;
 
@@ -100,8 +103,6 @@ class DataRequests {
   void count_attempt(fs::InodeNumber inode, SizeAttempts& attempts) const;
   bool may_try_again(fs::InodeNumber inode, const SizeAttempts& attempts) const;
   Task<void> back_off(std::uint32_t times);
-  // What `look` says of a thread that has sent a request, as soon as it sleeps.
-  Task<bool> caller_is(std::optional<bool> (*look)(std::uint32_t), std::uint32_t thread);
   bool may_have_lost_track_of_size(fs::InodeNumber inode);
   Task<Result<fs::WriteReply>> write_once(Request request, fuse_write_in in, SharedBytes bytes,
                                           fs::Access access);

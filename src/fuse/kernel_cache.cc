@@ -342,6 +342,20 @@ void KernelCache::entry_sent(fs::InodeNumber inode, std::uint32_t thread) {
   untaken_entries_.sent(executor_.now(), thread, inode);
 }
 
+void KernelCache::renamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
+  lookups_.named(inode, parent, name);
+  changed(inode);
+}
+
+bool KernelCache::was_renamed_elsewhere(const fs::Attributes& attributes, fs::InodeNumber parent,
+                                        std::string_view name) const {
+  if (is_alone_ || name == "." || name == "..") return false;
+  // One with many names is looked up by any of them; but to be renamed its lock must have gone.
+  const bool has_many = attributes.links > 1 && !S_ISDIR(attributes.mode);
+  if (has_many && told_.contains(attributes.inode)) return false;
+  return lookups_.has_other_name(attributes, parent, name);
+}
+
 void KernelCache::changed(fs::InodeNumber inode) {
   if (stopped_) return;
   const auto part = listed_in_part_.find(inode);

@@ -63,8 +63,13 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
-  void changed(fs::InodeNumber inode) override;
+  void renamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) override;
   void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
+  // Its attributes, by a request that is about to be answered, and for which the kernel holds it.
+  void changed(fs::InodeNumber inode);
+  // Whether another mount has probably given this name to a file that the kernel has under another.
+  bool was_renamed_elsewhere(const fs::Attributes& attributes, fs::InodeNumber parent,
+                             std::string_view name) const;
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 

@@ -3,10 +3,17 @@
 #include <absl/hash/hash.h>
 #include <sys/stat.h>
 
+#include "base/checksum.h"
+#include "base/number.h"
+
 namespace plumeria::fuse {
 
-static std::uint64_t rights_of(const fs::Attributes& attributes) {
-  return absl::HashOf(attributes.mode, attributes.uid, attributes.gid);
+static std::uint32_t rights_of(const fs::Attributes& attributes) {
+  return static_cast<std::uint32_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
+}
+
+static std::uint32_t hash_of_name(fs::InodeNumber parent, std::string_view name) {
+  return static_cast<std::uint32_t>(checksum(as_bytes(name), raw(parent)));
 }
 
 std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const Known& known) {
@@ -14,7 +21,7 @@ std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const 
   if (known.directory || known.is_reused) return {};
   if (known.count > most || known.generation > most) return {};
   return Packed{inode, static_cast<std::uint32_t>(known.count),
-                static_cast<std::uint32_t>(known.generation), known.rights};
+                static_cast<std::uint32_t>(known.generation), known.rights, known.name};
 }
 
 bool Lookups::add(const fs::Attributes& attributes) {
@@ -51,6 +58,17 @@ bool Lookups::has_other_rights(const fs::Attributes& attributes) const {
   const Known* known = S_ISREG(attributes.mode) ? inodes_.find(attributes.inode) : nullptr;
   return known != nullptr && known->generation == attributes.generation &&
          known->rights != rights_of(attributes);
+}
+
+void Lookups::named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
+  if (Known* known = inodes_.find(inode)) known->name = hash_of_name(parent, name);
+}
+
+bool Lookups::has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
+                             std::string_view name) const {
+  const Known* known = inodes_.find(attributes.inode);
+  return known != nullptr && known->generation == attributes.generation &&
+         known->name != hash_of_name(parent, name);
 }
 
 std::vector<fs::InodeNumber> Lookups::all() const {

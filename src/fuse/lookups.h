@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <string_view>
 #include <vector>
 
 #include "base/packed_map.h"
@@ -26,6 +27,12 @@ class Lookups {
   void told(const fs::Attributes& attributes);
   // Whether mode, owner or group of a known regular file are not those that were told last.
   bool has_other_rights(const fs::Attributes& attributes) const;
+
+  // The kernel has a known inode under this name now.
+  void named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
+  // Whether it knows this file, and last had it under another name.
+  bool has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
+                      std::string_view name) const;
 
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   std::vector<fs::InodeNumber> all() const;
@@ -48,7 +55,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint64_t rights = 0;                   // a hash
+    std::uint32_t rights = 0, name = 0;         // hashes
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };
@@ -56,11 +63,11 @@ class Lookups {
   struct Packed {
     fs::InodeNumber inode{};
     std::uint32_t count = 0, generation = 0;
-    std::uint64_t rights = 0;
+    std::uint32_t rights = 0, name = 0;
 
     static std::optional<Packed> of(fs::InodeNumber inode, const Known& known);
     fs::InodeNumber key() const { return inode; }
-    Known value() const { return {count, generation, rights, nullptr, false}; }
+    Known value() const { return {count, generation, rights, name, nullptr, false}; }
   };
   PackedMap<fs::InodeNumber, Known, Packed> inodes_;
 };

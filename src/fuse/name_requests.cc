@@ -78,7 +78,17 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   MovedDirectories& moved = cache_.moved_directories();
   if (moved.concerns(request.thread)) co_await moved.settle(request, name);
   unanswered_lookups_.emplace(request.unique, Lookup{request, name});
-  const auto found = co_await find(request.inode, name);
+  auto found = co_await find(request.inode, name);
+  const auto was_renamed = [&] {
+    return found && found->attributes &&
+           cache_.was_renamed_elsewhere(*found->attributes, request.inode, name);
+  };
+  bool renames = false;
+  if (was_renamed()) {
+    found->pins.clear();
+    renames = co_await data_.caller_is(looks_up_to_rename, request.thread);
+    found = co_await find(request.inode, name);
+  }
   if (unanswered_lookups_.erase(request.unique) == 0) co_return;
   if (!found) {
     replies_.failed(request, found.error());
@@ -88,6 +98,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.with(request, encode_absence(grant_names(found->pins, request.inode, 1)));
     co_return;
   }
+  if (renames && was_renamed()) co_return reply_stand_in(request, *found->attributes);
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
     auto pin = co_await operations_.keep(found->attributes->inode);
@@ -116,7 +127,14 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
   }
   cache_.make_ignored_if_harmful(attributes);
   if (validity.attributes) cache_.attributes_sent(attributes.inode, request.thread);
-  return reply_entry(request, attributes, validity);
+  return reply_entry(request, name, attributes, validity);
+}
+
+// The kernel's FORGET of it finds nothing here.
+void NameRequests::reply_stand_in(const Request& request, const fs::Attributes& attributes) {
+  fuse_entry_out entry = encode_entry(attributes, {.attributes = true});
+  entry.nodeid = stand_ins_.make(request.thread, attributes.inode);
+  replies_.with(request, entry);
 }
 
 // Nothing of these replies is cached. The names still hold, but the attributes may be old.
@@ -145,24 +163,22 @@ Task<void> NameRequests::readlink(Request request) {
 Task<void> NameRequests::make(Request request, std::string name, std::uint32_t mode,
                               std::uint32_t rdev) {
   if (S_ISDIR(mode)) {
-    auto made = co_await operations_.mkdir(request.inode, std::move(name), mode, request.caller);
-    reply_created(request, made);
+    auto made = co_await operations_.mkdir(request.inode, name, mode, request.caller);
+    reply_created(request, name, made);
   } else {
-    auto made =
-        co_await operations_.mknod(request.inode, std::move(name), mode, rdev, request.caller);
-    reply_created(request, made);
+    auto made = co_await operations_.mknod(request.inode, name, mode, rdev, request.caller);
+    reply_created(request, name, made);
   }
 }
 
 Task<void> NameRequests::symlink(Request request, std::string name, std::string target) {
-  auto made = co_await operations_.symlink(request.inode, std::move(name), std::move(target),
-                                           request.caller);
-  reply_created(request, made);
+  auto made = co_await operations_.symlink(request.inode, name, std::move(target), request.caller);
+  reply_created(request, name, made);
 }
 
 Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string name) {
-  auto made = co_await operations_.link(fs::InodeNumber{inode}, request.inode, std::move(name));
-  reply_linked(request, made, {});
+  auto made = co_await operations_.link(fs::InodeNumber{inode}, request.inode, name);
+  reply_linked(request, name, made, {});
 }
 
 // Where there is no other mount, what the kernel has checked still holds.
@@ -198,6 +214,11 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (moved_back) co_await cache_.forget_listing(*moved_back);
   auto done = co_await operations_.rename(request.inode, std::move(name), target,
                                           std::move(new_name), flags, rights_of(request));
+  for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
+    cache_.make_ignored(unaware);
+    if (moved == unaware) moved.reset();
+    if (moved_back == unaware) moved_back.reset();
+  }
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
   if (done && target != request.inode) {
@@ -223,7 +244,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   const bool must_open = (in.flags & O_EXCL) == 0 && cache_.second_lookup().wants(request.thread);
   if (must_open) request.caller.groups = groups_of(request.thread);
   const bool may_exist = must_open || name.empty();  // O_EXCL of a file without name is its user's.
-  auto made = co_await operations_.create(request.inode, std::move(name), in.mode,
+  auto made = co_await operations_.create(request.inode, name, in.mode,
                                           may_exist ? in.flags : in.flags | O_EXCL, request.caller);
   if (!made) {
     if (made.error().code == Errc::exist && (in.flags & O_EXCL) == 0) {
@@ -241,6 +262,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   validity.name = grant_names(made->entry.pins, request.inode, 1);
   const fs::InodeNumber inode = made->entry.value.inode;
   const bool is_new = cache_.lookups().add(made->entry.value);
+  cache_.lookups().named(inode, request.inode, name);
   validity.attributes =
       !must_open && covers(made->entry.pins, inode) && cache_.may_cache_creation(request.thread);
   out.entry = encode_entry(made->entry.value, validity);
@@ -283,7 +305,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
   const auto covered = covered_by(listing->pins);
   Bytes out;
   out.reserve(limit);
-  std::vector<const fs::Attributes*> told;
+  std::vector<const fs::DirectoryEntry*> told;
   for (const fs::DirectoryEntry& entry : listing->value) {
     if (!plus) {
       if (!append_entry(out, limit, entry)) break;
@@ -303,10 +325,12 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
       if (validity.attributes) cache_.attributes_told(entry.inode);
     }
     if (!append_entry_plus(out, limit, entry, head)) break;
-    if (named) told.push_back(&*entry.attributes);
+    if (named) told.push_back(&entry);
   }
-  for (const fs::Attributes* attributes : told) {
+  for (const fs::DirectoryEntry* entry : told) {
+    const auto& attributes = entry->attributes;
     const bool is_new = cache_.lookups().add(*attributes);
+    cache_.lookups().named(entry->inode, request.inode, entry->name);
     cache_.entry_sent(attributes->inode, request.thread);
     if (!may_cache) cache_.uncached_name_sent(request.inode, attributes->inode);
     if (S_ISREG(attributes->mode))
@@ -319,7 +343,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
   if (replies_.send(request, out.data(), out.size()) == 0) {
     cache_.listings().sent(request.thread, request.inode, std::move(listing->value));
   } else {
-    for (const fs::Attributes* attributes : told) forget(raw(attributes->inode), 1);
+    for (const fs::DirectoryEntry* entry : told) forget(raw(entry->inode), 1);
   }
 }
 
@@ -328,10 +352,11 @@ void NameRequests::forget(std::uint64_t inode, std::uint64_t count) {
   if (cache_.forgotten(number, count)) operations_.forget(number);
 }
 
-int NameRequests::reply_entry(const Request& request, const fs::Attributes& attributes,
-                              Validity validity) {
+int NameRequests::reply_entry(const Request& request, std::string_view name,
+                              const fs::Attributes& attributes, Validity validity) {
   validity.attributes = validity.attributes && !cache_.lookups().is_reused(attributes);
   const bool is_new = cache_.lookups().add(attributes);
+  if (name != "." && name != "..") cache_.lookups().named(attributes.inode, request.inode, name);
   if (S_ISREG(attributes.mode)) {
     cache_.sizes().inode_told(attributes.inode, attributes.size, is_new);
   }
@@ -341,17 +366,17 @@ int NameRequests::reply_entry(const Request& request, const fs::Attributes& attr
   return error;
 }
 
-void NameRequests::reply_created(const Request& request,
+void NameRequests::reply_created(const Request& request, std::string_view name,
                                  const Result<fs::Covered<fs::Attributes>>& made) {
   Validity validity;
   validity.attributes =
       made && covers(made->pins, made->value.inode) && cache_.may_cache_creation(request.thread);
-  if (reply_linked(request, made, validity) && validity.attributes) {
+  if (reply_linked(request, name, made, validity) && validity.attributes) {
     cache_.creation_sent(made->value.inode, request.thread);
   }
 }
 
-bool NameRequests::reply_linked(const Request& request,
+bool NameRequests::reply_linked(const Request& request, std::string_view name,
                                 const Result<fs::Covered<fs::Attributes>>& made,
                                 Validity validity) {
   if (!made) {
@@ -362,7 +387,7 @@ bool NameRequests::reply_linked(const Request& request,
     cache_.moved_directories().told(made->value.inode, request.inode);
   }
   validity.name = grant_names(made->pins, request.inode, 1);
-  return reply_entry(request, made->value, validity) == 0;
+  return reply_entry(request, name, made->value, validity) == 0;
 }
 
 }  // namespace plumeria::fuse

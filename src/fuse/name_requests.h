@@ -12,6 +12,7 @@
 #include "fuse/data_requests.h"
 #include "fuse/encode.h"
 #include "fuse/replies.h"
+#include "fuse/stand_ins.h"
 
 namespace plumeria::fuse {
 
@@ -37,6 +38,7 @@ class NameRequests {
   Task<Result<fs::Operations::LookupReply>> find(fs::InodeNumber parent, const std::string& name);
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
+  void reply_stand_in(const Request& request, const fs::Attributes& attributes);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
   // Whether so many names that are about to be told are to be cached. Nothing is awaited between
   // this and the reply.
@@ -45,17 +47,20 @@ class NameRequests {
   fs::ActsAs rights_of(const Request& request) const;
   Task<std::optional<fs::InodeNumber>> directory_at(fs::InodeNumber parent, std::string name);
   // An entry for the kernel to keep, which counts as a lookup.
-  int reply_entry(const Request& request, const fs::Attributes& attributes, Validity validity);
+  int reply_entry(const Request& request, std::string_view name, const fs::Attributes& attributes,
+                  Validity validity);
   // Of a name that was made, with or without an inode (docs/kernel.md, "Attributes"). Whether it
   // was taken.
-  bool reply_linked(const Request& request, const Result<fs::Covered<fs::Attributes>>& made,
-                    Validity validity);
-  void reply_created(const Request& request, const Result<fs::Covered<fs::Attributes>>& made);
+  bool reply_linked(const Request& request, std::string_view name,
+                    const Result<fs::Covered<fs::Attributes>>& made, Validity validity);
+  void reply_created(const Request& request, std::string_view name,
+                     const Result<fs::Covered<fs::Attributes>>& made);
 
   fs::Operations& operations_;
   KernelCache& cache_;
   Replies& replies_;
   DataRequests& data_;
+  StandIns stand_ins_;
   struct Lookup {
     const Request& request;
     const std::string& name;

@@ -169,6 +169,10 @@ void Session::handle(ByteView bytes) {
   request.unique = header.unique;
   request.opcode = header.opcode;
   request.inode = fs::InodeNumber{header.nodeid};
+  // Of a stand-in the kernel asks only whether the caller may move it.
+  if (header.opcode == FUSE_GETATTR || header.opcode == FUSE_GETXATTR) {
+    request.inode = StandIns::inode_of(header.nodeid);
+  }
   request.caller.uid = header.uid;
   request.caller.gid = header.gid;
   request.thread = header.pid;

@@ -102,6 +102,13 @@ std::optional<bool> is_in_chown(std::uint32_t thread) {
   return call == SYS_fchown || call == SYS_fchownat;
 }
 
+std::optional<bool> looks_up_to_rename(std::uint32_t thread) {
+  if (ProcFile(thread, "syscall").read().starts_with('r')) return {};
+  const std::string stack(ProcFile(thread, "stack").read());
+  const bool is_last = is_in(stack, "lookup_one_qstr") || is_in(stack, "__lookup_hash");
+  return is_last && is_in(stack, "renameat2") && !is_in(stack, "vfs_rename");
+}
+
 std::optional<bool> is_in_direct_write(std::uint32_t thread) {
   if (ProcFile(thread, "syscall").read().starts_with('r')) return {};
   return is_in(ProcFile(thread, "stack").read(), "fuse_direct_IO");

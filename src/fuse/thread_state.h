@@ -49,6 +49,8 @@ bool overrides_owner(std::uint32_t thread, std::uint32_t uid);
 // Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
 // seen. Nothing: it is not asleep yet.
 std::optional<bool> is_in_chown(std::uint32_t thread);
+// The same: whether it looks up one of the two names of a rename(2), not a directory on the way.
+std::optional<bool> looks_up_to_rename(std::uint32_t thread);
 // The same of a write with O_DIRECT, or an asynchronous one past the kernel's cache.
 std::optional<bool> is_in_direct_write(std::uint32_t thread);
 

@@ -134,7 +134,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   fs_options.generation_told = [this](fs::InodeNumber inode) {
     return kernel.generation_told(inode);
   };
-  fs_options.renamed = [this](fs::InodeNumber inode) { kernel.changed(inode); };
+  fs_options.renamed = std::bind_front(&KernelCache::renamed, &kernel);
   fs_options.lost_link = [this](fs::InodeNumber inode) { kernel.lost_link(inode); };
   fresh->file_system = std::make_unique<fs::FileSystem>(world, disk, *fresh->log, *fresh->cache,
                                                         *fresh->clerk, superblock, fs_options);

@@ -1,0 +1,54 @@
+// Inodes that the kernel is told of in place of a file, for the time of one rename(2).
+//
+// The kernel looks up the old name and then the new one, and if both lead to one inode it returns
+// success without a request. So it would if another mount makes the same rename between the two:
+// both callers believe that the file is theirs. With a stand-in it sends the RENAME, and the file
+// system decides (docs/kernel.md, "Two renames").
+//
+// A stand-in's name is not cached, so nobody else gets at it, and no number is given twice in a
+// row.
+//
+// Threads  The executor's.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <vector>
+
+#include "base/number.h"
+#include "format/piece.h"
+#include "fs/operations.h"
+
+namespace plumeria::fuse {
+
+class StandIns {
+ public:
+  // The node id of a new one.
+  std::uint64_t make(std::uint32_t thread, fs::InodeNumber inode) {
+    if (given_.size() >= given_max) given_.clear();
+    given_.emplace(thread, inode);
+    return mark | (++count_ << inode_bits) | raw(inode);
+  }
+  // At its RENAME: the files that the kernel will not know to have changed.
+  std::vector<fs::InodeNumber> take(std::uint32_t thread) {
+    std::vector<fs::InodeNumber> inodes;
+    while (const auto given = given_.extract(thread)) inodes.push_back(given.mapped());
+    return inodes;
+  }
+  // The file that any node id means.
+  static fs::InodeNumber inode_of(std::uint64_t node) {
+    return fs::InodeNumber{(node & mark) != 0 ? node % (1ull << inode_bits) : node};
+  }
+
+ private:
+  static constexpr std::uint64_t mark = 1ull << 63;
+  static constexpr int inode_bits = 40;
+  static_assert(format::piece_limit * format::units_per_piece(format::Unit::inode) <=
+                1ull << inode_bits);
+  static constexpr std::size_t given_max = 4096;  // of renames that the kernel has refused itself
+
+  std::multimap<std::uint32_t, fs::InodeNumber> given_;  // by thread
+  std::uint64_t count_ = 0;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Two mounts make the same rename at once, as workers do that claim a job: one of them succeeds
+(docs/kernel.md, "Two renames")."""
+import ctypes
+import os
+import random
+import time
+
+import harness
+from posix_tree import AT_FDCWD
+
+ROUNDS = 3000 if harness.LONG else 300
+EXCHANGE = 2
+libc = ctypes.CDLL(None, use_errno=True)
+fork = harness.fork
+
+
+def is_renamed(old, new):
+    time.sleep(random.random() / 1000)
+    try:
+        os.rename(old, new)
+        return True
+    except FileNotFoundError:
+        return False
+
+
+class Claims(harness.SharedCase):
+    seconds = 600
+
+    def in_rounds(self, step, user=0):
+        """The sum of all step(side, round, wait for the other)."""
+        barrier, sums = fork.Barrier(2), fork.Array("i", 2)
+
+        def work(side):
+            os.chdir(self.sides[side])
+            os.setuid(user)
+            sums[side] = sum(step(side, i, lambda: barrier.wait(20)) for i in range(ROUNDS))
+
+        harness.together(work, seconds=self.seconds)
+        return sum(sums)
+
+    def each_is_claimed_once(self, make, folder, replaces=False):
+        def step(side, i, wait):
+            old, new = f"job{i}", f"{folder}/taken{i}"
+            for name in (old, new)[:1 + replaces] if side == i % 2 else ():
+                make(name)
+            wait()
+            for name in (old, new)[:i % 3]:
+                os.path.exists(name)
+            wait()
+            return is_renamed(old, new)
+
+        (self.a / folder).mkdir(exist_ok=True)
+        self.assertEqual(self.in_rounds(step), ROUNDS)
+
+    def test_a_file(self):
+        self.each_is_claimed_once(os.mknod, ".")
+
+    def test_a_file_that_replaces_one_in_another_directory(self):
+        self.each_is_claimed_once(os.mknod, "d", replaces=True)
+
+    def test_a_directory(self):
+        self.each_is_claimed_once(os.mkdir, ".")
+
+    def test_somebody_elses_directory_goes_to_and_fro(self):
+        """To move it needs the permission to write to it."""
+        os.makedirs(self.a / "d/there")
+        for name in (".", "d", "d/there"):
+            os.chmod(self.a / name, 0o777)
+        moves = self.in_rounds(
+            lambda *_: is_renamed("d/there", "here") - is_renamed("here", "d/there"),
+            harness.NOBODY)
+        self.assertEqual(moves, os.path.exists(self.a / "here"))
+
+    def test_two_exchanges_undo_each_other(self):
+        def step(_side, _i, wait):
+            before = os.stat("x").st_ino
+            wait()
+            time.sleep(random.random() / 1000)
+            assert libc.renameat2(AT_FDCWD, b"x", AT_FDCWD, b"y", EXCHANGE) == 0
+            wait()
+            return os.stat("x").st_ino != before
+
+        os.mknod(self.a / "x")
+        os.mknod(self.a / "y")
+        self.assertEqual(self.in_rounds(step), 0)
+
+    def test_an_open_file_that_was_renamed_elsewhere_is_replaced(self):
+        fd = self.open(self.a / "old", os.O_CREAT)
+        os.mknod(self.a / "other")
+        os.rename(self.b / "old", self.b / "new")
+        os.fchmod(fd, 0o600)  # Its attributes are cached under the lock that the rename needs.
+        self.assertEqual(os.fstat(fd).st_nlink, 1)
+        os.rename(self.a / "other", self.a / "new")
+        self.assertEqual(os.fstat(fd).st_nlink, 0)
+
+
+if __name__ == "__main__":
+    harness.main()
