@@ -203,7 +203,7 @@ Task<Status> Kernel::setxattr(std::string path, std::string name, Bytes value,
   CO_TRY(const Used inode, co_await must_find(path));
   auto guard = co_await inode_at(inode).changing.lock();
   co_await request_time();
-  auto done = co_await operations_->setxattr(inode, name, std::move(value), flags, false);
+  auto done = co_await operations_->setxattr(inode, name, std::move(value), flags, false, {});
   forget_attributes(inode);
   co_return done;
 }
@@ -212,7 +212,7 @@ Task<Status> Kernel::removexattr(std::string path, std::string name) {
   CO_TRY(const Used inode, co_await must_find(path));
   auto guard = co_await inode_at(inode).changing.lock();
   co_await request_time();
-  auto done = co_await operations_->removexattr(inode, name);
+  auto done = co_await operations_->removexattr(inode, name, {});
   forget_attributes(inode);
   co_return done;
 }

@@ -443,7 +443,7 @@ Task<Result<std::vector<std::string>>> ReferenceFileSystem::listxattr(InodeNumbe
   co_return names;
 }
 Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
-                                           std::uint32_t flags, bool) {
+                                           std::uint32_t flags, bool, fs::ActsAs) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const bool exists = node->xattrs.contains(name);
@@ -464,7 +464,7 @@ Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, 
   node->attributes.mode = mode;
   co_return Status();
 }
-Task<Status> ReferenceFileSystem::removexattr(InodeNumber inode, std::string name) {
+Task<Status> ReferenceFileSystem::removexattr(InodeNumber inode, std::string name, fs::ActsAs) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const bool is_list = name == access_list || name == default_list;

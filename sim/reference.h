@@ -82,8 +82,8 @@ class ReferenceFileSystem final : public fs::Operations {
   }
   Task<Result<std::vector<std::string>>> listxattr(fs::InodeNumber inode) override;
   Task<Status> setxattr(fs::InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
-                        bool kill_sgid) override;
-  Task<Status> removexattr(fs::InodeNumber inode, std::string name) override;
+                        bool kill_sgid, fs::ActsAs acts_as) override;
+  Task<Status> removexattr(fs::InodeNumber inode, std::string name, fs::ActsAs acts_as) override;
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;
   void cancel_file_lock(std::uint64_t) override {}
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;

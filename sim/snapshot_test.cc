@@ -322,7 +322,7 @@ TEST(SnapshotBarrierTest, AnFsyncDoesNotWaitForRoomBehindThoseWhoWaitForIt) {
   auto pinned = cluster.run(0, operations.getattr(busy));
   int done = 0, written = 0;
   const auto change = [&] {
-    cluster.spawn(0, count_success(operations.setxattr(busy, "user.a", {}, 0, false), &done));
+    cluster.spawn(0, count_success(operations.setxattr(busy, "user.a", {}, 0, false, {}), &done));
   };
   change();  // It has the barrier, and waits for that pin.
   cluster.spawn(0, count_success(cluster.mount(0).create_snapshot("one"), &done));

@@ -184,8 +184,8 @@ TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
   auto in_the_way = cluster.run(0, operations.getattr(fs::root_inode));
   int changed = 0, synced = 0;
   for (int i = 0; i < 20; ++i) {
-    cluster.spawn(
-        0, count_success(operations.setxattr(fs::root_inode, "user.a", {}, 0, false), &changed));
+    cluster.spawn(0, count_success(operations.setxattr(fs::root_inode, "user.a", {}, 0, false, {}),
+                                   &changed));
   }
   cluster.simulation().run_for(10ms);
   cluster.spawn(0, count_success(operations.fsync(table, true), &synced));

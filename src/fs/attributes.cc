@@ -41,6 +41,18 @@ bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
   return !UnprivilegedCaller(caller).is_in_group(view.gid());
 }
 
+// As setattr_prepare() in Linux's fs/attr.c, by the owner and the group that the file has now.
+Status check_rights(const InodeView& view, const Caller& caller, Changes& changes) {
+  const bool is_for_owner = changes.mode || changes.uid || changes.gid;
+  if (is_for_owner && caller.acts_as && !caller.acts_as(view.uid()))
+    return fail(Errc::not_permitted);
+  const bool sets_sgid = (changes.mode.value_or(0) & S_ISGID) != 0;
+  if (sets_sgid && caller.acts_in && !caller.acts_in(changes.gid.value_or(view.gid()))) {
+    *changes.mode &= ~std::uint32_t{S_ISGID};
+  }
+  return {};
+}
+
 }  // namespace
 
 // Also of a file that lost data: a size without them would make a read(2) end early, not fail.
@@ -143,6 +155,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
+  CO_TRY_STATUS(check_rights(view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.

@@ -114,8 +114,8 @@ class FileSystem : public Operations {
                                                              Access access) override;
   Task<Result<std::vector<std::string>>> listxattr(InodeNumber inode) override;
   Task<Status> setxattr(InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
-                        bool kill_sgid) override;
-  Task<Status> removexattr(InodeNumber inode, std::string name) override;
+                        bool kill_sgid, ActsAs acts_as) override;
+  Task<Status> removexattr(InodeNumber inode, std::string name, ActsAs acts_as) override;
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;
   void cancel_file_lock(std::uint64_t request) override;
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;
@@ -194,7 +194,8 @@ class FileSystem : public Operations {
   Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
   Task<Result<Inheritance>> inheritance(BlockRef parent, NewInode kind);
   // In one transaction. The edit may change attributes and mode, or fail, and then nothing changes.
-  using XattrEdit = std::function<Status(format::Xattrs&, std::uint32_t& mode)>;
+  using XattrEdit =
+      std::function<Status(format::Xattrs&, std::uint32_t& mode, std::uint32_t owner)>;
   Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit);
   // 0 if it is done, else how many new blocks it needs: more than there is space promised for.
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,

@@ -206,6 +206,11 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
   const bool inherits_group = (parent.mode() & S_ISGID) != 0;
   std::uint32_t mode = kind.mode;
   if (inherits_group && directory) mode |= S_ISGID;
+  const bool runs_as_group = !directory && (mode & S_ISGID) != 0 && (mode & S_IXGRP) != 0;
+  if (inherits_group && runs_as_group && kind.caller.acts_in &&
+      !kind.caller.acts_in(parent.gid())) {
+    mode &= ~std::uint32_t{S_ISGID};
+  }
   const std::int64_t now = core_.now();
   InodeEditor editor(bytes);
   editor.stored_size(parent.stored_size());

@@ -5,7 +5,7 @@
 //             held; the pins come with the reply (Covered), and the caller hands the reply to the
 //             kernel before it drops them. When a lock goes, mount/kernel_cache.h is told.
 // Access      Permission bits are checked by the kernel (default_permissions), not here; what the
-//             kernel cannot know (whose file has a name of a sticky directory by now, setgid
+//             kernel cannot know (whose a file is by now, and which one has a name, setgid
 //             inheritance, clearing of suid on write) is done here.
 // Access::under_revoke  The caller answers a request that blocks a revoke (docs/kernel.md): the
 //             operation takes no inode lock, because the revoked one is still held and nobody else
@@ -61,10 +61,16 @@ struct Attributes {
   bool is_lasting = true;  // else `blocks` is a guess, not to be cached: getattr() finds out
 };
 
+// Whether a caller has the rights of this owner, or is in this group. The kernel has gone by the
+// file as it knew it, which another mount may have changed since. Asked only if it matters, because
+// it may take long. Empty: he has everybody's.
+using ActsAs = std::function<bool(std::uint32_t id)>;
+
 struct Caller {
   std::uint32_t uid = 0, gid = 0;
   std::uint32_t umask = 0;
   std::vector<std::uint32_t> groups;  // besides gid; only where an operation says so
+  ActsAs acts_as, acts_in;            // a user, a group
 };
 
 // Somebody whose changes of a file's data cost it its set-id bits: set-user-id, and set-group-id if
@@ -77,10 +83,6 @@ class Unprivileged {
  protected:
   ~Unprivileged() = default;
 };
-
-// Whether who removes or replaces a name in a sticky directory has the rights of this owner. Asked
-// only there. Empty: he has everybody's.
-using ActsAs = std::function<bool(std::uint32_t uid)>;
 
 enum class Access { normal, under_revoke };
 
@@ -244,8 +246,8 @@ class Operations {
   // flags: XATTR_CREATE or XATTR_REPLACE of setxattr(2). `kill_sgid`: with an access list, clears
   // the set-group-id bit.
   virtual Task<Status> setxattr(InodeNumber inode, std::string name, Bytes value,
-                                std::uint32_t flags, bool kill_sgid) = 0;
-  virtual Task<Status> removexattr(InodeNumber inode, std::string name) = 0;
+                                std::uint32_t flags, bool kill_sgid, ActsAs acts_as) = 0;
+  virtual Task<Status> removexattr(InodeNumber inode, std::string name, ActsAs acts_as) = 0;
 
   // flock and fcntl; see clerk/clerk.h. No two calls under way have the same `request`.
   virtual Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) = 0;

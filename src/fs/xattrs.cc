@@ -108,7 +108,7 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
   CO_TRY(const BlockRef block, co_await load_named(inode));
   CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
-  CO_TRY_STATUS((*edit)(all.xattrs, mode));
+  CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes()).uid()));
   if (!may_have(core_, all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
@@ -132,12 +132,13 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
 }
 
 Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
-                                  std::uint32_t flags, bool kill_sgid) {
+                                  std::uint32_t flags, bool kill_sgid, ActsAs acts_as) {
   CO_TRY_STATUS(check_xattr_name(name));
   if ((flags & ~std::uint32_t{XATTR_CREATE | XATTR_REPLACE}) != 0) co_return fail(Errc::invalid);
   const std::size_t longest = is_acl_name(name) ? acl_bytes_max : format::xattr_value_max;
   if (value.size() > longest) co_return fail(Errc::no_space);
-  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t& mode) -> Status {
+  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t& mode, std::uint32_t owner) -> Status {
+    if (acts_as && is_acl_name(name) && !acts_as(owner)) return fail(Errc::not_permitted);
     const bool exists = xattrs.contains(name);
     if ((flags & XATTR_CREATE) != 0 && exists) return fail(Errc::exist);
     if ((flags & XATTR_REPLACE) != 0 && !exists) return fail(Errc::no_data);
@@ -160,9 +161,10 @@ Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes val
   co_return co_await change_xattrs(inode, std::move(edit));
 }
 
-Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name) {
+Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, ActsAs acts_as) {
   CO_TRY_STATUS(check_xattr_name(name));
-  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t&) -> Status {
+  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t&, std::uint32_t owner) -> Status {
+    if (acts_as && is_acl_name(name) && !acts_as(owner)) return fail(Errc::not_permitted);
     if (xattrs.erase(name) == 0) return fail(Errc::no_data);
     return {};
   };

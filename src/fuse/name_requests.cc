@@ -181,20 +181,12 @@ Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string 
   reply_linked(request, name, made, {});
 }
 
-// Where there is no other mount, what the kernel has checked still holds.
-fs::ActsAs NameRequests::rights_of(const Request& request) const {
-  if (request.caller.uid == 0 || cache_.is_alone()) return {};
-  return [uid = request.caller.uid, thread = request.thread](std::uint32_t owner) {
-    return owner == uid || overrides_owner(thread, owner);
-  };
-}
-
 Task<void> NameRequests::remove(Request request, std::string name) {
   if (request.opcode == FUSE_RMDIR) {
-    auto done = co_await operations_.rmdir(request.inode, std::move(name), rights_of(request));
+    auto done = co_await operations_.rmdir(request.inode, std::move(name), request.caller.acts_as);
     replies_.status(request, done);
   } else {
-    auto done = co_await operations_.unlink(request.inode, std::move(name), rights_of(request));
+    auto done = co_await operations_.unlink(request.inode, std::move(name), request.caller.acts_as);
     cache_.removal_sent(request.thread);
     replies_.status(request, done);
   }
@@ -213,7 +205,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
   auto done = co_await operations_.rename(request.inode, std::move(name), target,
-                                          std::move(new_name), flags, rights_of(request));
+                                          std::move(new_name), flags, request.caller.acts_as);
   for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
     cache_.make_ignored(unaware);
     if (moved == unaware) moved.reset();

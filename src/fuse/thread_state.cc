@@ -57,13 +57,25 @@ static std::optional<std::uint32_t> capabilities_of(std::uint32_t thread) {
   return sets[0].effective;
 }
 
-bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
-  if (thread == 0 || (capabilities_of(thread).value_or(0) & (1u << CAP_FOWNER)) == 0) return false;
-  std::istringstream map{std::string(ProcFile(thread, "uid_map").read())};
+// The map of our own namespace has our ids inside, that of another one outside.
+static bool is_capable(std::uint32_t thread, std::uint32_t any_of, const char* map_name,
+                       std::uint32_t id) {
+  if ((capabilities_of(thread).value_or(0) & any_of) == 0) return false;
+  const std::string text(ProcFile(thread, map_name).read());
+  if (text == ProcFile(::getpid(), map_name).read()) return true;
+  std::istringstream map(text);
   for (std::uint64_t inside = 0, outside = 0, count = 0; map >> inside >> outside >> count;) {
-    if (outside <= uid && uid < outside + count) return true;
+    if (outside <= id && id < outside + count) return true;
   }
   return false;
+}
+
+bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
+  return is_capable(thread, 1u << CAP_FOWNER | 1u << CAP_CHOWN, "uid_map", uid);
+}
+
+bool overrides_group(std::uint32_t thread, std::uint32_t gid) {
+  return is_capable(thread, 1u << CAP_FSETID, "gid_map", gid);
 }
 
 std::string lacking_capabilities() {

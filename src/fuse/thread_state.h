@@ -42,9 +42,10 @@ std::string lacking_capabilities();
 
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
-// Whether it has CAP_FOWNER, in a user namespace that knows this user (user_namespaces(7)); false
-// if it cannot be seen.
+// Whether it has CAP_FOWNER or CAP_CHOWN, or for a group CAP_FSETID, in a user namespace that knows
+// this id (user_namespaces(7)). Requires: thread is not 0.
 bool overrides_owner(std::uint32_t thread, std::uint32_t uid);
+bool overrides_group(std::uint32_t thread, std::uint32_t gid);
 
 // Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
 // seen. Nothing: it is not asleep yet.

@@ -287,12 +287,12 @@ Task<Result<std::vector<std::string>>> Front::listxattr(InodeNumber inode) {
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });
 }
 Task<Status> Front::setxattr(InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
-                             bool kill_sgid) {
+                             bool kill_sgid, fs::ActsAs acts_as) {
   return run<Status>(
-      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid); });
+      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, acts_as); });
 }
-Task<Status> Front::removexattr(InodeNumber inode, std::string name) {
-  return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name); });
+Task<Status> Front::removexattr(InodeNumber inode, std::string name, fs::ActsAs acts_as) {
+  return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name, acts_as); });
 }
 Task<Status> Front::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
   const bool& is_interrupted = lock_calls_[request];

@@ -2,7 +2,9 @@
 """What ordinary users of a machine can do to the stores, servers and mounts of its root."""
 import errno
 import os
+import pathlib
 import shutil
+import struct
 import subprocess
 import time
 
@@ -95,6 +97,35 @@ class LocalUsers(harness.Case):
         harness.together(race_for_a_name, (a.path, b.path), 3)
         (b / "of_root").touch()
         run(*AS_NOBODY, "--inh-caps=+fowner", "--ambient-caps=+fowner", "unlink", a / "of_root")
+
+    def test_a_descriptor_does_not_keep_the_rights_of_an_owner(self):
+        _, a, b = self.world.served_pair()
+        a.path.chmod(0o777)
+        with nobody():
+            taken, shared = (self.open(a / name, os.O_CREAT) for name in ("taken", "shared"))
+        os.chown(b / "taken", 0, -1)
+        os.chown(b / "shared", -1, 0)
+        for_all = struct.pack("<I" + 3 * "HHi", 2, 1, 7, -1, 4, 7, -1, 32, 7, -1)
+        with nobody():
+            self.assertErrno(errno.EPERM, os.fchmod, taken, 0o4755)
+            self.assertErrno(errno.EPERM, os.fchown, taken, NOBODY, -1)
+            self.assertErrno(errno.EPERM, os.setxattr, taken, "system.posix_acl_access", for_all)
+            self.assertErrno(errno.EPERM, os.removexattr, taken, "system.posix_acl_access")
+            os.fchmod(shared, 0o2755)
+        self.assertEqual(os.stat(b / "shared").st_mode & 0o7777, 0o755)
+
+    def test_the_root_of_a_container_has_his_rights(self):
+        mount = self.world.mount(self.world.serve(self.world.mkfs()), "m")
+        mount.path.chmod(0o1777)
+        script = "echo; read _; setpriv --reuid=0 --regid=0 --clear-groups sh -ec '%s'" % (
+            "touch f; chown 5:5 f; chown 6:6 f; chmod 2755 f; stat -c %a f; rm f")
+        with subprocess.Popen(["unshare", "-U", "--keep-caps", "sh", "-c", script], cwd=mount.path,
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as container:
+            container.stdout.readline()
+            for ids in ("uid_map", "gid_map"):
+                pathlib.Path(f"/proc/{container.pid}/{ids}").write_text("0 100000 1000")
+            self.assertEqual(container.communicate(b"\n", 20)[0], b"2755\n")
+        self.assertEqual(container.returncode, 0)
 
     def test_old_programs_of_a_snapshot_give_him_no_rights(self):
         mount = self.world.mount(self.world.mkfs(), "m")

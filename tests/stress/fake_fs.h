@@ -113,10 +113,13 @@ class FakeFs final : public fs::Operations, private Giver {
   Task<Result<std::vector<std::string>>> listxattr(fs::InodeNumber) override {
     co_return std::vector<std::string>();
   }
-  Task<Status> setxattr(fs::InodeNumber, std::string, Bytes, std::uint32_t, bool) override {
+  Task<Status> setxattr(fs::InodeNumber, std::string, Bytes, std::uint32_t, bool,
+                        fs::ActsAs) override {
     co_return fail(Errc::not_supported);
   }
-  Task<Status> removexattr(fs::InodeNumber, std::string) override { co_return fail(Errc::no_data); }
+  Task<Status> removexattr(fs::InodeNumber, std::string, fs::ActsAs) override {
+    co_return fail(Errc::no_data);
+  }
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;
   void cancel_file_lock(std::uint64_t request) override;
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;
