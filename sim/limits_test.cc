@@ -100,6 +100,7 @@ TEST_F(LimitsTest, TimesThatAreAheadOfTheClockMoveWithEachChange) {
   };
   expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
   expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
+  expect_later(inode, true, operations.setattr(inode, {.mtime_now = true}, {}, fs::Access::normal));
   expect_later(inode, false, operations.setattr(inode, {.mode = 0600}, {}, fs::Access::normal));
   expect_later(inode, false, operations.setxattr(inode, "user.a", {}, 0, false, {}));
   expect_later(inode, false, kernel().link("file", "link"));

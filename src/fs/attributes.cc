@@ -237,7 +237,7 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
   if (changes.atime_now) editor.atime(now);
   if (changes.atime) editor.atime(raw(*changes.atime));
   if (changes.mtime || changes.mtime_now) {
-    editor.mtime(changes.mtime ? raw(*changes.mtime) : now);
+    editor.mtime(changes.mtime ? raw(*changes.mtime) : core_.next_mtime(view, now));
     if (file != nullptr)
       file->mtime.reset();  // what was written before is older than what was asked for
   }
