@@ -391,6 +391,21 @@ TEST(LossTest, AFileThatLostItsContentIsNotPutInPlaceOfAnother) {
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 200)), Bytes());
 }
 
+TEST(LossTest, AFileThatLostItsContentIsNotExchangedForAnother) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  for (const char* name : {"file", "new"}) {
+    ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, 0, filled(100, 'a'))));
+  }
+  const Descriptor file = cluster.run(0, kernel.open("new", to_write(true), 0644)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
+  ASSERT_TRUE(cluster.run(0, kernel.close(file)));
+  lose_lease_of_mount_0(cluster, cluster.kernel(1).mkdir("other", 0755));
+  EXPECT_FALSE(cluster.run(0, kernel.rename("file", "new", RENAME_EXCHANGE)));
+  EXPECT_TRUE(cluster.run(0, kernel.rename("file", "new", RENAME_EXCHANGE)));
+}
+
 // On a local disk it does not matter which process syncs what another one has changed.
 TEST(LossTest, FsyncCoversWhatAnotherMountHasChanged) {
   Cluster cluster(two_mounts());

@@ -191,6 +191,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     CO_TRY_STATUS(check_sticky(*to, target, request.acts_as));
     const InodeView view(target.bytes());
     target_is_directory = view.is_directory();
+    if (exchange && !target_is_directory) CO_TRY_STATUS(tell_of_loss(peek.target->inode));
     if (!exchange) {
       if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
       if (!source_is_directory && target_is_directory) co_return fail(Errc::is_directory);
