@@ -177,6 +177,23 @@ TEST_F(RemovalTest, OfSomeLeavesTheOthersWhereTheyAreCached) {
   EXPECT_GE(cluster_.mount(0).status().clerk.locks_shared, count / 2u);
 }
 
+TEST(SnapshotWaitsTest, WhatIsDirtyIsWrittenBeforeThePauseOfEachSnapshot) {
+  Cluster cluster({.mounts = 1,
+                   .embedded = true,
+                   .log_size = 16u << 20,
+                   .cache_size = 128u << 20,
+                   .disk = {.flush_time_min = 2ms}});
+  cluster.start();
+  for (const char* name : {"first", "second"}) {
+    for (int i = 0; i < 1000; ++i) {
+      ASSERT_TRUE(
+          cluster.run(0, write_file(&cluster.kernel(0), absl::StrCat(name, i), Bytes(5000))));
+    }
+    const mount::SnapshotMade made = cluster.run(0, cluster.mount(0).create_snapshot(name)).value();
+    EXPECT_LT(made.paused, made.prepared) << name;
+  }
+}
+
 TEST_F(WaitsTest, InodesThatTheCacheHadNoRoomForComeBackTogether) {
   constexpr int count = 3000;
   make_files(count, 1);

@@ -443,7 +443,9 @@ Task<void> FileSystem::give_up(LockName name, Mode keep) {
   }
   if (name.lock_class == LockClass::piece) allocator_.given_up(name.number);
   // For the next snapshot: it comes back when this one is made.
-  if (name == preparation_lock && !stopping_) tasks_.spawn(fetch(preparation_lock));
+  if (name == preparation_lock && keep == Mode::none && !stopping_) {
+    tasks_.spawn(fetch(preparation_lock));
+  }
   // Nobody waits for it: without it names are only looked up again at each use.
   if (name == owners_lock && keep == Mode::none && !stopping_) tasks_.spawn(fetch(owners_lock));
   if (name == barrier_lock) careful_until_ = TimePoint{};

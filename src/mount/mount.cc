@@ -409,8 +409,8 @@ Task<Result<SnapshotMade>> Mount::create_snapshot(std::string name) {
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   ++state.snapshot_calls;
   fs::FileSystem* const file_system = state.session->file_system.get();
-  WriteBack write_back = [file_system] {
-    return file_system->give_up(fs::barrier_lock, Mode::shared);
+  WriteBack write_back = [file_system](LockName lock) {
+    return file_system->give_up(lock, Mode::shared);
   };
   auto made = co_await make_snapshot(state.world, *state.session->clerk, state.disk,
                                      std::move(name), std::move(write_back));

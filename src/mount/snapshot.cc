@@ -34,11 +34,12 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   const TimePoint begun = world.clock.now();
   CO_TRY(const clerk::Pin preparation,
          co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
+  if (write_back) co_await write_back(fs::preparation_lock);
   CO_TRY_STATUS(co_await disk.flush());  // Else it would take its time while everybody waits.
   const TimePoint prepared = world.clock.now();
   made.prepared = prepared - begun;
   CO_TRY(clerk::Pin barrier, co_await clerk.acquire(fs::barrier_lock, Mode::exclusive));
-  if (write_back) co_await write_back();
+  if (write_back) co_await write_back(fs::barrier_lock);
   const WallTime now{raw(world.clock.wall()) + clerk.membership().wall_offset};
   CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.membership().lease));
   barrier.drop();

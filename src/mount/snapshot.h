@@ -23,10 +23,10 @@ struct SnapshotMade {
   Duration paused{};    // how long changes had to wait at most
 };
 
-// Under the clerk's lease, which is admitted. Errc::exist, invalid: the name. `write_back` makes
-// durable what the clerk's own mount has, when nobody changes anything: its locks may never have
-// gone since the last snapshot.
-using WriteBack = std::function<Task<void>()>;
+// Under the clerk's lease, which is admitted. Errc::exist, invalid: the name. `write_back` has the
+// clerk's own mount do what others do when they give up the preparation, and then the barrier: its
+// locks may never have gone since the last snapshot.
+using WriteBack = std::function<Task<void>(lock::LockName)>;
 Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                          std::string name, WriteBack write_back);
 // Errc::no_entry: there is none of that name.
