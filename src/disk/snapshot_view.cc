@@ -17,6 +17,13 @@ std::uint64_t end_of(Address from, std::uint64_t length) {
   return length > no_end - from.offset ? no_end : from.offset + length;
 }
 
+// A file system takes Errc::stale for a file that was removed, and would show an empty directory.
+template <class T>
+Result<T> unless_deleted(Result<T> found) {
+  if (found || found.error().code != Errc::stale) return found;
+  return fail(Errc::io, "the snapshot was deleted");
+}
+
 }  // namespace
 
 Status SnapshotView::check(LeaseNumber lease) const {
@@ -31,7 +38,7 @@ Task<Result<Bytes>> SnapshotView::read_below(Address from, std::uint64_t length)
   if (from.offset >= hidden) co_return Bytes(length);
   const std::uint64_t shown = std::min(length, hidden - from.offset);
   auto reading = id_ ? below_.read_snapshot(*id_, from, shown) : below_.read(from, shown);
-  CO_TRY(Bytes bytes, co_await reading);
+  CO_TRY(Bytes bytes, unless_deleted(co_await reading));
   bytes.resize(length);
   co_return bytes;
 }
@@ -158,7 +165,7 @@ Task<Result<std::optional<Extent>>> SnapshotView::next_extent(Segment segment, s
   for (std::uint64_t at = from; at < hidden;) {
     auto looking =
         id_ ? below_.next_snapshot_extent(*id_, segment, at) : below_.next_extent(segment, at);
-    CO_TRY(std::optional<Extent> extent, co_await looking);
+    CO_TRY(std::optional<Extent> extent, unless_deleted(co_await looking));
     if (!extent || extent->offset >= hidden) break;
     const std::uint64_t end = std::min(extent->offset + extent->length, hidden);
     // Up to the next block that was written here, which counts instead.
@@ -189,7 +196,7 @@ Task<Result<std::uint64_t>> SnapshotView::allocated(Segment segment) {
 Task<Result<std::vector<Segment>>> SnapshotView::list_segments(Segment first, std::size_t limit) {
   auto listing =
       id_ ? below_.list_snapshot_segments(*id_, first, limit) : below_.list_segments(first, limit);
-  CO_TRY(const std::vector<Segment> below, co_await listing);
+  CO_TRY(const std::vector<Segment> below, unless_deleted(co_await listing));
   std::vector<Segment> all;
   for (const Segment segment : below) {
     const auto changed = changed_.find(segment);
@@ -228,7 +235,7 @@ Task<Result<Register>> SnapshotView::find_register(std::string name) {
   const auto found = registers_.find(name);
   if (found != registers_.end()) co_return found->second;
   auto reading = id_ ? below_.read_snapshot_register(*id_, name) : below_.read_register(name);
-  CO_TRY(Register content, co_await reading);
+  CO_TRY(Register content, unless_deleted(co_await reading));
   co_return registers_.try_emplace(std::move(name), std::move(content)).first->second;
 }
 

@@ -8,7 +8,7 @@
 // Space       Each block that was written takes its 4 KiB of memory; nothing bounds them but what
 //             recovery writes.
 // Ownership   Borrows the disk that has the snapshot, which outlives it.
-// Threads     The executor's. Errors: the disk's; Errc::stale when the snapshot was deleted.
+// Threads     The executor's. Errors: the disk's; Errc::io when the snapshot was deleted.
 #pragma once
 
 #include <absl/container/btree_map.h>

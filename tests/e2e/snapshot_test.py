@@ -284,8 +284,7 @@ class Snapshots(harness.Case):
         past = self.world.mount(store, "past", "-o", "snapshot=one")
         os.listdir(past.path)
         snapshot("delete", mount.path, "one")
-        with self.assertRaises(OSError):
-            (past / "f").read_bytes()
+        self.assertErrno(errno.EIO, (past / "f").read_bytes)
         past.umount()
 
     def test_without_a_mount(self):
