@@ -40,9 +40,11 @@ std::string dump(ByteView bytes) {
   return text;
 }
 
+constexpr std::uint64_t first_predecessor = 0x3e9789d3f89f2d3f;
+
 TEST(FormatDocument, LogHeader) {
   LogHeader header{.generation = 1, .state = LogState::in_use, .slot = 3, .lease = 7};
-  header.predecessor = first_predecessor(3, 7);
+  header.predecessor = first_predecessor;
   header.log_size = 64u << 20;
   EXPECT_EQ(example("log header"), dump(encode_log_header(header)));
 }
@@ -65,7 +67,7 @@ TEST(FormatDocument, Chunk) {
   record.add_delta(inode_block(17), before, after);
   builder.add(record.take());
   ChunkHeader header{.lease = 7, .slot = 3, .first = 1};
-  header.predecessor = first_predecessor(3, 7);
+  header.predecessor = first_predecessor;
   EXPECT_EQ(example("chunk"), dump(std::move(builder).finish(header)));
 }
 

@@ -67,13 +67,6 @@ Result<LogHeader> decode_log_header(ByteView block, BlockId id) {
   return header;
 }
 
-std::uint64_t first_predecessor(std::uint32_t slot, std::uint64_t lease) {
-  std::byte seed[16] = {};
-  store(seed, slot);
-  store(seed + 8, lease);
-  return checksum(seed);
-}
-
 ChunkBuilder::ChunkBuilder() {
   bytes_.reserve(initial_capacity);
   bytes_.resize(chunk_header_size);

@@ -73,9 +73,6 @@ Bytes encode_log_header(const LogHeader& header);
 // Generation 0 for a block of zeros. Errc::corrupt or Errc::version, naming the block.
 Result<LogHeader> decode_log_header(ByteView block, BlockId id);
 
-// The predecessor of the first chunk of a lease.
-std::uint64_t first_predecessor(std::uint32_t slot, std::uint64_t lease);
-
 constexpr std::size_t chunk_header_size = 72;
 constexpr std::size_t record_prefix_size = 4;
 constexpr std::size_t chunk_size_max = 1u << 20;  // with header and padding

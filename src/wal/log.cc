@@ -389,7 +389,8 @@ Task<Status> Log::State::take_over() {
   header.state = format::LogState::in_use;
   header.lease = raw(lease);
   header.start = found.end;
-  header.predecessor = format::first_predecessor(slot, raw(lease));
+  // The ring holds users' bytes of earlier rounds, which must not pass for this lease's chunks.
+  header.predecessor = world.random.next();
   header.first = 1;
   header.durable = header.start;
   const disk::Address to{segment, format::log_header_block(slot, header.generation).offset()};

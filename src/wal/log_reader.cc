@@ -283,16 +283,15 @@ Task<Result<std::optional<LogHeader>>> lost_first_header(disk::VirtualDisk& disk
   const std::uint64_t start = state.header.start;
   Window window(disk, slot, log_size - log_ring_start, start + format::chunk_size_max);
   CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, start));
-  const std::uint64_t predecessor = format::first_predecessor(slot, raw(lease));
   if (!chunk || chunk->header.lease != raw(lease) || chunk->header.position != start ||
-      chunk->header.first != 1 || chunk->header.predecessor != predecessor) {
+      chunk->header.first != 1) {
     co_return header;
   }
   header = state.header;
   ++header->generation;
   header->state = format::LogState::in_use;
   header->lease = raw(lease);
-  header->predecessor = predecessor;
+  header->predecessor = chunk->header.predecessor;
   header->first = 1;
   header->log_size = log_size;
   header->durable = start;

@@ -77,6 +77,15 @@ class LogTest : public ::testing::Test, public TestWorld {
   std::optional<Log> log;
 };
 
+TEST_F(LogTest, TheBeginningOfAChainDoesNotFollowFromSlotAndLease) {
+  start_log();
+  const std::uint64_t first = wait_for(read_log_header(disk, slot)).value().header.predecessor;
+  TestDisk other(executor, 1, {});
+  Log same(world, other, slot, log_size_min, lease);
+  ASSERT_TRUE(wait_for(same.start()));
+  EXPECT_NE(wait_for(read_log_header(other, slot)).value().header.predecessor, first);
+}
+
 TEST_F(LogTest, SyncedRecordsSurviveAndOthersDoNot) {
   start_log();
   append("one");
