@@ -1,5 +1,5 @@
 // What a guest (net::Transport::is_guest) may say to a lock server: all that a program needs for
-// its locks, and nothing on which the file system relies. Pure.
+// its locks. Whose lease he names is for the caller to check; only the lead knows those of mounts.
 #pragma once
 
 #include <algorithm>

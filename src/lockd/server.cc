@@ -163,7 +163,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
   } else if (const auto* request = std::get_if<lock::Join>(&item)) {
     leases.join(from, *request);
   } else if (const auto* silent = std::get_if<lock::Unreachable>(&item)) {
-    if (header.epoch == groups.epoch()) members.unreachable(lease, silent->instance);
+    const bool is_believed = header.epoch == groups.epoch() && !transport.is_guest(from);
+    if (is_believed) members.unreachable(lease, silent->instance);
   }
 }
 

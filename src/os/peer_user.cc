@@ -31,13 +31,16 @@ void put_end(const SocketEnd& end, __be32* address, __be16& port) {
   }
 }
 
+Error netlink_error(int number) {
+  const bool lasts =
+      number == EAFNOSUPPORT || number == EPROTONOSUPPORT || number == EPERM || number == EACCES;
+  return lasts ? Error{Errc::not_supported, "sock_diag"} : host_error(number, "ask", "sock_diag");
+}
+
 // Of the socket at `from` that is connected to `to`; else of one that listens there.
 Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to) {
   const FileDescriptor kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
-  if (kernel.get() < 0 && (errno == EAFNOSUPPORT || errno == EPROTONOSUPPORT)) {
-    return fail(Errc::not_supported, "sock_diag");
-  }
-  if (kernel.get() < 0) return fail(host_error(errno, "open", "sock_diag"));
+  if (kernel.get() < 0) return fail(netlink_error(errno));
   struct {
     nlmsghdr header;
     inet_diag_req_v2 about;
@@ -54,7 +57,7 @@ Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& t
   } answer{};
   if (::send(kernel.get(), &question, sizeof question, 0) < 0 ||
       ::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) < 0) {
-    return fail(host_error(errno, "ask", "sock_diag"));
+    return fail(netlink_error(errno));
   }
   if (answer.header.nlmsg_type != SOCK_DIAG_BY_FAMILY) return fail(Errc::no_entry, "its socket");
   return answer.found;
