@@ -255,8 +255,8 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
     if (!is_placed) co_return fail(has_space.error());
   }
   if (const FileState* file = core_.find_file(inode);
-      file != nullptr && kind != WriteKind::mapped && file->dirty.bytes() >= write_behind_max &&
-      wants_early_write(block->bytes(), *file)) {
+      !joins && file != nullptr && kind != WriteKind::mapped &&
+      file->dirty.bytes() >= write_behind_max && wants_early_write(block->bytes(), *file)) {
     CO_TRY_STATUS(co_await write_early(core_, inode));
   }
   reply.written = data.size();

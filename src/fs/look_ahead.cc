@@ -65,10 +65,10 @@ Task<void> LookAhead::follow_removal(InodeNumber directory, std::uint64_t cookie
   if (before >= cookie || std::exchange(walk->fetching, true)) co_return;
   const std::size_t window = std::clamp(2 * walk->window, window_first, window_max);
   const std::vector<ListedName> names = co_await names_after(directory, before, window);
-  const bool is_in_order = names.empty() || names.front().found.cookie > cookie;
+  const bool is_in_order = !names.empty() && names.front().found.cookie > cookie;
   const TimePoint now = core_.world.clock.now();
   const bool goes_on = is_in_order && now - removed_in_order_ < patience;
-  removed_in_order_ = is_in_order ? now : now - patience;
+  if (!names.empty()) removed_in_order_ = is_in_order ? now : now - patience;
   if (goes_on && !stopped_) {
     std::vector<InodeNumber> inodes;
     std::vector<Task<bool>> takes;
