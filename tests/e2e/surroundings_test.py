@@ -76,6 +76,14 @@ class Surroundings(harness.Case):
             os.pwrite(fd, b"x" * MIB, 2048 * MIB)
         self.assertTrue(mount.alive())
 
+    def test_a_bench_that_cannot_make_its_threads_says_so_and_leaves_nothing(self):
+        folder = self.world.folder / "bench"
+        folder.mkdir()
+        done = run("prlimit", f"--stack={1024 * MIB}", f"--as={12_000 * MIB}", PLUMERIA, "bench",
+                   folder, "--quick", "--threads", 64, check=False)
+        self.assertIn("ask for fewer", done.stderr)
+        self.assertEqual((done.returncode, os.listdir(folder)), (1, []))
+
     def test_a_lock_waits_while_no_thread_can_be_made(self):
         resource.setrlimit(resource.RLIMIT_STACK,
                            (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))

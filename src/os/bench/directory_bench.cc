@@ -209,7 +209,13 @@ class Round {
     std::vector<Timing> timings(hands_.size());
     std::vector<std::thread> threads;
     for (std::size_t i = 0; i < hands_.size(); ++i) {
-      threads.emplace_back([this, i, &timings] { work(hands_[i], timings[i]); });
+      try {
+        threads.emplace_back([this, i, &timings] { work(hands_[i], timings[i]); });
+      } catch (const std::system_error&) {
+        note_error(Error{Errc::io, "cannot make so many threads; ask for fewer"});
+        ready_.arrive_and_drop();
+        finish();
+      }
     }
     const bool wanted = watch_until_done(watch);
     for (std::thread& thread : threads) thread.join();
@@ -240,6 +246,10 @@ class Round {
       done_.fetch_add(1, std::memory_order_relaxed);
     }
     timing.end = last;
+    finish();
+  }
+
+  void finish() {
     const std::lock_guard lock(mutex_);
     ++finished_;
     changed_.notify_all();
