@@ -28,7 +28,7 @@ class Lookups {
   // Whether mode, owner or group of a known regular file are not those that were told last.
   bool has_other_rights(const fs::Attributes& attributes) const;
 
-  // The kernel has a known inode under this name now.
+  // The kernel has a known inode under this name now; an empty one: there is no saying.
   void named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
   // Whether it knows this file, and last had it under another name.
   bool has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,

@@ -83,10 +83,12 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     return found && found->attributes &&
            cache_.was_renamed_elsewhere(*found->attributes, request.inode, name);
   };
-  bool renames = false;
+  bool stands_in = false, only_checks = false;
   if (was_renamed()) {
     found->pins.clear();
-    renames = co_await data_.caller_is(looks_up_to_rename, request.thread);
+    const auto look = S_ISDIR(found->attributes->mode) ? looks_up_to_change : looks_up_to_rename;
+    stands_in = co_await data_.caller_is(look, request.thread);
+    if (!stands_in) only_checks = co_await data_.caller_is(checks_old_name, request.thread);
     found = co_await find(request.inode, name);
   }
   if (unanswered_lookups_.erase(request.unique) == 0) co_return;
@@ -98,7 +100,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.with(request, encode_absence(grant_names(found->pins, request.inode, 1)));
     co_return;
   }
-  if (renames && was_renamed()) co_return reply_stand_in(request, *found->attributes);
+  if (stands_in && was_renamed()) co_return reply_stand_in(request, *found->attributes);
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
     auto pin = co_await operations_.keep(found->attributes->inode);
@@ -110,6 +112,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
   if (moved.concerns(request.thread)) validity.attributes = false;
   const int error = reply_found(request, name, *found->attributes, validity);
+  // That needs no lock of the kernel's, so a rename(2) may be about to ask for the same name.
+  if (only_checks) cache_.lookups().named(found->attributes->inode, {}, {});
   if (error == 0) cache_.second_lookup().looked_up(request.thread, std::move(kept));
 }
 
@@ -184,6 +188,9 @@ Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string 
 Task<void> NameRequests::remove(Request request, std::string name) {
   if (request.opcode == FUSE_RMDIR) {
     auto done = co_await operations_.rmdir(request.inode, std::move(name), request.caller.acts_as);
+    for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
+      cache_.make_ignored(unaware);
+    }
     replies_.status(request, done);
   } else {
     auto done = co_await operations_.unlink(request.inode, std::move(name), request.caller.acts_as);

@@ -14,6 +14,8 @@
 #include "fuse/data_requests.h"
 #include "fuse/lock_requests.h"
 #include "fuse/name_requests.h"
+#include "fuse/stand_ins.h"
+#include "fuse/thread_state.h"
 #include "fuse/try_thread.h"
 #include "fuse/xattr_requests.h"
 

@@ -1,9 +1,10 @@
-// Inodes that the kernel is told of in place of a file, for the time of one rename(2).
+// Inodes that the kernel is told of in place of a file, for the time of one call.
 //
 // The kernel looks up the old name and then the new one, and if both lead to one inode it returns
 // success without a request. So it would if another mount makes the same rename between the two:
 // both callers believe that the file is theirs. With a stand-in it sends the RENAME, and the file
-// system decides (docs/kernel.md, "Two renames").
+// system decides (docs/kernel.md, "Two renames"). Who makes or removes a name gets one for a
+// directory that was moved there, which the kernel may be unable to move at that moment.
 //
 // A stand-in's name is not cached, so nobody else gets at it, and no number is given twice in a
 // row.
@@ -29,7 +30,7 @@ class StandIns {
     given_.emplace(thread, inode);
     return mark | (++count_ << inode_bits) | raw(inode);
   }
-  // At its RENAME: the files that the kernel will not know to have changed.
+  // At its RENAME or RMDIR: the files that the kernel will not know to have changed.
   std::vector<fs::InodeNumber> take(std::uint32_t thread) {
     std::vector<fs::InodeNumber> inodes;
     while (const auto given = given_.extract(thread)) inodes.push_back(given.mapped());
@@ -45,7 +46,7 @@ class StandIns {
   static constexpr int inode_bits = 40;
   static_assert(format::piece_limit * format::units_per_piece(format::Unit::inode) <=
                 1ull << inode_bits);
-  static constexpr std::size_t given_max = 4096;  // of renames that the kernel has refused itself
+  static constexpr std::size_t given_max = 4096;  // of calls that the kernel has refused itself
 
   std::multimap<std::uint32_t, fs::InodeNumber> given_;  // by thread
   std::uint64_t count_ = 0;

@@ -9,6 +9,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <fstream>
+#include <iterator>
 #include <sstream>
 #include <string>
 
@@ -88,19 +90,14 @@ std::string lacking_capabilities() {
 }
 
 std::vector<std::uint32_t> groups_of(std::uint32_t thread) {
-  constexpr std::string_view head = "\nGroups:";
-  const std::string text(ProcFile(thread, "status").read());
-  std::vector<std::uint32_t> groups;
-  std::size_t at = text.find(head);
-  if (at == std::string::npos) return groups;
-  for (const char* next = text.c_str() + at + head.size();;) {
-    char* end = nullptr;
-    while (*next == ' ' || *next == '\t') ++next;
-    const unsigned long group = ::strtoul(next, &end, 10);
-    if (*next == '\n' || end == next) return groups;
-    groups.push_back(static_cast<std::uint32_t>(group));
-    next = end;
+  constexpr std::string_view head = "Groups:";
+  std::ifstream status(absl::StrCat("/proc/", thread, "/status"));  // too long for a ProcFile
+  for (std::string line; std::getline(status, line);) {
+    if (!line.starts_with(head)) continue;
+    std::istringstream groups(line.substr(head.size()));
+    return {std::istream_iterator<std::uint32_t>(groups), std::istream_iterator<std::uint32_t>()};
   }
+  return {};
 }
 
 std::optional<bool> is_in_chown(std::uint32_t thread) {
@@ -114,16 +111,39 @@ std::optional<bool> is_in_chown(std::uint32_t thread) {
   return call == SYS_fchown || call == SYS_fchownat;
 }
 
-std::optional<bool> looks_up_to_rename(std::uint32_t thread) {
+// Nothing while it runs.
+static std::optional<std::string> stack_of_sleeper(std::uint32_t thread) {
   if (ProcFile(thread, "syscall").read().starts_with('r')) return {};
-  const std::string stack(ProcFile(thread, "stack").read());
-  const bool is_last = is_in(stack, "lookup_one_qstr") || is_in(stack, "__lookup_hash");
-  return is_last && is_in(stack, "renameat2") && !is_in(stack, "vfs_rename");
+  return std::string(ProcFile(thread, "stack").read());
+}
+
+// Below vfs_rename() and its like it is a file system on top of ours that asks, and keeps the
+// answer.
+static std::optional<bool> looks_up_for(std::uint32_t thread,
+                                        std::initializer_list<std::string_view> calls) {
+  const auto stack = stack_of_sleeper(thread);
+  if (!stack) return {};
+  const auto is_there = [&stack](std::string_view function) { return is_in(*stack, function); };
+  const bool is_last = is_there("lookup_one_qstr") || is_there("__lookup_hash");
+  return is_last && !is_there("vfs_") && std::ranges::any_of(calls, is_there);
+}
+
+std::optional<bool> looks_up_to_rename(std::uint32_t thread) {
+  return looks_up_for(thread, {"renameat2"});
+}
+
+std::optional<bool> looks_up_to_change(std::uint32_t thread) {
+  return looks_up_for(thread, {"renameat2", "mknodat", "mkdirat", "linkat", "rmdir"});
+}
+
+std::optional<bool> checks_old_name(std::uint32_t thread) {
+  const auto stack = stack_of_sleeper(thread);
+  return stack ? std::optional(is_in(*stack, "fuse_dentry_revalidate")) : std::nullopt;
 }
 
 std::optional<bool> is_in_direct_write(std::uint32_t thread) {
-  if (ProcFile(thread, "syscall").read().starts_with('r')) return {};
-  return is_in(ProcFile(thread, "stack").read(), "fuse_direct_IO");
+  const auto stack = stack_of_sleeper(thread);
+  return stack ? std::optional(is_in(*stack, "fuse_direct_IO")) : std::nullopt;
 }
 
 // For threads that have their reply. Those that wait for one are looked at directly.

@@ -52,6 +52,10 @@ bool overrides_group(std::uint32_t thread, std::uint32_t gid);
 std::optional<bool> is_in_chown(std::uint32_t thread);
 // The same: whether it looks up one of the two names of a rename(2), not a directory on the way.
 std::optional<bool> looks_up_to_rename(std::uint32_t thread);
+// Or else the name that it is about to make or remove.
+std::optional<bool> looks_up_to_change(std::uint32_t thread);
+// The same: whether its LOOKUP asks if a name that the kernel has still holds.
+std::optional<bool> checks_old_name(std::uint32_t thread);
 // The same of a write with O_DIRECT, or an asynchronous one past the kernel's cache.
 std::optional<bool> is_in_direct_write(std::uint32_t thread);
 

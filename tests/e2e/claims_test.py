@@ -2,6 +2,7 @@
 """Two mounts make the same rename at once, as workers do that claim a job: one of them succeeds
 (docs/kernel.md, "Two renames")."""
 import ctypes
+import errno
 import os
 import random
 import time
@@ -22,6 +23,12 @@ def is_renamed(old, new):
         return True
     except FileNotFoundError:
         return False
+
+
+def keep_renaming(path):
+    while True:
+        os.rename(path, f"{path}.other")
+        os.rename(f"{path}.other", path)
 
 
 class Claims(harness.SharedCase):
@@ -84,6 +91,18 @@ class Claims(harness.SharedCase):
         os.mknod(self.a / "x")
         os.mknod(self.a / "y")
         self.assertEqual(self.in_rounds(step), 0)
+
+    def test_the_new_name_of_a_directory_in_use_is_taken_while_its_old_parent_is_busy(self):
+        os.makedirs(self.a / "d/0")
+        self.hands().begin(keep_renaming, self.a / "d/0")
+        maker = self.hands()
+        maker.do(os.chdir, self.a)
+        for i in range(1, 50):
+            os.mkdir(self.a / f"d/{i}")
+            self.open(self.a / f"d/{i}", os.O_RDONLY)
+            os.rename(self.b / f"d/{i}", self.b / str(i))
+            self.assertErrno(errno.EEXIST, maker.do, os.mkdir, str(i))
+            maker.do(os.rmdir, str(i))
 
     def test_an_open_file_that_was_renamed_elsewhere_is_replaced(self):
         fd = self.open(self.a / "old", os.O_CREAT)
