@@ -3,9 +3,11 @@
 // call after the other, on another processor, comes back sooner. Where nobody does (the caller
 // shares our processor and waits for it, or thinks for longer), looking is given up, and tried
 // again so soon that a program that begins to make calls does not feel it, and so seldom that it
-// takes a hundredth of a processor.
+// takes a hundredth of a processor. The first rests are short: the caller may only have lost his
+// processor for a moment.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 #include "base/time.h"
@@ -21,7 +23,8 @@ class SpinPolicy {
     hits_ += found ? 1 : 0;
     spent_ += end - start;
     if (++tries_ < window) return;
-    if (2 * hits_ < tries_) rests_until_ = end + 100 * spent_;
+    rest_ = 2 * hits_ < tries_ ? std::clamp(2 * rest_, 2, 100) : 0;
+    rests_until_ = end + rest_ * spent_;
     tries_ = hits_ = 0;
     spent_ = {};
   }
@@ -31,6 +34,7 @@ class SpinPolicy {
 
   std::uint32_t tries_ = 0, hits_ = 0;
   Duration spent_{};
+  int rest_ = 0;  // in times what was spent
   TimePoint rests_until_{};
 };
 

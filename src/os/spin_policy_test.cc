@@ -46,6 +46,13 @@ TEST(SpinPolicyTest, ComesBackSoonWhenThereIsWorkAgain) {
   EXPECT_EQ(life.pass(100ms, 10us, true), 5000);
 }
 
+TEST(SpinPolicyTest, AShortPauseCostsNoLongRest) {
+  Life life;
+  life.pass(1ms, 50us, false);
+  life.pass(2ms, 10us, true);
+  EXPECT_EQ(life.pass(10ms, 10us, true), 500);
+}
+
 TEST(SpinPolicyTest, HalfOfTheTimeIsWorthIt) {
   Life life;
   for (int i = 0; i < 1000; ++i) {
