@@ -46,8 +46,12 @@ Status check_rights(const InodeView& view, const Caller& caller, Changes& change
   const bool is_for_owner = changes.mode || changes.uid || changes.gid;
   if (is_for_owner && caller.acts_as && !caller.acts_as(view.uid()))
     return fail(Errc::not_permitted);
+  const std::uint32_t gid = changes.gid.value_or(view.gid());
+  if (gid != view.gid() && caller.acts_in && !caller.acts_in(gid)) {
+    return fail(Errc::not_permitted);
+  }
   const bool sets_sgid = (changes.mode.value_or(0) & S_ISGID) != 0;
-  if (sets_sgid && caller.acts_in && !caller.acts_in(changes.gid.value_or(view.gid()))) {
+  if (sets_sgid && caller.acts_in && !caller.acts_in(gid)) {
     *changes.mode &= ~std::uint32_t{S_ISGID};
   }
   return {};

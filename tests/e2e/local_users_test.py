@@ -102,17 +102,21 @@ class LocalUsers(harness.Case):
         _, a, b = self.world.served_pair()
         a.path.chmod(0o777)
         with nobody():
-            taken, shared = (self.open(a / name, os.O_CREAT) for name in ("taken", "shared"))
+            taken, shared, given = (self.open(a / name, os.O_CREAT)
+                                    for name in ("taken", "shared", "given"))
+        os.fchown(shared, -1, 5)
         os.chown(b / "taken", 0, -1)
         os.chown(b / "shared", -1, 0)
+        os.chown(b / "given", -1, 0)
         for_all = struct.pack("<I" + 3 * "HHi", 2, 1, 7, -1, 4, 7, -1, 32, 7, -1)
         with nobody():
             self.assertErrno(errno.EPERM, os.fchmod, taken, 0o4755)
             self.assertErrno(errno.EPERM, os.fchown, taken, NOBODY, -1)
             self.assertErrno(errno.EPERM, os.setxattr, taken, "system.posix_acl_access", for_all)
             self.assertErrno(errno.EPERM, os.removexattr, taken, "system.posix_acl_access")
-            os.fchmod(shared, 0o2755)
-        self.assertEqual(os.stat(b / "shared").st_mode & 0o7777, 0o755)
+            self.assertErrno(errno.EPERM, os.fchown, shared, -1, 5)
+            os.fchmod(given, 0o2755)
+        self.assertEqual(os.stat(b / "given").st_mode & 0o7777, 0o755)
 
     def test_the_root_of_a_container_has_his_rights(self):
         mount = self.world.mount(self.world.serve(self.world.mkfs()), "m")
