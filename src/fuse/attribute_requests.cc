@@ -196,7 +196,7 @@ void DataRequests::reply_attributes(const Request& request, const DataRequest& d
   reply_attributes(request, found->value, valid);
 }
 
-Task<bool> DataRequests::caller_is(std::optional<bool> (*look)(std::uint32_t),
+Task<bool> DataRequests::caller_is(std::function<std::optional<bool>(std::uint32_t)> look,
                                    std::uint32_t thread) {
   for (std::uint32_t times = 0; times < looks_at_caller_max; ++times) {
     if (const std::optional<bool> seen = look(thread)) co_return *seen;

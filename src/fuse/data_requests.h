@@ -54,7 +54,8 @@ class DataRequests {
   Task<void> while_writers_wait(Request request, Task<Status> operation);
 
   // What `look` says of a thread that has sent a request, as soon as it sleeps.
-  Task<bool> caller_is(std::optional<bool> (*look)(std::uint32_t), std::uint32_t thread);
+  Task<bool> caller_is(std::function<std::optional<bool>(std::uint32_t)> look,
+                       std::uint32_t thread);
 
   // Of a handle, by the flags of open(2): the FOPEN_* flags for a reply.
   std::uint32_t open_flags_for(std::uint32_t flags) const;

@@ -327,8 +327,10 @@ bool KernelCache::links_come_early(fs::InodeNumber inode) {
          untaken_removals_.any(executor_.now(), inode);
 }
 
-void KernelCache::removal_sent(std::uint32_t thread) {
+void KernelCache::removal_sent(std::uint32_t thread, fs::InodeNumber parent,
+                               std::string_view name) {
   for (const fs::InodeNumber inode : lost_links_) {
+    lookups_.unnamed(inode, parent, name);
     untaken_removals_.sent(executor_.now(), thread, inode);
   }
   lost_links_.clear();

@@ -161,7 +161,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // off already (docs/kernel.md, "Attributes").
   bool links_come_early(fs::InodeNumber inode);
   // Before the reply to an UNLINK or RENAME.
-  void removal_sent(std::uint32_t thread);
+  void removal_sent(std::uint32_t thread, fs::InodeNumber parent, std::string_view name);
   // To make the kernel believe in a smaller size cuts pages off, and for that READs of them must be
   // answered: with a writer here under an exclusive lock only. Whether the lock that is given up
   // allows it; without a revoke, whether any lock does.

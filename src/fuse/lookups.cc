@@ -64,10 +64,15 @@ void Lookups::named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_v
   if (Known* known = inodes_.find(inode)) known->name = hash_of_name(parent, name);
 }
 
+void Lookups::unnamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
+  Known* known = inodes_.find(inode);
+  if (known != nullptr && known->name == hash_of_name(parent, name)) known->name = 0;
+}
+
 bool Lookups::has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
                              std::string_view name) const {
   const Known* known = inodes_.find(attributes.inode);
-  return known != nullptr && known->generation == attributes.generation &&
+  return known != nullptr && known->generation == attributes.generation && known->name != 0 &&
          known->name != hash_of_name(parent, name);
 }
 

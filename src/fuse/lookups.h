@@ -28,8 +28,9 @@ class Lookups {
   // Whether mode, owner or group of a known regular file are not those that were told last.
   bool has_other_rights(const fs::Attributes& attributes) const;
 
-  // The kernel has a known inode under this name now; an empty one: there is no saying.
+  // The kernel has a known inode under this name now; or no more, and under others.
   void named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
+  void unnamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
   // Whether it knows this file, and last had it under another name.
   bool has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
                       std::string_view name) const;
@@ -55,7 +56,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t rights = 0, name = 0;         // hashes
+    std::uint32_t rights = 0, name = 0;         // hashes; name 0: not known
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };

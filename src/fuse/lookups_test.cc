@@ -40,6 +40,19 @@ TEST(LookupsTest, ANumberIsReusedUntilTheFileBeforeIsForgotten) {
   EXPECT_FALSE(lookups.is_reused(attributes_of(S_IFREG, 2)));
 }
 
+TEST(LookupsTest, TheLastNameCountsUntilItIsRemoved) {
+  Lookups lookups;
+  const fs::Attributes file = attributes_of(S_IFREG);
+  lookups.add(file);
+  lookups.named(inode, fs::root_inode, "b");
+  lookups.unnamed(inode, fs::root_inode, "c");
+  EXPECT_FALSE(lookups.has_other_name(file, fs::root_inode, "b"));
+  EXPECT_TRUE(lookups.has_other_name(file, fs::root_inode, "a"));
+  EXPECT_TRUE(lookups.has_other_name(file, fs::InodeNumber{9}, "b"));
+  lookups.unnamed(inode, fs::root_inode, "b");
+  EXPECT_FALSE(lookups.has_other_name(file, fs::root_inode, "a"));
+}
+
 TEST(LookupsTest, ARemovedDirectoryIsAsItWasToldLastButWithoutLinks) {
   Lookups lookups;
   lookups.add(attributes_of(S_IFDIR));

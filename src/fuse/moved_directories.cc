@@ -36,6 +36,11 @@ void MovedDirectories::moved(fs::InodeNumber directory, fs::InodeNumber parent) 
   if (place != places_.end()) place->second = parent;
 }
 
+bool MovedDirectories::is_in(fs::InodeNumber directory, fs::InodeNumber parent) const {
+  const auto place = places_.find(directory);
+  return place != places_.end() && place->second == parent;
+}
+
 void MovedDirectories::found(const Request& request, const Parent& parent, const std::string& name,
                              fs::InodeNumber directory) {
   told(directory, parent.inode);

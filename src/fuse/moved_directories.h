@@ -40,6 +40,8 @@ class MovedDirectories {
   // The same, before the reply to a LOOKUP of this name.
   void found(const Request& request, const Parent& parent, const std::string& name,
              fs::InodeNumber directory);
+  // Whether the kernel surely has it there.
+  bool is_in(fs::InodeNumber directory, fs::InodeNumber parent) const;
   void forgotten(fs::InodeNumber directory) { places_.erase(directory); }
 
   // Whether the thread was told of a moved directory by the last reply to it that named one. Its

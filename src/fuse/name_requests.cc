@@ -83,12 +83,10 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     return found && found->attributes &&
            cache_.was_renamed_elsewhere(*found->attributes, request.inode, name);
   };
-  bool stands_in = false, only_checks = false;
+  bool stands_in = false;
   if (was_renamed()) {
     found->pins.clear();
-    const auto look = S_ISDIR(found->attributes->mode) ? looks_up_to_change : looks_up_to_rename;
-    stands_in = co_await data_.caller_is(look, request.thread);
-    if (!stands_in) only_checks = co_await data_.caller_is(checks_old_name, request.thread);
+    stands_in = co_await wants_stand_in(request, *found->attributes);
     found = co_await find(request.inode, name);
   }
   if (unanswered_lookups_.erase(request.unique) == 0) co_return;
@@ -112,8 +110,6 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
   if (moved.concerns(request.thread)) validity.attributes = false;
   const int error = reply_found(request, name, *found->attributes, validity);
-  // That needs no lock of the kernel's, so a rename(2) may be about to ask for the same name.
-  if (only_checks) cache_.lookups().named(found->attributes->inode, {}, {});
   if (error == 0) cache_.second_lookup().looked_up(request.thread, std::move(kept));
 }
 
@@ -132,6 +128,23 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
   cache_.make_ignored_if_harmful(attributes);
   if (validity.attributes) cache_.attributes_sent(attributes.inode, request.thread);
   return reply_entry(request, name, attributes, validity);
+}
+
+// Of a file that was renamed elsewhere. Who only checks an old name has no lock of the kernel's, so
+// a rename(2) may be under way beside him: a stand-in makes him come again, behind that one.
+Task<bool> NameRequests::wants_stand_in(const Request& request, const fs::Attributes& file) {
+  const bool is_directory = S_ISDIR(file.mode);
+  const bool is_to_move =
+      is_directory && !cache_.moved_directories().is_in(file.inode, request.inode);
+  const bool has_one_name = is_directory || file.links == 1;
+  const auto look = [=, this,
+                     unique = request.unique](std::uint32_t thread) -> std::optional<bool> {
+    if (!unanswered_lookups_.contains(unique)) return false;  // To look at him could wait now.
+    const std::optional<LookupPurpose> he = purpose_of_lookup(thread);
+    if (!he) return {};
+    return he->renames || (he->makes_or_removes && is_to_move) || (he->checks && has_one_name);
+  };
+  return data_.caller_is(look, request.thread);
 }
 
 // The kernel's FORGET of it finds nothing here.
@@ -193,8 +206,8 @@ Task<void> NameRequests::remove(Request request, std::string name) {
     }
     replies_.status(request, done);
   } else {
-    auto done = co_await operations_.unlink(request.inode, std::move(name), request.caller.acts_as);
-    cache_.removal_sent(request.thread);
+    auto done = co_await operations_.unlink(request.inode, name, request.caller.acts_as);
+    cache_.removal_sent(request.thread, request.inode, name);
     replies_.status(request, done);
   }
 }
@@ -211,8 +224,8 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   // For their "..".
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
-  auto done = co_await operations_.rename(request.inode, std::move(name), target,
-                                          std::move(new_name), flags, request.caller.acts_as);
+  auto done = co_await operations_.rename(request.inode, std::move(name), target, new_name, flags,
+                                          request.caller.acts_as);
   for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
     cache_.make_ignored(unaware);
     if (moved == unaware) moved.reset();
@@ -225,7 +238,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
     if ((flags & RENAME_EXCHANGE) != 0) cache_.cached_names().moved(target, request.inode);
   }
   if (done) cache_.changed(target);
-  cache_.removal_sent(request.thread);
+  cache_.removal_sent(request.thread, target, new_name);
   replies_.status(request, done);
 }
 

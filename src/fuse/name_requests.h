@@ -38,6 +38,7 @@ class NameRequests {
   Task<Result<fs::Operations::LookupReply>> find(fs::InodeNumber parent, const std::string& name);
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
+  Task<bool> wants_stand_in(const Request& request, const fs::Attributes& file);
   void reply_stand_in(const Request& request, const fs::Attributes& attributes);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
   // Whether so many names that are about to be told are to be cached. Nothing is awaited between

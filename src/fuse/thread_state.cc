@@ -77,7 +77,7 @@ bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
 }
 
 bool overrides_group(std::uint32_t thread, std::uint32_t gid) {
-  return is_capable(thread, 1u << CAP_FSETID, "gid_map", gid);
+  return is_capable(thread, 1u << CAP_FSETID | 1u << CAP_CHOWN, "gid_map", gid);
 }
 
 std::string lacking_capabilities() {
@@ -117,28 +117,16 @@ static std::optional<std::string> stack_of_sleeper(std::uint32_t thread) {
   return std::string(ProcFile(thread, "stack").read());
 }
 
-// Below vfs_rename() and its like it is a file system on top of ours that asks, and keeps the
-// answer.
-static std::optional<bool> looks_up_for(std::uint32_t thread,
-                                        std::initializer_list<std::string_view> calls) {
+std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread) {
   const auto stack = stack_of_sleeper(thread);
   if (!stack) return {};
-  const auto is_there = [&stack](std::string_view function) { return is_in(*stack, function); };
-  const bool is_last = is_there("lookup_one_qstr") || is_there("__lookup_hash");
-  return is_last && !is_there("vfs_") && std::ranges::any_of(calls, is_there);
-}
-
-std::optional<bool> looks_up_to_rename(std::uint32_t thread) {
-  return looks_up_for(thread, {"renameat2"});
-}
-
-std::optional<bool> looks_up_to_change(std::uint32_t thread) {
-  return looks_up_for(thread, {"renameat2", "mknodat", "mkdirat", "linkat", "rmdir"});
-}
-
-std::optional<bool> checks_old_name(std::uint32_t thread) {
-  const auto stack = stack_of_sleeper(thread);
-  return stack ? std::optional(is_in(*stack, "fuse_dentry_revalidate")) : std::nullopt;
+  const auto has = [&stack](std::string_view function) { return is_in(*stack, function); };
+  // Below vfs_rename() and its like it is a file system on top of ours, which keeps what it gets.
+  const bool is_last = (has("lookup_one_qstr") || has("__lookup_hash")) && !has("vfs_");
+  const bool changes = has("mknodat") || has("mkdirat") || has("linkat") || has("rmdir");
+  return LookupPurpose{.renames = is_last && has("renameat2"),
+                       .makes_or_removes = is_last && changes,
+                       .checks = has("fuse_dentry_revalidate")};
 }
 
 std::optional<bool> is_in_direct_write(std::uint32_t thread) {

@@ -42,22 +42,22 @@ std::string lacking_capabilities();
 
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
-// Whether it has CAP_FOWNER or CAP_CHOWN, or for a group CAP_FSETID, in a user namespace that knows
-// this id (user_namespaces(7)). Requires: thread is not 0.
+// Whether it has CAP_CHOWN, or else CAP_FOWNER (for a group CAP_FSETID), in a user namespace that
+// knows this id (user_namespaces(7)). Requires: thread is not 0.
 bool overrides_owner(std::uint32_t thread, std::uint32_t uid);
 bool overrides_group(std::uint32_t thread, std::uint32_t gid);
 
 // Whether a thread that has sent a request is in chown(2) or one of its kind; no, if that cannot be
 // seen. Nothing: it is not asleep yet.
 std::optional<bool> is_in_chown(std::uint32_t thread);
-// The same: whether it looks up one of the two names of a rename(2), not a directory on the way.
-std::optional<bool> looks_up_to_rename(std::uint32_t thread);
-// Or else the name that it is about to make or remove.
-std::optional<bool> looks_up_to_change(std::uint32_t thread);
-// The same: whether its LOOKUP asks if a name that the kernel has still holds.
-std::optional<bool> checks_old_name(std::uint32_t thread);
 // The same of a write with O_DIRECT, or an asynchronous one past the kernel's cache.
 std::optional<bool> is_in_direct_write(std::uint32_t thread);
+// The same: what its LOOKUP is for.
+struct LookupPurpose {
+  bool renames = false, makes_or_removes = false;  // that very name, not one below it
+  bool checks = false;                             // whether a name that the kernel has still holds
+};
+std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread);
 
 // Where a thread is that was sent a part of a directory's listing.
 enum class Lister {
