@@ -40,6 +40,8 @@ class MovedDirectories {
   // The same, before the reply to a LOOKUP of this name.
   void found(const Request& request, const Parent& parent, const std::string& name,
              fs::InodeNumber directory);
+  // The kernel may have moved a stand-in instead.
+  void doubt(fs::InodeNumber directory) { moved(directory, unsure); }
   // Whether the kernel surely has it there.
   bool is_in(fs::InodeNumber directory, fs::InodeNumber parent) const;
   void forgotten(fs::InodeNumber directory) { places_.erase(directory); }

@@ -226,13 +226,12 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (moved_back) co_await cache_.forget_listing(*moved_back);
   auto done = co_await operations_.rename(request.inode, std::move(name), target, new_name, flags,
                                           request.caller.acts_as);
-  for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
-    cache_.make_ignored(unaware);
-    if (moved == unaware) moved.reset();
-    if (moved_back == unaware) moved_back.reset();
-  }
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
+  for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
+    cache_.make_ignored(unaware);
+    cache_.moved_directories().doubt(unaware);
+  }
   if (done && target != request.inode) {
     cache_.cached_names().moved(request.inode, target);
     if ((flags & RENAME_EXCHANGE) != 0) cache_.cached_names().moved(target, request.inode);
