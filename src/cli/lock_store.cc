@@ -36,7 +36,8 @@ Result<std::string> lock_store(const std::string& named) {
   if (place.kind == SnapshotPlace::Kind::server) return place.address;
   return fail(Errc::invalid,
               absl::StrCat(target.text,
-                           " is not served, and has no lock service without `plumeria serve`"));
+                           " is not served, and has no lock service without `plumeria serve`"
+                           " (if another user serves it, give its HOST:PORT)"));
 }
 
 }  // namespace plumeria::cli

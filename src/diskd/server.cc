@@ -191,7 +191,8 @@ void DiskServer::State::refuse_guest(PeerId guest, const Request& request) {
   Reply reply;
   reply.session = request.session;
   reply.number = request.number;
-  reply.error = Error{Errc::access, "without --tls the store is for root and the server's user"};
+  reply.error =
+      Error{Errc::not_permitted, "without --tls the store is for root and the server's user"};
   send_answer(guest, encode(reply), {});
 }
 

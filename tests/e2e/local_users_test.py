@@ -68,6 +68,10 @@ class LocalUsers(harness.Case):
             done = run(*self.his_plumeria, *command, check=False)
             self.assertNotEqual(done.returncode, 0)
             self.assertIn("for root and the server's user", done.stderr)
+            self.assertIn("not permitted", done.stderr)
+        done = run(*self.his_plumeria, "locks", "--store", server.store, check=False,
+                   env={"PATH": os.environ["PATH"]})
+        self.assertIn("HOST:PORT", done.stderr)
         run(*self.his_plumeria, "lock", "exclusive", "n", "--store", server.address, "--", "true")
         run(*self.his_plumeria, "status", server.address)
         done = run(*self.his_plumeria, "lockd", "--store", server.address, "--foreground",
