@@ -81,6 +81,12 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup_by_number(InodeNumber i
     if (inode != root_inode) inode = InodeNumber{view.parent()};
   }
   CO_TRY(Covered<Attributes> found, co_await getattr(inode));
+  // It may only be waiting to be freed.
+  const FileState* file = core_.find_file(inode);
+  if (S_ISREG(found.value.mode) && found.value.links == 0 &&
+      (file == nullptr || file->handles == 0)) {
+    co_return fail(Errc::stale);
+  }
   LookupReply reply;
   reply.attributes = found.value;
   reply.pins = std::move(found.pins);

@@ -70,6 +70,13 @@ class Handles(harness.SharedCase):
                 content_of(mount, handle)
             self.assertEqual(caught.exception.errno, errno.ESTALE)
 
+    def test_a_handle_is_stale_before_its_file_is_freed(self):
+        for _ in range(100):
+            os.mknod(self.b / "f")
+            handle = handle_of(self.a / "f")
+            os.unlink(self.a / "f")
+            self.assertErrno(errno.ESTALE, content_of, self.mounts[0], handle)
+
     def test_directories_have_their_parents(self):
         os.makedirs(self.a / "x" / "y" / "z")
         (self.a / "x" / "y" / "z" / "f").write_bytes(b"1")
