@@ -298,8 +298,8 @@ std::vector<LockName> LockTable::contended_with(LeaseNumber lease) const {
   return names;
 }
 
-// Leases come and go with each command, beside mounts that have millions of locks: the search ends
-// as soon as all holds are found.
+// Leases come and go with each command, beside mounts that have millions of locks: so if those of
+// programs are few, they are searched first.
 std::vector<LockName> LockTable::names_held_by(LeaseNumber lease) const {
   std::vector<LockName> names;
   std::uint64_t holds_left = held_by(lease);

@@ -79,6 +79,14 @@ class LocalUsers(harness.Case):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("may only take locks of programs", server.messages())
 
+    def test_he_is_told_from_root_over_ipv6_too(self):
+        address = f"[::1]:{harness.free_port()}"
+        harness.Process(self.world, "serve", "serve", self.world.mkfs(), "--foreground",
+                        "--listen", address)
+        run(PLUMERIA, "snapshot", "list", address)  # It waits for the server.
+        done = run(*self.his_plumeria, "snapshot", "list", address, check=False)
+        self.assertIn("for root and the server's user", done.stderr)
+
     def test_unless_it_is_told_to_be_insecure(self):
         server = self.world.serve(self.world.mkfs(), options=["--insecure"])
         run(*self.his_plumeria, "snapshot", "create", server.address, "monday")
