@@ -29,7 +29,7 @@ enum class Fault {
                                         // open
   fuse_parked_request_blocks_revoke,    // requests are not kept back while a lock is given up
   fuse_no_repeat,                       // ranges answered during an invalidation stay cached
-  fuse_expire_entry_instead_of_epoch,   // names are expired one by one
+  fuse_lock_waits_for_names,            // until they are expired one by one
   fuse_attributes_uncovered,            // attributes are cached though no lock covers them
   fuse_unknown_not_told_again,          // told once, though the kernel is yet to learn of an inode
   fuse_append_not_invalidated,          // a relocated append leaves its bytes at the stale offset

@@ -1,7 +1,7 @@
 # Of fs, mount and clerk only interfaces are used: nothing to link.
 add_layer(fuse
   SOURCES attribute_requests.cc cached_names.cc data_requests.cc device.cc encode.cc errno.cc
-    guardian.cc kernel_cache.cc kernel_drops.cc kernel_ends.cc kernel_sizes.cc
+    guardian.cc kernel_cache.cc kernel_drops.cc kernel_ends.cc kernel_names.cc kernel_sizes.cc
     lock_requests.cc lookups.cc mount_flags.cc mount_table.cc moved_directories.cc name_requests.cc
     new_files.cc notifier.cc page_gate.cc replies.cc second_lookup.cc session.cc thread_state.cc
     onlookers.cc untaken_names.cc untaken_reads.cc untaken_replies.cc writers.cc xattr_requests.cc

@@ -123,6 +123,8 @@ Task<void> DataRequests::getattr(Request request) {
   DataRequest data = for_attributes(request);
   MovedDirectories& moved = cache_.moved_directories();
   if (moved.concerns(request.thread)) co_await moved.settle(request, {});
+  KernelNames& names = cache_.names();
+  if (names.are_expiring(request.inode)) co_await names.wait(request.inode, request.thread);
   fs::Access access = co_await admitted(request.inode, data);
   std::uint32_t times = 0;  // that it was tried to make sure
   bool is_alone = false;    // Its caller keeps writers out: lseek(2) to the end.
@@ -189,8 +191,8 @@ void DataRequests::reply_attributes(const Request& request, const DataRequest& d
   cache_.lookups().told(found->value);
   cache_.sizes().size_told(request.inode, found->value.size);
   if (request.inode == fs::root_inode) root_ = found->value;
-  const bool valid =
-      covers(found->pins, request.inode) || planted(Fault::fuse_attributes_uncovered);
+  const bool valid = (covers(found->pins, request.inode) && cache_.lets_paths_pass(found->value)) ||
+                     planted(Fault::fuse_attributes_uncovered);
   if (valid) cache_.attributes_told(request.inode);
   if (valid) cache_.attributes_sent(request.inode, request.thread);
   reply_attributes(request, found->value, valid);

@@ -39,8 +39,8 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       drain_(std::move(drain)),
       answered_(executor),
       settled_(executor),
-      cached_names_(name_cache),
       untaken_listings_(executor),
+      names_(executor, device, untaken_listings_, name_cache),
       untaken_creations_(executor),
       second_lookup_(executor),
       moved_directories_(executor, device),
@@ -51,6 +51,16 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       lease_notifier_(executor, device, threads_max),
       spare_notifier_(executor, device, spare_threads_max),
       listing_notifier_(executor, device, spare_threads_max) {}
+
+CacheStatistics KernelCache::statistics() const {
+  CacheStatistics statistics = statistics_;
+  statistics.epochs = names_.epochs();
+  return statistics;
+}
+
+bool KernelCache::lets_paths_pass(const fs::Attributes& attributes) const {
+  return !S_ISDIR(attributes.mode) || !names_.are_expiring(attributes.inode);
+}
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {
   const PageGate* pages = gate(inode);
@@ -305,7 +315,7 @@ bool KernelCache::forgotten(fs::InodeNumber inode, std::uint64_t count) {
   // The root is counted when it is found as a parent, but the kernel keeps it regardless.
   if (!lookups_.remove(inode, count) || inode == fs::root_inode) return false;
   if (is_directory) moved_directories_.forgotten(inode);
-  cached_names_.forgotten(inode);
+  names_.forgotten(inode);
   if (is_directory) listed_.erase(inode);
   if (is_directory) listed_in_part_.erase(inode);
   told_.erase(inode);
@@ -423,7 +433,7 @@ void KernelCache::thread_seen(std::uint32_t thread, std::uint32_t opcode) {
   }
   untaken_creations_.heard_from(thread);
   untaken_attributes_.heard_from(thread);
-  untaken_names_.heard_from(thread);
+  names_.heard_from(thread);
   untaken_removals_.heard_from(thread);
   untaken_reads_.heard_from(thread);
 }
@@ -431,6 +441,7 @@ void KernelCache::thread_seen(std::uint32_t thread, std::uint32_t opcode) {
 void KernelCache::stop() {
   stopped_ = true;
   sizes_.stop();
+  names_.stop();
   untaken_listings_.stop();
   untaken_creations_.stop();
   second_lookup_.let_go_of_all();

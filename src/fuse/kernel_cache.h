@@ -13,17 +13,15 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
 #include "base/async.h"
 #include "base/number_set.h"
 #include "base/packed_map.h"
-#include "fuse/cached_names.h"
+#include "fuse/kernel_names.h"
 #include "fuse/kernel_sizes.h"
 #include "fuse/lookups.h"
-#include "fuse/mount_table.h"
 #include "fuse/moved_directories.h"
 #include "fuse/new_files.h"
 #include "fuse/notifier.h"
@@ -78,18 +76,10 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   bool is_alone() const { return is_alone_; }
   // The kernel drops the pages of every direct write before it sends the WRITE.
   void set_drops_before_direct_write(bool drops) { drops_before_direct_write_ = drops; }
-  CachedNames& cached_names() { return cached_names_; }
-  bool grant_names(fs::InodeNumber directory, std::size_t names) {
-    return cached_names_.grant(executor_.now(), directory, names);
-  }
-  // Before a reply to LOOKUP that has the name of this inode cached; before any that tells it and
-  // has not. The kernel may take the first after the second, and after an epoch between them.
-  void cached_name_sent(fs::InodeNumber inode, std::uint32_t thread) {
-    untaken_names_.sent(executor_.now(), thread, inode);
-  }
-  void uncached_name_sent(fs::InodeNumber directory, fs::InodeNumber inode) {
-    if (untaken_names_.any(executor_.now(), inode)) cached_names_.may_have(directory);
-  }
+  KernelNames& names() { return names_; }
+  // Whether the kernel may keep these attributes, as far as paths are concerned: to ask for those
+  // of a directory is all that it does before it uses the names in it, and its "..".
+  bool lets_paths_pass(const fs::Attributes& attributes) const;
 
   // A data request has arrived (or comes back, because the lock went before it could be used). If
   // it is not to run at once, wait for its turn: `co_await turn(inode, request)`.
@@ -215,10 +205,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // The connection is gone: whatever waits goes on.
   void stop();
 
-  const CacheStatistics& statistics() const { return statistics_; }
-
-  // For a planted fault alone, as are names_.
-  void name_seen(fs::InodeNumber parent, const std::string& name) { names_[parent].insert(name); }
+  CacheStatistics statistics() const;
 
  private:
   // PagesOfSizes
@@ -244,7 +231,6 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);
   Task<void> drop_names(fs::InodeNumber inode);
-  void raise_epoch();
   // Returns when that is done, or stuck.
   Task<std::shared_ptr<Watch>> invalidate_listings(std::vector<Bytes> messages);
   Task<void> drop_listings(std::vector<fs::InodeNumber> directories);
@@ -309,12 +295,10 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   };
   std::map<fs::InodeNumber, Part> listed_in_part_;
   std::map<fs::InodeNumber, bool> holes_;  // see hole_sent(); true: a page was written back
-  CachedNames cached_names_;
-  MountsInside mounts_inside_{device_.connection()};
   UntakenListings untaken_listings_;
+  KernelNames names_;
   UntakenCreations untaken_creations_;
   UntakenReplies untaken_attributes_{has_taken_reply_and_sleeps};
-  UntakenReplies untaken_names_{has_taken_name};
   UntakenReplies untaken_entries_{has_taken_listing};
   UntakenReplies untaken_removals_{has_taken_reply};
   std::vector<fs::InodeNumber> lost_links_;  // by removals that are not answered yet
@@ -325,7 +309,6 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Writers writers_;
   NewFiles new_files_;
   CacheStatistics statistics_;
-  std::map<fs::InodeNumber, std::set<std::string>> names_;
   // Last, so that their threads end first. WRITEs that invalidate their own pages have threads of
   // their own, because an invalidation that holds a thread may wait for such a WRITE's reply.
   Notifier notifier_;

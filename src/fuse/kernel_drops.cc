@@ -139,35 +139,17 @@ Task<void> KernelCache::wait_for_late_cuts(fs::InodeNumber inode, bool is_revoke
   }
 }
 
-// INC_EPOCH and the invalidation of a directory wait for no LOOKUP that we have not answered;
-// expiring single names does (docs/kernel.md, "Names").
+// Nothing here waits for a LOOKUP that we have not answered (docs/kernel.md, "Names").
 Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
   const bool taken = co_await untaken_listings_.wait(inode);
   if (!taken) tasks_.spawn(drop_late_listings(inode));
-  if (planted(Fault::fuse_expire_entry_instead_of_epoch)) {
-    std::vector<Bytes> messages;
-    for (const std::string& name : names_[inode]) {
-      messages.push_back(forget_entry(raw(inode), name, true));
-    }
-    messages.push_back(forget_inode(raw(inode), 0, 0));
-    co_await drop_batch(std::move(messages));
-    co_return;
+  if (listed_.contains(inode)) co_await drop_listing(inode);
+  names_.lock_goes(inode, !taken || stuck_listings_.contains(inode));
+  while (planted(Fault::fuse_lock_waits_for_names) && names_.are_expiring(inode)) {
+    co_await sleep_until(executor_, executor_.now() + 100us);
   }
-  if (cached_names_.lock_goes(executor_.now(), inode)) raise_epoch();
   told_.erase(inode);
   co_await tell_at_once(inode, forget_attributes(raw(inode)));
-  if (listed_.contains(inode)) co_await drop_listing(inode);
-}
-
-void KernelCache::raise_epoch() {
-  if (!cached_names_.any()) return;
-  if (const std::string inside = mounts_inside_.news(); !inside.empty()) {
-    log_warning(absl::StrCat("the kernel has to forget all names, and will detach what is ",
-                             "mounted at ", inside, "; `--name-cache never` prevents that"));
-  }
-  ++statistics_.epochs;
-  device_.notify(new_epoch());
-  cached_names_.epoch_raised(untaken_listings_.directories());
 }
 
 // getdents(2) keeps a page of the listing locked while it copies into a buffer, for which it may
@@ -206,7 +188,7 @@ Task<void> KernelCache::drop_late_listings(fs::InodeNumber directory) {
 Task<void> KernelCache::drop_owners() {
   const bool taken = co_await untaken_listings_.wait({});
   if (!taken) tasks_.spawn(drop_late_owners());
-  raise_epoch();
+  names_.raise_epoch();
 }
 
 // Once more whenever one of those has been taken, which may be never.
@@ -215,7 +197,7 @@ Task<void> KernelCache::drop_late_owners() {
     co_await sleep_until(executor_, executor_.now() + 1ms);
     untaken_listings_.look_at_overdue();
     const std::size_t before = std::exchange(left, untaken_listings_.overdue());
-    if (left < before && !stopped_) raise_epoch();
+    if (left < before && !stopped_) names_.raise_epoch();
   }
 }
 

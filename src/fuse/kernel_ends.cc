@@ -141,7 +141,7 @@ Task<void> KernelCache::drop_old_pages(fs::InodeNumber inode) {
 Task<bool> KernelCache::drop_everything(TimePoint deadline) {
   second_lookup_.let_go_of_all();
   if (stopped_) co_return true;
-  raise_epoch();
+  names_.raise_epoch();
   const TimePoint half_time = executor_.now() + (deadline - executor_.now()) / 2;
   std::vector<fs::InodeNumber> all = lookups_.all(), with_pages, directories;
   all.push_back(fs::root_inode);

@@ -28,12 +28,24 @@ NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Repli
                            DataRequests& data)
     : operations_(operations), cache_(cache), replies_(replies), data_(data) {
   cache.listings().on_blocked(std::bind_front(&NameRequests::answer_lookups_from, this));
+  cache.names().ask_for_lookups([this](fs::InodeNumber directory) {
+    return std::ranges::any_of(unanswered_lookups_, [directory](const auto& unanswered) {
+      return unanswered.second.request.inode == directory;
+    });
+  });
 }
 
 bool NameRequests::grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
                                std::size_t names) {
   return covers(pins, directory) && covers(pins, fs::all_owners) &&
-         cache_.grant_names(directory, names);
+         cache_.names().grant(directory, names);
+}
+
+bool NameRequests::grant_name(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
+                              std::string_view name) {
+  const bool is_granted = grant_names(pins, directory, 1);
+  if (is_granted) cache_.names().cached(directory, name);
+  return is_granted;
 }
 
 Task<Result<fs::Operations::LookupReply>> NameRequests::find(fs::InodeNumber parent,
@@ -74,7 +86,6 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.failed(request, ENOENT);
     co_return;
   }
-  if (planted(Fault::fuse_expire_entry_instead_of_epoch)) cache_.name_seen(request.inode, name);
   MovedDirectories& moved = cache_.moved_directories();
   if (moved.concerns(request.thread)) co_await moved.settle(request, name);
   unanswered_lookups_.emplace(request.unique, Lookup{request, name});
@@ -95,7 +106,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     co_return;
   }
   if (!found->attributes) {
-    replies_.with(request, encode_absence(grant_names(found->pins, request.inode, 1)));
+    replies_.with(request, encode_absence(grant_name(found->pins, request.inode, name)));
     co_return;
   }
   if (stands_in && was_renamed()) co_return reply_stand_in(request, *found->attributes);
@@ -105,7 +116,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     if (pin) kept = std::move(*pin);
   }
   Validity validity;
-  validity.name = grant_names(found->pins, request.inode, 1);
+  validity.name = grant_name(found->pins, request.inode, name);
   validity.attributes =
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
   if (moved.concerns(request.thread)) validity.attributes = false;
@@ -121,9 +132,9 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
                                      name, attributes.inode);
   }
   if (validity.name) {
-    cache_.cached_name_sent(attributes.inode, request.thread);
+    cache_.names().cached_name_sent(request.inode, attributes.inode, request.thread);
   } else {
-    cache_.uncached_name_sent(request.inode, attributes.inode);
+    cache_.names().uncached_name_sent(request.inode, name, attributes.inode);
   }
   cache_.make_ignored_if_harmful(attributes);
   if (validity.attributes) cache_.attributes_sent(attributes.inode, request.thread);
@@ -224,7 +235,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   // For their "..".
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
-  auto done = co_await operations_.rename(request.inode, std::move(name), target, new_name, flags,
+  auto done = co_await operations_.rename(request.inode, name, target, new_name, flags,
                                           request.caller.acts_as);
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
@@ -232,11 +243,11 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
     cache_.make_ignored(unaware);
     cache_.moved_directories().doubt(unaware);
   }
-  if (done && target != request.inode) {
-    cache_.cached_names().moved(request.inode, target);
-    if ((flags & RENAME_EXCHANGE) != 0) cache_.cached_names().moved(target, request.inode);
+  if (done) {
+    cache_.names().moved(request.inode, target, new_name);
+    if ((flags & RENAME_EXCHANGE) != 0) cache_.names().moved(target, request.inode, name);
+    cache_.changed(target);
   }
-  if (done) cache_.changed(target);
   cache_.removal_sent(request.thread, target, new_name);
   replies_.status(request, done);
 }
@@ -270,7 +281,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
     fuse_open_out open;
   } out{};
   Validity validity;
-  validity.name = grant_names(made->entry.pins, request.inode, 1);
+  validity.name = grant_name(made->entry.pins, request.inode, name);
   const fs::InodeNumber inode = made->entry.value.inode;
   const bool is_new = cache_.lookups().add(made->entry.value);
   cache_.lookups().named(inode, request.inode, name);
@@ -330,8 +341,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     if (named) {
       Validity validity;
       validity.name = may_cache;
-      validity.attributes =
-          covered.contains(entry.inode) && !cache_.lookups().is_reused(*entry.attributes);
+      validity.attributes = covered.contains(entry.inode) && may_keep(*entry.attributes);
       head = encode_entry(*entry.attributes, validity);
       if (validity.attributes) cache_.attributes_told(entry.inode);
     }
@@ -343,7 +353,11 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     const bool is_new = cache_.lookups().add(*attributes);
     cache_.lookups().named(entry->inode, request.inode, entry->name);
     cache_.entry_sent(attributes->inode, request.thread);
-    if (!may_cache) cache_.uncached_name_sent(request.inode, attributes->inode);
+    if (may_cache) {
+      cache_.names().cached(request.inode, entry->name);
+    } else {
+      cache_.names().uncached_name_sent(request.inode, entry->name, attributes->inode);
+    }
     if (S_ISREG(attributes->mode))
       cache_.sizes().inode_told(attributes->inode, attributes->size, is_new);
     if (S_ISDIR(attributes->mode))
@@ -363,9 +377,13 @@ void NameRequests::forget(std::uint64_t inode, std::uint64_t count) {
   if (cache_.forgotten(number, count)) operations_.forget(number);
 }
 
+bool NameRequests::may_keep(const fs::Attributes& attributes) const {
+  return !cache_.lookups().is_reused(attributes) && cache_.lets_paths_pass(attributes);
+}
+
 int NameRequests::reply_entry(const Request& request, std::string_view name,
                               const fs::Attributes& attributes, Validity validity) {
-  validity.attributes = validity.attributes && !cache_.lookups().is_reused(attributes);
+  validity.attributes = validity.attributes && may_keep(attributes);
   const bool is_new = cache_.lookups().add(attributes);
   if (name != "." && name != "..") cache_.lookups().named(attributes.inode, request.inode, name);
   if (S_ISREG(attributes.mode)) {
@@ -397,7 +415,7 @@ bool NameRequests::reply_linked(const Request& request, std::string_view name,
   if (S_ISDIR(made->value.mode)) {
     cache_.moved_directories().told(made->value.inode, request.inode);
   }
-  validity.name = grant_names(made->pins, request.inode, 1);
+  validity.name = grant_name(made->pins, request.inode, name);
   return reply_entry(request, name, made->value, validity) == 0;
 }
 

@@ -45,6 +45,9 @@ class NameRequests {
   // this and the reply.
   bool grant_names(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
                    std::size_t names);
+  bool grant_name(const std::vector<clerk::Pin>& pins, fs::InodeNumber directory,
+                  std::string_view name);
+  bool may_keep(const fs::Attributes& attributes) const;  // that come with a name, if covered
   Task<std::optional<fs::InodeNumber>> directory_at(fs::InodeNumber parent, std::string name);
   // An entry for the kernel to keep, which counts as a lookup.
   int reply_entry(const Request& request, std::string_view name, const fs::Attributes& attributes,

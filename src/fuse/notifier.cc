@@ -54,11 +54,11 @@ Bytes new_epoch() {
   return bytes;
 }
 
-Bytes forget_entry(std::uint64_t parent, std::string_view name, bool expire_only) {
+Bytes expire_entry(std::uint64_t parent, std::string_view name) {
   fuse_notify_inval_entry_out body{};
   body.parent = parent;
   body.namelen = static_cast<std::uint32_t>(name.size());
-  body.flags = expire_only ? 1u : 0u;  // FUSE_EXPIRE_ONLY
+  body.flags = 1;  // FUSE_EXPIRE_ONLY
   return message(FUSE_NOTIFY_INVAL_ENTRY, body, std::string(name) + '\0');
 }
 

@@ -33,8 +33,8 @@ Bytes new_epoch();
 // The file has at least `size` bytes, whatever the kernel believed. Its pages stay as they are: the
 // message announces a byte that Device::notify() does not have.
 Bytes make_longer(std::uint64_t inode, std::uint64_t size);
-// `expire_only`: it is looked up again at its next use; else it is removed.
-Bytes forget_entry(std::uint64_t parent, std::string_view name, bool expire_only);
+// The name is checked at its next use. Waits for whoever has the directory locked in the kernel.
+Bytes expire_entry(std::uint64_t parent, std::string_view name);
 
 class Notifier {
  public:

@@ -446,10 +446,7 @@ void Session::initialize(Request request, Arguments& arguments) {
     return;
   }
   cache_.set_alone(options_.keeps_locks);
-  if (in.minor < minor_with_epoch) {
-    cache_.cached_names().never_cache();
-    log_info("this kernel cannot drop all names at once (Linux 6.16 can): names are not cached");
-  }
+  cache_.names().begin(in.minor, options_.keeps_locks);
   const fuse_init_out out = encode_init(in, options_.keeps_locks);
   parts_->data.set_kernel_keeps_locks(options_.keeps_locks);
   setxattr_is_extended_ = (out.flags & FUSE_SETXATTR_EXT) != 0;

@@ -129,6 +129,16 @@ std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread) {
                        .checks = has("fuse_dentry_revalidate")};
 }
 
+std::optional<Walk> walk_of(std::uint32_t thread) {
+  const auto stack = stack_of_sleeper(thread);
+  if (!stack) return {};
+  if (is_in(*stack, "link_path_walk")) return Walk::goes_on;
+  // That of a thread which begins to run may be cut short. Parts of the kernel that look up single
+  // names (overlayfs, nfsd) may or may not have locked the directory.
+  const bool is_whole = is_in(*stack, "_sys_");
+  return is_whole && !is_in(*stack, "lookup_one") ? Walk::over : Walk::unseen;
+}
+
 std::optional<bool> is_in_direct_write(std::uint32_t thread) {
   const auto stack = stack_of_sleeper(thread);
   return stack ? std::optional(is_in(*stack, "fuse_direct_IO")) : std::nullopt;
@@ -218,6 +228,18 @@ Taken has_taken_reply_and_sleeps(std::uint32_t thread) {
 Taken has_taken_name(std::uint32_t thread) {
   const Taken taken = has_taken_reply(thread);
   return taken == Taken::cuts ? Taken::no : taken;
+}
+
+static Taken see_looker(std::uint32_t thread) {
+  const std::string stack(ProcFile(thread, "stack").read());
+  if (is_in(stack, "fuse_dentry_revalidate") || is_in(stack, "fuse_lookup")) return Taken::no;
+  // Twice, because that of a thread which begins to run may be cut short.
+  return !stack.empty() && stack == ProcFile(thread, "stack").read() ? Taken::yes : Taken::soon;
+}
+
+Taken has_left_lookup(std::uint32_t thread) {
+  const char state = state_of(thread);
+  return state == 'R' || state == 'D' ? onlookers.look(thread, see_looker, Taken::no) : Taken::yes;
 }
 
 Taken has_taken_listing(std::uint32_t thread) {

@@ -58,6 +58,9 @@ struct LookupPurpose {
   bool checks = false;                             // whether a name that the kernel has still holds
 };
 std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread);
+// The same: whether its request is on the way along a path, where it has no directory locked.
+enum class Walk { goes_on, over, unseen };
+std::optional<Walk> walk_of(std::uint32_t thread);
 
 // Where a thread is that was sent a part of a directory's listing.
 enum class Lister {
@@ -93,6 +96,8 @@ Taken has_taken_reply(std::uint32_t thread);
 Taken has_taken_reply_and_sleeps(std::uint32_t thread);
 // Of a LOOKUP that checks a name, whose time is set last: after pages were cut off.
 Taken has_taken_name(std::uint32_t thread);
+// The same, and never yes for one that sleeps anywhere in it.
+Taken has_left_lookup(std::uint32_t thread);
 // Of a listing, in the middle of which it may sleep.
 Taken has_taken_listing(std::uint32_t thread);
 

@@ -18,12 +18,29 @@ void UntakenReplies::sent(TimePoint now, std::uint32_t thread, fs::InodeNumber i
   const Taker taker = thread != 0 ? thread : unseen_at(now);
   // Neither those who cannot be seen nor threads that have ended are heard from.
   if ((thread == 0 || threads_.size() >= sweep_at_) && !threads_.contains(taker)) sweep(now);
+  add(taker, inode);
+}
+
+void UntakenReplies::count_for(fs::InodeNumber inode, const UntakenReplies& others,
+                               fs::InodeNumber theirs) {
+  const std::vector replies(others.by_inode_.lower_bound({theirs, 0}),
+                            others.by_inode_.upper_bound({theirs, ~Taker{0}}));
+  for (const auto& [about, taker] : replies) add(taker, inode);
+}
+
+void UntakenReplies::add(Taker taker, fs::InodeNumber inode) {
   if (by_inode_.emplace(inode, taker).second) threads_[taker].inodes.push_back(inode);
 }
 
 bool UntakenReplies::has_taken(TimePoint now, Taker taker) {
   if (taker >= first_unseen) return taker + 1 < unseen_at(now);
-  return threads_.at(taker).looks.is_taken(look_(static_cast<std::uint32_t>(taker)));
+  const auto thread = static_cast<std::uint32_t>(taker);
+  Sent& sent = threads_.at(taker);
+  const Taken look = look_(thread);
+  if (look != Taken::soon || !ran_) return sent.looks.is_taken(look);
+  const Duration ran = ran_(thread);
+  if (!sent.ran) sent.ran = ran;
+  return ran - *sent.ran >= work_max;
 }
 
 bool UntakenReplies::any(TimePoint now, fs::InodeNumber inode) {

@@ -52,5 +52,16 @@ TEST_F(UntakenRepliesTest, WhoCannotBeSeenCountsForASecondAtLeast) {
   EXPECT_FALSE(replies.any(now + 2s, file));
 }
 
+TEST_F(UntakenRepliesTest, WhoRunsMustGetAheadIfThatCanBeSeen) {
+  Duration ran = 1s;
+  UntakenReplies strict([](std::uint32_t) { return Taken::soon; },
+                        [&](std::uint32_t) { return ran; });
+  replies.sent(now, 7, file);
+  strict.count_for(other, replies, file);
+  for (int look = 0; look < 3; ++look) EXPECT_TRUE(strict.any(now, other));
+  ran += 10ms;
+  EXPECT_FALSE(strict.any(now, other));
+}
+
 }  // namespace
 }  // namespace plumeria::fuse::untaken_replies_test

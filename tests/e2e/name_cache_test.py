@@ -3,17 +3,22 @@
 (docs/kernel.md, "Names"). Needs Linux 6.16: before it no name is cached."""
 import errno
 import os
+import re
+import signal
+import unittest
 
 import harness
 from coherence_names_test import EXCHANGE, renameat2
 from harness import NOBODY, run
 
 ROUNDS = 100
+KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+EXPIRES = not (6, 19) <= KERNEL < (7, 3)  # single names
 
 
 class NameCache(harness.Case):
     def pair(self, *options):
-        server = self.world.serve(self.world.mkfs())
+        server = self.server = self.world.serve(self.world.mkfs())
         self.a = self.world.mount(server, "a", *options)
         self.b = self.world.mount(server, "b")
         for name in ("own", "shared"):
@@ -36,16 +41,79 @@ class NameCache(harness.Case):
                 count += os.readlink(f"/proc/self/fd/{file.fileno()}").endswith("(deleted)")
         return count
 
-    def test_a_directory_that_keeps_changing_takes_epochs_only_at_first(self):
+    def test_a_directory_that_keeps_changing_takes_epochs_at_most_at_first(self):
         self.pair()
+        self.assertFalse((self.a / "shared/x").exists())
+        self.assertEqual(self.epochs_in(self.change_elsewhere), 0 if EXPIRES else 1)
+
+    def test_with_always_each_change_takes_names_back(self):
+        self.pair("--name-cache", "always")
+        self.assertAlmostEqual(self.epochs_in(self.change_elsewhere), 0 if EXPIRES else ROUNDS,
+                               delta=1)
+
+    def look_for(self, count, length=8):
+        for i in range(count):
+            os.path.exists(self.a / f"shared/{i:0{length}}")
+
+    def test_nobody_gets_at_a_name_that_is_the_last_to_expire(self):
+        self.pair("--name-cache", "always")
+        folder = self.open(self.a / "shared", os.O_RDONLY)
+        for name in "xyz":
+            self.look_for(10000)
+            self.assertFalse((self.a / "shared" / name).exists())
+            os.mknod(self.b / "shared" / name)
+            os.fstat(folder)  # These attributes let no path pass.
+            os.stat(name, dir_fd=folder)
+
+    def test_more_names_than_are_remembered_are_taken_back_too(self):
+        self.pair()
+        self.look_for(2000, length=250)
         self.assertFalse((self.a / "shared/x").exists())
         self.assertEqual(self.epochs_in(self.change_elsewhere), 1)
 
-    def test_with_always_it_takes_one_each_time(self):
+    def test_so_is_one_that_is_renamed_while_the_lock_is_away(self):
         self.pair("--name-cache", "always")
-        self.assertGreaterEqual(self.epochs_in(self.change_elsewhere), ROUNDS - 1)
+        for new in ("shared/new", "own/new"):
+            os.mknod(self.b / "shared/old")
+            os.rename(self.a / "shared/old", self.a / new)
+            os.rename(self.b / new, self.b / "shared/gone")
+            self.assertFalse((self.a / new).exists())
 
-    def test_so_does_one_into_which_files_are_moved(self):
+    def test_a_lookup_that_waits_for_a_stopped_mount_holds_no_other_up(self):
+        self.pair("--name-cache", "always")
+        stopped = self.world.mount(self.server, "c")
+        os.mkdir(self.a / "later")  # Its lock is not kept while that of an older file is awaited.
+        os.link(self.b / "own/f", self.b / "later/g")
+        os.chmod(stopped / "own/f", 0o600)
+        self.assertFalse((self.a / "later/x").exists())
+        stopped.signal(signal.SIGSTOP)
+        waiter = self.hands()
+        waiter.begin(os.stat, self.a / "later/g")
+        self.assertFalse(waiter.is_done(0.2))
+        os.mknod(self.b / "later/x")
+        self.assertTrue((self.a / "later/x").exists())
+        self.assertFalse(waiter.is_done(0.2))
+        stopped.signal(signal.SIGCONT)
+        waiter.result()
+
+    @unittest.skipUnless(EXPIRES, "this kernel can only forget all names")
+    def test_changes_leave_mounts_and_caches_elsewhere_alone(self):
+        self.pair()
+        files = [self.a / f"own/{i}" for i in range(200)]
+        for file in files:
+            os.mknod(file)
+        run("mount", "--bind", "-o", "ro", self.a / "own", self.a / "own")
+        self.assertFalse((self.a / "x").exists())
+        os.mknod(self.b / "x")
+        os.unlink(self.a / "x")
+        folder = self.open(self.a / "own", os.O_RDONLY)
+        before = self.a.replies()
+        for file in files:
+            os.stat(file.name, dir_fd=folder)
+        self.assertLess(self.a.replies() - before, len(files) / 2)
+        self.assertErrno(errno.EROFS, os.unlink, files[0])
+
+    def test_a_directory_into_which_files_are_moved_takes_few_epochs(self):
         def hand_over():
             (self.a / "own/new").touch()
             os.rename(self.a / "own/new", self.a / "shared/x")

@@ -84,7 +84,7 @@ int run(int argc, char** argv) {
     fuse::SessionOptions options;
     options.mount_point.source = "fake";
     options.mount_point.directory = folders[i];
-    if (i == 0) options.name_cache = fuse::NameCache::always;  // Else there are hardly any epochs.
+    if (i == 0) options.name_cache = fuse::NameCache::always;  // Else few names are taken back.
     auto session = fuse::Session::open(executor, options);
     if (!session) {
       std::fprintf(stderr, "%s\n", session.error().message().c_str());

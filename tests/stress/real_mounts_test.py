@@ -68,7 +68,7 @@ class RealMounts(harness.Case):
 
     def test_nothing_is_stale_and_nothing_stalls(self):
         server = self.world.serve(self.world.mkfs())
-        a = self.world.mount(server, "a", "--name-cache", "always")  # Else it has hardly an epoch.
+        a = self.world.mount(server, "a", "--name-cache", "always")  # Else few are taken back.
         b = self.world.mount(server, "b")
         code, session, _ = run_stress(self.world, a, b, SECONDS)
         self.assertEqual(code, 0, "exit code of the stress")
