@@ -51,6 +51,7 @@ constexpr std::size_t io_size_max = 1u << 20;  // longest read or write the kern
 struct Attributes {
   InodeNumber inode{};
   std::uint64_t generation = 0;
+  InodeNumber parent{};    // of a directory
   std::uint32_t mode = 0;  // type and permission bits, as in st_mode
   std::uint32_t links = 0;
   std::uint32_t uid = 0, gid = 0;

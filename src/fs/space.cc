@@ -139,6 +139,7 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
   Attributes attributes;
   attributes.inode = InodeNumber{view.number()};
   attributes.generation = view.generation();
+  if (view.is_directory()) attributes.parent = InodeNumber{view.parent()};
   attributes.mode = view.mode();
   attributes.links = view.links();
   attributes.uid = view.uid();

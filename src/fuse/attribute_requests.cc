@@ -11,6 +11,11 @@ namespace {
 
 constexpr std::uint32_t looks_at_caller_max = 64;  // about 100 ms
 
+std::optional<bool> may_walk(std::uint32_t thread) {
+  const std::optional<Walk> walk = walk_of(thread);
+  return walk ? std::optional(*walk != Walk::over) : std::nullopt;
+}
+
 }  // namespace
 
 // To GETATTR or STATX.
@@ -128,6 +133,7 @@ Task<void> DataRequests::getattr(Request request) {
   fs::Access access = co_await admitted(request.inode, data);
   std::uint32_t times = 0;  // that it was tried to make sure
   bool is_alone = false;    // Its caller keeps writers out: lseek(2) to the end.
+  bool has_tried_move = false;
   for (;;) {
     const lock::Mode mode = data.waits ? lock::Mode::exclusive : lock::Mode::shared;
     auto found = co_await attributes(request.inode, access, mode);
@@ -143,6 +149,14 @@ Task<void> DataRequests::getattr(Request request) {
       repeat = co_await to_be_repeated(request.inode, data, access, found.error().code);
     }
     if (repeat) {
+      access = co_await admitted(request.inode, data);
+      continue;
+    }
+    if (found && moved.is_misplaced(found->value) && !std::exchange(has_tried_move, true)) {
+      found->pins.clear();
+      cache_.replying(request.inode, data, access);
+      const bool walks = co_await caller_is(may_walk, request.thread);
+      if (walks) co_await moved.put_in_place(&operations_, found->value);
       access = co_await admitted(request.inode, data);
       continue;
     }

@@ -59,7 +59,8 @@ CacheStatistics KernelCache::statistics() const {
 }
 
 bool KernelCache::lets_paths_pass(const fs::Attributes& attributes) const {
-  return !S_ISDIR(attributes.mode) || !names_.are_expiring(attributes.inode);
+  return !S_ISDIR(attributes.mode) ||
+         (!names_.are_expiring(attributes.inode) && !moved_directories_.is_misplaced(attributes));
 }
 
 bool KernelCache::writers_are_out(fs::InodeNumber inode) {

@@ -13,7 +13,21 @@ namespace {
 
 constexpr std::size_t threads_max = 8;
 constexpr std::size_t tries_max = 1024;  // of threads that have not come back
-constexpr Duration move_patience = 2s;
+constexpr Duration move_patience = 2s, pause_after_failure = 10s;
+constexpr std::size_t entries_at_once = 1024;
+
+// Empty if it has none there.
+Task<Result<std::string>> name_in_parent(fs::Operations* operations, fs::Attributes directory) {
+  for (std::uint64_t cookie = 0;;) {
+    CO_TRY(const auto listing,
+           co_await operations->readdir(directory.parent, cookie, entries_at_once, false));
+    const auto& entries = listing.value;
+    if (entries.empty()) co_return std::string();
+    const auto entry = std::ranges::find(entries, directory.inode, &fs::DirectoryEntry::inode);
+    if (entry != entries.end()) co_return entry->name == ".." ? std::string() : entry->name;
+    cookie = entries.back().cookie;
+  }
+}
 
 }  // namespace
 
@@ -26,27 +40,30 @@ bool MovedDirectories::is_ours(std::uint32_t thread) const {
   });
 }
 
-void MovedDirectories::told(fs::InodeNumber directory, fs::InodeNumber parent) {
-  const auto place = places_.try_emplace(directory, parent).first;
-  if (place->second != parent) place->second = unsure;
+void MovedDirectories::told(const fs::Attributes& directory, fs::InodeNumber parent) {
+  const auto [entry, is_new] = places_.try_emplace(directory.inode);
+  Place& place = entry->second;
+  if (is_new || place.generation != directory.generation) place = {parent, directory.generation};
+  if (place.parent != parent) place.parent = unsure;
 }
 
 void MovedDirectories::moved(fs::InodeNumber directory, fs::InodeNumber parent) {
   const auto place = places_.find(directory);
-  if (place != places_.end()) place->second = parent;
+  if (place != places_.end()) place->second.parent = parent;
 }
 
 bool MovedDirectories::is_in(fs::InodeNumber directory, fs::InodeNumber parent) const {
   const auto place = places_.find(directory);
-  return place != places_.end() && place->second == parent;
+  return place != places_.end() && place->second.parent == parent;
 }
 
 void MovedDirectories::found(const Request& request, const Parent& parent, const std::string& name,
-                             fs::InodeNumber directory) {
+                             const fs::Attributes& directory) {
   told(directory, parent.inode);
-  if (places_[directory] != unsure || request.thread == 0 || is_ours(request.thread)) return;
+  if (is_in(directory.inode, parent.inode) || request.thread == 0 || is_ours(request.thread))
+    return;
   if (tries_.size() >= tries_max) tries_.clear();
-  tries_.insert_or_assign(request.thread, Try{parent, name, directory});
+  tries_.insert_or_assign(request.thread, Try{parent, name, directory.inode});
   // For a name without a path nothing but permissions is asked for at the second try.
   device_.notify(forget_attributes(raw(parent.inode)));
 }
@@ -71,19 +88,52 @@ Task<void> MovedDirectories::settle(Request request, std::string name) {
   }
 }
 
+bool MovedDirectories::is_misplaced(const fs::Attributes& directory) const {
+  if (directory.parent == fs::InodeNumber{} || directory.links == 0) return false;
+  const auto entry = places_.find(directory.inode);
+  if (entry == places_.end()) return false;
+  const Place& place = entry->second;
+  return place.generation == directory.generation && place.parent != directory.parent &&
+         executor_.now() >= place.next_try;
+}
+
+Task<void> MovedDirectories::put_in_place(fs::Operations* operations, fs::Attributes directory) {
+  const auto name = co_await name_in_parent(operations, directory);
+  if (!name || name->empty()) co_return;  // It has moved on.
+  auto parent = co_await operations->getattr(directory.parent);
+  if (!parent) co_return;
+  parent->pins.clear();
+  const Move under_way =
+      move({{directory.parent, parent->value.generation}, *name, directory.inode});
+  const TimePoint end = executor_.now() + move_patience;
+  while (!under_way.watch->done && executor_.now() < end) {
+    co_await Watch::wait(&executor_, under_way.watch);
+  }
+}
+
+void MovedDirectories::give_up(fs::InodeNumber directory) {
+  const auto place = places_.find(directory);
+  if (place != places_.end()) place->second.next_try = executor_.now() + pause_after_failure;
+}
+
 MovedDirectories::Move MovedDirectories::move(const Try& last) {
   const auto [entry, is_new] = moves_.try_emplace(last.directory, executor_);
   const std::shared_ptr<Watch> watch = entry->second.watch;
   if (!is_new) return entry->second;
-  const auto there = std::make_shared<std::optional<std::uint64_t>>();  // the job's, until it ends
-  const auto work = [this, last, there, end = executor_.now() + move_patience] {
+  struct Outcome {
+    std::optional<std::uint64_t> inode;
     int error = ESTALE;
-    while (error == ESTALE && executor_.now() < end) {
-      *there = device_.look_up(raw(last.parent.inode), last.parent.generation, last.name, error);
+  };
+  const auto there = std::make_shared<Outcome>();  // the job's, until it ends
+  const auto work = [this, last, there, end = executor_.now() + move_patience] {
+    while (there->error == ESTALE && executor_.now() < end) {
+      there->inode =
+          device_.look_up(raw(last.parent.inode), last.parent.generation, last.name, there->error);
     }
   };
   entry->second.job = notifier_.start(work, [this, last, there, watch] {
-    if (*there == raw(last.directory)) moved(last.directory, last.parent.inode);
+    if (there->inode == raw(last.directory)) moved(last.directory, last.parent.inode);
+    if (there->error != 0 && there->error != ENOENT) give_up(last.directory);
     moves_.erase(last.directory);
     watch->done = true;
     watch->changed.notify_all();

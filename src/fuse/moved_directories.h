@@ -7,6 +7,9 @@
 // moves something. So who was told of such a place and comes back, as a second try does, waits
 // until a thread of ours has made the kernel take it.
 //
+// So does a path that leads through such a directory before anybody has looked its new name up: the
+// kernel follows ".." by itself.
+//
 // Threads     The executor's; what can block runs on threads of its own.
 // Ownership   Borrows executor and device, which outlive it.
 // Errors      None: after a while whoever waits goes on.
@@ -34,12 +37,12 @@ class MovedDirectories {
   };
   // Before a reply that tells of a directory. If the kernel did not know it, this is its place;
   // if it has it at another one, it may or may not move it.
-  void told(fs::InodeNumber directory, fs::InodeNumber parent);
+  void told(const fs::Attributes& directory, fs::InodeNumber parent);
   // The kernel has moved it.
   void moved(fs::InodeNumber directory, fs::InodeNumber parent);
   // The same, before the reply to a LOOKUP of this name.
   void found(const Request& request, const Parent& parent, const std::string& name,
-             fs::InodeNumber directory);
+             const fs::Attributes& directory);
   // The kernel may have moved a stand-in instead.
   void doubt(fs::InodeNumber directory) { moved(directory, unsure); }
   // Whether the kernel surely has it there.
@@ -52,6 +55,12 @@ class MovedDirectories {
   // to be cached.
   bool concerns(std::uint32_t thread) const { return !tries_.empty() && tries_.contains(thread); }
   Task<void> settle(Request request, std::string name);
+
+  // Whether the kernel may have a directory in another parent than its own, and it is worth a try
+  // to change that.
+  bool is_misplaced(const fs::Attributes& directory) const;
+  // That try. Requires: nothing is pinned, and who waits for it has no directory locked.
+  Task<void> put_in_place(fs::Operations* operations, fs::Attributes directory);
 
   void stop();
 
@@ -69,12 +78,18 @@ class MovedDirectories {
 
   bool is_ours(std::uint32_t thread) const;
   Move move(const Try& last);
+  void give_up(fs::InodeNumber directory);  // for a while
 
   os::RealExecutor& executor_;
   const Device& device_;
   // The parent in which the kernel has a directory; unsure: it was told of another.
   static constexpr fs::InodeNumber unsure{0};
-  absl::flat_hash_map<fs::InodeNumber, fs::InodeNumber> places_;
+  struct Place {
+    fs::InodeNumber parent{};
+    std::uint64_t generation = 0;  // of the directory
+    TimePoint next_try{};
+  };
+  absl::flat_hash_map<fs::InodeNumber, Place> places_;
   std::map<std::uint32_t, Try> tries_;     // by thread
   std::map<fs::InodeNumber, Move> moves_;  // under way, by directory
   Notifier notifier_;                      // last, so that its threads end first

@@ -127,9 +127,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
 int NameRequests::reply_found(const Request& request, const std::string& name,
                               const fs::Attributes& attributes, Validity validity) {
   if (S_ISDIR(attributes.mode) && name != "." && name != "..") {
-    cache_.moved_directories().found(request,
-                                     {request.inode, cache_.lookups().generation(request.inode)},
-                                     name, attributes.inode);
+    cache_.moved_directories().found(
+        request, {request.inode, cache_.lookups().generation(request.inode)}, name, attributes);
   }
   if (validity.name) {
     cache_.names().cached_name_sent(request.inode, attributes.inode, request.thread);
@@ -360,8 +359,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     }
     if (S_ISREG(attributes->mode))
       cache_.sizes().inode_told(attributes->inode, attributes->size, is_new);
-    if (S_ISDIR(attributes->mode))
-      cache_.moved_directories().told(attributes->inode, request.inode);
+    if (S_ISDIR(attributes->mode)) cache_.moved_directories().told(*attributes, request.inode);
   }
   if (in.offset == 0) cache_.first_part_listed(request.inode, request.thread);
   if (out.empty()) co_await cache_.listing_ends(request.inode, request.thread);
@@ -413,7 +411,7 @@ bool NameRequests::reply_linked(const Request& request, std::string_view name,
     return false;
   }
   if (S_ISDIR(made->value.mode)) {
-    cache_.moved_directories().told(made->value.inode, request.inode);
+    cache_.moved_directories().told(made->value, request.inode);
   }
   validity.name = grant_name(made->pins, request.inode, name);
   return reply_entry(request, name, made->value, validity) == 0;

@@ -321,6 +321,32 @@ class Names(harness.SharedCase):
         for maker in makers:
             maker.result()
 
+    def test_the_parent_of_a_directory_that_the_other_has_moved(self):
+        """Nobody here has looked its new name up, nor ever seen where it goes."""
+        old = self.a / "old/d"
+        os.makedirs(old / "inner")
+        hands = self.hands()
+        hands.do(os.chdir, self.b / "old/d/inner")
+        for i in range(ROUNDS):
+            os.makedirs(self.a / f"new{i}/deep")
+            for folder in (old.parent, self.a / f"new{i}/deep"):
+                (folder / "x").touch()
+            os.rename(old, self.a / f"new{i}/deep/d{i}")
+            if i % 2:
+                hands.do(os.stat, "..")  # These attributes let no path pass.
+            hands.do(os.unlink, "../../x")
+            self.assertEqual(os.listdir(old.parent), ["x"])
+            self.assertEqual(hands.do(os.getcwd), str(self.b / f"new{i}/deep/d{i}/inner"))
+            old = self.a / f"new{i}/deep/d{i}"
+
+    def test_the_other_has_moved_a_directory_into_its_former_child(self):
+        os.makedirs(self.a / "x/y")
+        x, y = (self.open(self.b / name, os.O_RDONLY) for name in ("x", "x/y"))
+        os.rename(self.a / "x/y", self.a / "y")
+        os.rename(self.a / "x", self.a / "y/x")
+        self.assertEqual(os.stat("..", dir_fd=x).st_ino, os.fstat(y).st_ino)
+        self.assertEqual(os.stat("x", dir_fd=y).st_ino, os.fstat(x).st_ino)
+
     def test_both_move_one_directory_to_and_fro(self):
         """Nobody waits out the two seconds for which a moved directory is waited for."""
         for name in ("top", "top/x", "top/y", "top/x/d"):
