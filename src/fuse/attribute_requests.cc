@@ -10,6 +10,7 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr std::uint32_t looks_at_caller_max = 64;  // about 100 ms
+constexpr std::uint32_t moves_max = 3;             // of a directory that moves on meanwhile
 
 std::optional<bool> may_walk(std::uint32_t thread) {
   const std::optional<Walk> walk = walk_of(thread);
@@ -133,7 +134,7 @@ Task<void> DataRequests::getattr(Request request) {
   fs::Access access = co_await admitted(request.inode, data);
   std::uint32_t times = 0;  // that it was tried to make sure
   bool is_alone = false;    // Its caller keeps writers out: lseek(2) to the end.
-  bool has_tried_move = false;
+  std::uint32_t moves_left = moved.is_ours(request.thread) ? 0 : moves_max;
   for (;;) {
     const lock::Mode mode = data.waits ? lock::Mode::exclusive : lock::Mode::shared;
     auto found = co_await attributes(request.inode, access, mode);
@@ -152,10 +153,11 @@ Task<void> DataRequests::getattr(Request request) {
       access = co_await admitted(request.inode, data);
       continue;
     }
-    if (found && moved.is_misplaced(found->value) && !std::exchange(has_tried_move, true)) {
+    if (found && moves_left > 0 && moved.is_misplaced(found->value)) {
       found->pins.clear();
       cache_.replying(request.inode, data, access);
       const bool walks = co_await caller_is(may_walk, request.thread);
+      moves_left = walks ? moves_left - 1 : 0;
       if (walks) co_await moved.put_in_place(&operations_, found->value);
       access = co_await admitted(request.inode, data);
       continue;

@@ -43,7 +43,7 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       names_(executor, device, untaken_listings_, name_cache),
       untaken_creations_(executor),
       second_lookup_(executor),
-      moved_directories_(executor, device),
+      moved_directories_(executor, device, names_),
       sizes_(executor, device, *this),
       writers_(executor, device),
       notifier_(executor, device, threads_max),

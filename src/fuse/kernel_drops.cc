@@ -144,7 +144,7 @@ Task<void> KernelCache::drop_names(fs::InodeNumber inode) {
   const bool taken = co_await untaken_listings_.wait(inode);
   if (!taken) tasks_.spawn(drop_late_listings(inode));
   if (listed_.contains(inode)) co_await drop_listing(inode);
-  names_.lock_goes(inode, !taken || stuck_listings_.contains(inode));
+  names_.lock_goes(inode, stuck_listings_.contains(inode));
   while (planted(Fault::fuse_lock_waits_for_names) && names_.are_expiring(inode)) {
     co_await sleep_until(executor_, executor_.now() + 100us);
   }

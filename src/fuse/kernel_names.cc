@@ -65,7 +65,11 @@ void KernelNames::uncached_name_sent(fs::InodeNumber directory, std::string_view
                                      fs::InodeNumber inode) {
   if (!untaken_of_.any(executor_.now(), inode)) return;
   cached_.add(directory, name);
-  untaken_in_.count_for(directory, untaken_of_, inode);
+  may_move(inode, directory);
+}
+
+void KernelNames::may_move(fs::InodeNumber inode, fs::InodeNumber to) {
+  untaken_in_.count_for(to, untaken_of_, inode);
 }
 
 void KernelNames::moved(fs::InodeNumber from, fs::InodeNumber to, std::string_view new_name) {
@@ -85,11 +89,14 @@ void KernelNames::heard_from(std::uint32_t thread) {
 
 void KernelNames::lock_goes(fs::InodeNumber directory, bool is_occupied) {
   if (!cached_.lock_goes(executor_.now(), directory)) return;
-  if (is_occupied) return raise_epoch();
+  // Who has not taken his listing has the directory locked, and its names are yet to come.
+  if (is_occupied || std::ranges::count(listings_.directories(), directory) > 0)
+    return raise_epoch();
   take_back(directory);
 }
 
 void KernelNames::take_back(fs::InodeNumber directory) {
+  if (is_stopped_) return;
   std::optional<std::string> names = cached_.take(directory);
   if (!names) return raise_epoch();
   const auto expiry = std::make_shared<Expiry>(executor_);
@@ -150,6 +157,11 @@ void KernelNames::raise_epoch() {
   ++epochs_;
   device_.notify(new_epoch());
   cached_.epoch_raised(listings_.directories());
+  end_expiries();
+}
+
+void KernelNames::stop() {
+  is_stopped_ = true;
   end_expiries();
 }
 

@@ -44,6 +44,9 @@ class KernelNames {
   // has not. The kernel may take the first after the second, and after an epoch between them.
   void cached_name_sent(fs::InodeNumber directory, fs::InodeNumber inode, std::uint32_t thread);
   void uncached_name_sent(fs::InodeNumber directory, std::string_view name, fs::InodeNumber inode);
+  // Before any that tells of a directory: its one dentry goes there, with what is yet to set its
+  // time.
+  void may_move(fs::InodeNumber inode, fs::InodeNumber to);
   // Before the reply to RENAME: the kernel moves a name, which stays as valid as it was.
   void moved(fs::InodeNumber from, fs::InodeNumber to, std::string_view new_name);
   void heard_from(std::uint32_t thread);
@@ -60,7 +63,7 @@ class KernelNames {
   // Takes all names of the mount back, at once.
   void raise_epoch();
   std::uint64_t epochs() const { return epochs_; }
-  void stop() { end_expiries(); }
+  void stop();
 
  private:
   struct Expiry {
@@ -86,6 +89,7 @@ class KernelNames {
   UntakenReplies untaken_of_{has_taken_name}, untaken_in_{has_left_lookup, time_run};
   std::multimap<fs::InodeNumber, std::shared_ptr<Expiry>> expiring_;
   std::uint64_t epochs_ = 0;
+  bool is_stopped_ = false;
   Notifier notifier_;  // last, so that its threads end first
   TaskScope tasks_;
 };

@@ -1,6 +1,7 @@
 #include "fuse/moved_directories.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 
@@ -15,6 +16,8 @@ constexpr std::size_t threads_max = 8;
 constexpr std::size_t tries_max = 1024;  // of threads that have not come back
 constexpr Duration move_patience = 2s, pause_after_failure = 10s;
 constexpr std::size_t entries_at_once = 1024;
+constexpr std::size_t depth_max =
+    2048;  // Parents that are read at different times may form a ring.
 
 // Empty if it has none there.
 Task<Result<std::string>> name_in_parent(fs::Operations* operations, fs::Attributes directory) {
@@ -31,8 +34,12 @@ Task<Result<std::string>> name_in_parent(fs::Operations* operations, fs::Attribu
 
 }  // namespace
 
-MovedDirectories::MovedDirectories(os::RealExecutor& executor, const Device& device)
-    : executor_(executor), device_(device), notifier_(executor, device, threads_max) {}
+MovedDirectories::MovedDirectories(os::RealExecutor& executor, const Device& device,
+                                   KernelNames& names)
+    : executor_(executor),
+      device_(device),
+      names_(names),
+      notifier_(executor, device, threads_max) {}
 
 bool MovedDirectories::is_ours(std::uint32_t thread) const {
   return std::any_of(moves_.begin(), moves_.end(), [thread](const auto& entry) {
@@ -40,26 +47,35 @@ bool MovedDirectories::is_ours(std::uint32_t thread) const {
   });
 }
 
-void MovedDirectories::told(const fs::Attributes& directory, fs::InodeNumber parent) {
+void MovedDirectories::told(const fs::Attributes& directory, fs::InodeNumber parent,
+                            std::string_view name) {
   const auto [entry, is_new] = places_.try_emplace(directory.inode);
   Place& place = entry->second;
   if (is_new || place.generation != directory.generation) place = {parent, directory.generation};
-  if (place.parent != parent) place.parent = unsure;
+  if (place.is_sure && place.parent == parent) return;
+  place.is_sure = false;
+  place.name = std::make_unique<std::string>(name);
+  names_.may_move(directory.inode, parent);
 }
 
 void MovedDirectories::moved(fs::InodeNumber directory, fs::InodeNumber parent) {
   const auto place = places_.find(directory);
-  if (place != places_.end()) place->second.parent = parent;
+  if (place != places_.end()) place->second = {parent, place->second.generation};
+}
+
+void MovedDirectories::doubt(fs::InodeNumber directory) {
+  const auto place = places_.find(directory);
+  if (place != places_.end()) place->second.is_sure = false;
 }
 
 bool MovedDirectories::is_in(fs::InodeNumber directory, fs::InodeNumber parent) const {
   const auto place = places_.find(directory);
-  return place != places_.end() && place->second.parent == parent;
+  return place != places_.end() && place->second.is_sure && place->second.parent == parent;
 }
 
 void MovedDirectories::found(const Request& request, const Parent& parent, const std::string& name,
                              const fs::Attributes& directory) {
-  told(directory, parent.inode);
+  told(directory, parent.inode, name);
   if (is_in(directory.inode, parent.inode) || request.thread == 0 || is_ours(request.thread))
     return;
   if (tries_.size() >= tries_max) tries_.clear();
@@ -80,8 +96,10 @@ Task<void> MovedDirectories::settle(Request request, std::string name) {
     if (under_way.watch->done || !Notifier::sleeps_without_progress(*under_way.job)) continue;
     // The first try got through, and goes on with the locks that our thread needs.
     if (changes_names(request.thread)) co_return;
-    // To find the parent by its number the kernel looks its name up, which may be this one.
-    if (!name.empty() && waits_for_lookup(Notifier::thread(*under_way.job))) {
+    // To find the parent by its number the kernel looks its name up, which may be this one. And
+    // names do not expire beside a LOOKUP.
+    if (!name.empty() && (names_.are_expiring(request.inode) ||
+                          waits_for_lookup(Notifier::thread(*under_way.job)))) {
       tries_.insert(std::move(node));
       co_return;
     }
@@ -90,21 +108,43 @@ Task<void> MovedDirectories::settle(Request request, std::string name) {
 
 bool MovedDirectories::is_misplaced(const fs::Attributes& directory) const {
   if (directory.parent == fs::InodeNumber{} || directory.links == 0) return false;
-  const auto entry = places_.find(directory.inode);
-  if (entry == places_.end()) return false;
-  const Place& place = entry->second;
-  return place.generation == directory.generation && place.parent != directory.parent &&
-         executor_.now() >= place.next_try;
+  const auto place = places_.find(directory.inode);
+  return place != places_.end() && place->second.generation == directory.generation &&
+         !is_in(directory.inode, directory.parent);
 }
 
+bool MovedDirectories::is_held_back(const fs::Attributes& directory) const {
+  if (!is_misplaced(directory)) return false;
+  const fs::InodeNumber old = places_.at(directory.inode).parent;
+  return old != directory.parent && names_.are_expiring(old);
+}
+
+// From the top, because the kernel moves nothing into what it takes to lie below it.
 Task<void> MovedDirectories::put_in_place(fs::Operations* operations, fs::Attributes directory) {
-  const auto name = co_await name_in_parent(operations, directory);
-  if (!name || name->empty()) co_return;  // It has moved on.
-  auto parent = co_await operations->getattr(directory.parent);
-  if (!parent) co_return;
-  parent->pins.clear();
-  const Move under_way =
-      move({{directory.parent, parent->value.generation}, *name, directory.inode});
+  std::vector<fs::Attributes> way_up(1, directory);
+  while (way_up.back().inode != fs::root_inode) {
+    const auto parent = co_await operations->getattr(way_up.back().parent);
+    if (!parent || !S_ISDIR(parent->value.mode) || way_up.size() == depth_max) co_return;
+    way_up.push_back(parent->value);
+  }
+  for (std::size_t i = way_up.size() - 1; i > 0; --i) {
+    const Parent parent{way_up[i].inode, way_up[i].generation};
+    if (is_misplaced(way_up[i - 1])) co_await put_into(operations, way_up[i - 1], parent);
+  }
+}
+
+Task<void> MovedDirectories::put_into(fs::Operations* operations, fs::Attributes directory,
+                                      Parent parent) {
+  Place& place = places_.at(directory.inode);
+  if (executor_.now() < place.next_try) co_return;
+  Result<std::string> name;
+  if (place.name) {
+    name = *std::exchange(place.name, nullptr);
+  } else {
+    name = co_await name_in_parent(operations, directory);
+  }
+  if (!name || name->empty() || is_stopped_) co_return;
+  const Move under_way = move({parent, *name, directory.inode});
   const TimePoint end = executor_.now() + move_patience;
   while (!under_way.watch->done && executor_.now() < end) {
     co_await Watch::wait(&executor_, under_way.watch);
@@ -142,6 +182,7 @@ MovedDirectories::Move MovedDirectories::move(const Try& last) {
 }
 
 void MovedDirectories::stop() {
+  is_stopped_ = true;
   tries_.clear();
   for (const auto& [directory, move] : moves_) {
     move.watch->done = true;

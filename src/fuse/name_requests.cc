@@ -90,6 +90,11 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   if (moved.concerns(request.thread)) co_await moved.settle(request, name);
   unanswered_lookups_.emplace(request.unique, Lookup{request, name});
   auto found = co_await find(request.inode, name);
+  if (found && found->attributes && moved.is_held_back(*found->attributes)) {
+    found->pins.clear();
+    co_await wait_for_old_parent(request, *found->attributes);
+    found = co_await find(request.inode, name);
+  }
   const auto was_renamed = [&] {
     return found && found->attributes &&
            cache_.was_renamed_elsewhere(*found->attributes, request.inode, name);
@@ -138,6 +143,19 @@ int NameRequests::reply_found(const Request& request, const std::string& name,
   cache_.make_ignored_if_harmful(attributes);
   if (validity.attributes) cache_.attributes_sent(attributes.inode, request.thread);
   return reply_entry(request, name, attributes, validity);
+}
+
+// Else the kernel could not move the directory, and the rest of the path would have no second try.
+Task<void> NameRequests::wait_for_old_parent(const Request& request,
+                                             const fs::Attributes& directory) {
+  const auto look = [&](std::uint32_t thread) -> std::optional<bool> {
+    if (!unanswered_lookups_.contains(request.unique)) return false;
+    const std::optional<Walk> walk = walk_of(thread);
+    if (walk && walk != Walk::goes_on) return false;
+    return cache_.moved_directories().is_held_back(directory) ? std::nullopt : std::optional(true);
+  };
+  Task<bool> waiting = data_.caller_is(look, request.thread);
+  (void)co_await waiting;
 }
 
 // Of a file that was renamed elsewhere. Who only checks an old name has no lock of the kernel's, so
@@ -359,7 +377,8 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     }
     if (S_ISREG(attributes->mode))
       cache_.sizes().inode_told(attributes->inode, attributes->size, is_new);
-    if (S_ISDIR(attributes->mode)) cache_.moved_directories().told(*attributes, request.inode);
+    if (S_ISDIR(attributes->mode))
+      cache_.moved_directories().told(*attributes, request.inode, entry->name);
   }
   if (in.offset == 0) cache_.first_part_listed(request.inode, request.thread);
   if (out.empty()) co_await cache_.listing_ends(request.inode, request.thread);
@@ -411,7 +430,7 @@ bool NameRequests::reply_linked(const Request& request, std::string_view name,
     return false;
   }
   if (S_ISDIR(made->value.mode)) {
-    cache_.moved_directories().told(made->value, request.inode);
+    cache_.moved_directories().told(made->value, request.inode, name);
   }
   validity.name = grant_name(made->pins, request.inode, name);
   return reply_entry(request, name, made->value, validity) == 0;

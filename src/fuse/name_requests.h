@@ -38,6 +38,7 @@ class NameRequests {
   Task<Result<fs::Operations::LookupReply>> find(fs::InodeNumber parent, const std::string& name);
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
+  Task<void> wait_for_old_parent(const Request& request, const fs::Attributes& directory);
   Task<bool> wants_stand_in(const Request& request, const fs::Attributes& file);
   void reply_stand_in(const Request& request, const fs::Attributes& attributes);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);

@@ -339,13 +339,13 @@ class Names(harness.SharedCase):
             self.assertEqual(hands.do(os.getcwd), str(self.b / f"new{i}/deep/d{i}/inner"))
             old = self.a / f"new{i}/deep/d{i}"
 
-    def test_the_other_has_moved_a_directory_into_its_former_child(self):
-        os.makedirs(self.a / "x/y")
-        x, y = (self.open(self.b / name, os.O_RDONLY) for name in ("x", "x/y"))
+    def test_the_other_has_moved_a_directory_below_its_former_child(self):
+        os.makedirs(self.a / "x/y/z")
+        x, z = (self.open(self.b / name, os.O_RDONLY) for name in ("x", "x/y/z"))
         os.rename(self.a / "x/y", self.a / "y")
-        os.rename(self.a / "x", self.a / "y/x")
-        self.assertEqual(os.stat("..", dir_fd=x).st_ino, os.fstat(y).st_ino)
-        self.assertEqual(os.stat("x", dir_fd=y).st_ino, os.fstat(x).st_ino)
+        os.rename(self.a / "x", self.a / "y/z/x")
+        self.assertEqual(os.stat("..", dir_fd=x).st_ino, os.fstat(z).st_ino)
+        self.assertEqual(os.stat("x", dir_fd=z).st_ino, os.fstat(x).st_ino)
 
     def test_both_move_one_directory_to_and_fro(self):
         """Nobody waits out the two seconds for which a moved directory is waited for."""

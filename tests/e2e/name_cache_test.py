@@ -65,6 +65,16 @@ class NameCache(harness.Case):
             os.fstat(folder)  # These attributes let no path pass.
             os.stat(name, dir_fd=folder)
 
+    def test_directories_are_found_that_were_moved_out_of_one_whose_names_expire(self):
+        self.pair("--name-cache", "always")
+        for top in "123":
+            for name in (top, "x", "y"):
+                os.mkdir(self.a / "shared" / name)
+            self.look_for(20000)
+            for path in (top, f"{top}/x", f"{top}/x/y"):
+                os.rename(self.b / "shared" / path[-1], self.b / "own" / path)
+            os.stat(self.a / f"own/{top}/x/y")
+
     def test_more_names_than_are_remembered_are_taken_back_too(self):
         self.pair()
         self.look_for(2000, length=250)
