@@ -235,14 +235,15 @@ void Groups::carry_out(const Decisions& decisions) {
       case Decision::Kind::refused:
         send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
         break;
+      case Decision::Kind::expire:
+        condemn_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
+                                              " within the revoke deadline"));
+        if (decision.name.lock_class == lock::LockClass::program) break;
+        [[fallthrough]];  // A mount may be excused, and may not have heard.
       case Decision::Kind::revoke:
         ++revokes_;
         send(decision.lease, lock::Revoke{decision.name, decision.sequence, decision.mode,
                                           decision.is_try, decision.round, decision.range});
-        break;
-      case Decision::Kind::expire:
-        condemn_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
-                                              " within the revoke deadline"));
         break;
     }
   }

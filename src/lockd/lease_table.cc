@@ -30,6 +30,11 @@ bool LeaseTable::live(LeaseNumber lease) const {
   return at != leases_.end() && at->second.live;
 }
 
+bool LeaseTable::is_failing(TimePoint now, LeaseNumber lease) const {
+  auto at = leases_.find(lease);
+  return at != leases_.end() && (at->second.condemned || left(now, lease) < duration_ / 2);
+}
+
 Duration LeaseTable::left(TimePoint now, LeaseNumber lease) const {
   auto at = leases_.find(lease);
   if (at == leases_.end() || !at->second.live) return Duration::zero();

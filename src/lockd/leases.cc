@@ -19,6 +19,7 @@ using net::PeerId;
 namespace {
 
 constexpr std::size_t endings_max = 1000;  // remembered reasons of leases that are over
+constexpr Duration grace = 10s;            // several times as long as complaints are apart
 
 }  // namespace
 
@@ -43,6 +44,7 @@ void Leases::inherit() {
     if (record.state == LeaseState::live) {
       table_.inherited(world_.clock.now(), record.lease, view.lease_duration);
       groups_.add(record.lease, /*dying=*/false);
+      unadmitted_.insert(record.lease);
     } else {
       rarely<"lock server: a death is continued after a restart">();
       table_.inherited_dying(record.lease);
@@ -159,8 +161,27 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   groups_.send(lease, renewed);
 }
 
+// A mount may be cut off for as long as its lease lasts. And it may keep a lock because it waits
+// for one of a mount that is on its way out, which takes as long as that one's lease and replay.
+bool Leases::is_excused(LeaseNumber lease) {
+  if (term_.view().find(lease)->slot == lock::no_slot) return false;
+  const TimePoint now = world_.clock.now();
+  const auto [entry, is_first] = late_.try_emplace(lease);
+  Late& late = entry->second;
+  if (is_first || now - late.last_told > grace) {
+    late.excused_until = now + options_.lease_duration - options_.revoke_deadline;
+  }
+  late.last_told = now;
+  const bool another_fails = std::ranges::any_of(term_.view().leases, [&](const auto& other) {
+    return other.lease != lease && other.slot != lock::no_slot &&
+           table_.is_failing(now, other.lease);
+  });
+  if (another_fails) late.excused_until = std::max(late.excused_until, now + grace);
+  return now < late.excused_until;
+}
+
 void Leases::condemn(LeaseNumber lease, const std::string& why) {
-  if (!table_.condemn(lease, why)) return;
+  if (!live(lease) || is_excused(lease) || !table_.condemn(lease, why)) return;
   log_warning(absl::StrCat(term_.describe(lease), " is renewed no more: ", why));
 }
 
@@ -301,6 +322,7 @@ Task<void> Leases::dismiss(LeaseNumber lease) {
 
 void Leases::drop(LeaseNumber lease) {
   unadmitted_.erase(lease);
+  late_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);
   members_.send_rolls();

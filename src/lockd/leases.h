@@ -46,7 +46,8 @@ class Leases {
   void leave(LeaseNumber lease);
   // It is of no use to its mount any more, or has run out.
   void end(LeaseNumber lease, std::string why);
-  // It is not renewed any more. Until it has run out its clerk may use all its locks.
+  // It has missed a deadline, which is told again every few seconds while it lasts. Unless it has
+  // an excuse it is not renewed any more. Until it has run out its clerk may use all its locks.
   void condemn(LeaseNumber lease, const std::string& why);
   // A clerk speaks whose lease is not live: tells it what became of that.
   void tell_ending(net::PeerId to, LeaseNumber lease);
@@ -65,6 +66,7 @@ class Leases {
   Task<void> take_in(net::PeerId from, lock::Join join);
   Task<Status> record_and_admit(lock::Join join);
   Task<void> shorten_recorded_duration(Duration wait);
+  bool is_excused(LeaseNumber lease);
   void die(LeaseNumber lease);
   Task<void> dismiss(LeaseNumber lease);
   Task<void> bury(LeaseNumber lease);
@@ -84,9 +86,13 @@ class Leases {
   Callback rearm_;
   LeaseTable table_;
   absl::btree_set<std::uint64_t> joining_;             // instances
-  absl::btree_set<LeaseNumber> unadmitted_;            // minded, but the disk has refused them
+  absl::btree_set<LeaseNumber> unadmitted_;            // minded, but the disk may not know them
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
+  struct Late {
+    TimePoint last_told{}, excused_until{};
+  };
+  absl::btree_map<LeaseNumber, Late> late_;
   std::uint64_t expired_ = 0, recovered_ = 0;
 };
 

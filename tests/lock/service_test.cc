@@ -102,6 +102,57 @@ TEST_F(ServiceTest, AFailedReplayFreezesTheLocksUntilItSucceeds) {
   EXPECT_EQ(world.recoveries(), 1u);
 }
 
+Task<void> take_both(clerk::Clerk* clerk, LockName first, LockName second, int* done) {
+  const auto one = co_await clerk->acquire(first, Mode::exclusive);
+  const auto other = co_await clerk->acquire(second, Mode::exclusive);
+  *done += one && other;
+}
+
+TEST_F(ServiceTest, WhoKeepsALockWhileHeWaitsForTheDeadKeepsHisLease) {
+  ServiceWorld& world = make({.clients = 3});
+  { auto pin = acquire(0, lock_seven, Mode::exclusive); }
+  world.set_recovery_fails(true);
+  world.crash_client(0);
+  int done = 0;
+  TaskScope scope;
+  for (const int client : {1, 2}) {
+    scope.spawn(
+        take_both(&world.client(client).clerk(), {lock::LockClass::inode, 6}, lock_seven, &done));
+    world.simulation().run_for(1s);
+  }
+  world.simulation().run_for(100s);
+  world.set_recovery_fails(false);
+  world.simulation().run_for(100s);
+  EXPECT_EQ(done, 2);
+  EXPECT_EQ(world.server().status().expired, 1u);
+}
+
+TEST_F(ServiceTest, ALongLeaseOutlastsTheDeadlineForReports) {
+  ServiceWorld& world = make({.clients = 1, .lease = 300s});
+  world.network().cut_both("client0", "server");
+  world.crash_server();
+  world.start_server();
+  world.simulation().run_for(100s);
+  world.network().heal();
+  world.simulation().run_for(400s);
+  EXPECT_EQ(world.server().status().expired, 0u);
+}
+
+TEST_F(ServiceTest, ALeaseThatWasOnlyRecordedIsAdmittedByTheNextServer) {
+  ServiceWorld& world = make({.clients = 1, .lease = 30s});
+  world.crash_client(0);
+  world.simulation().run_for(60s);
+  world.disk().fail_next(sim::DiskOperation::admit, Errc::io, 1000);
+  world.start_client(0);
+  ASSERT_TRUE(run_until([&] { return !world.server().status().leases.empty(); }, 5s));
+  world.crash_server();
+  world.simulation().run_for(100ms);
+  world.disk().fail_next(sim::DiskOperation::admit, Errc::io, 0);
+  world.start_server();
+  ASSERT_TRUE(run_until([&] { return world.client(0).joined(); }, 10s));
+  EXPECT_TRUE(world.disk().is_admitted(world.client(0).clerk().membership().lease));
+}
+
 TEST_F(ServiceTest, ACutClientIsSuspendedThenGoesOnIfItComesBackInTime) {
   ServiceWorld& world = make({.clients = 1, .lease = 10s});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
