@@ -43,7 +43,7 @@ TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
 
 // Mount 0 writes into "file", and the disk refuses that in the background. Returns the descriptor
 // that was written to, if it is to stay open.
-Descriptor have_data_refused(Cluster& cluster, bool stays_open) {
+Descriptor have_data_refused(Cluster& cluster, bool stays_open, Duration wait = 3s) {
   Kernel& kernel = cluster.kernel(0);
   CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
   const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
@@ -51,7 +51,7 @@ Descriptor have_data_refused(Cluster& cluster, bool stays_open) {
   if (!stays_open) CHECK(cluster.run(0, kernel.close(file)));
   cluster.simulation().run_for(100ms);  // The log has nothing more to write.
   cluster.disk().fail_next(DiskOperation::write, Errc::io);
-  cluster.simulation().run_for(3s);
+  cluster.simulation().run_for(wait);
   CHECK(cluster.mount(0).status().rejoins == 0);
   return file;
 }
@@ -97,6 +97,48 @@ TEST_F(RefusedDataTest, AlsoIfAReaderWasTold) {
   EXPECT_TRUE(syncs());
 }
 
+TEST_F(RefusedDataTest, TheyAreNotShownWhereTheyWereWritten) {
+  Kernel& kernel = cluster.kernel(0);
+  const Descriptor file = have_data_refused(cluster, true, 0s);
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 100'000, filled(1, 'b'))));
+  ASSERT_TRUE(cluster.run(0, kernel.close(file)));
+  ASSERT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'001u);
+  cluster.simulation().run_for(3s);
+  EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'000u);
+}
+
+TEST_F(RefusedDataTest, WhoLinksTheFileIntoPlaceIsTold) {
+  have_data_refused(cluster, false);
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).link("file", "final")));
+}
+
+// Makes a call while the write-back that fails is under way.
+template <class Call>
+bool succeeds_behind_refusal(Call call) {
+  Cluster cluster(
+      {.mounts = 1, .lease = 60s, .disk = {.flush_time_min = 900ms, .flush_time_max = 900ms}});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  const Descriptor file = have_data_refused(cluster, true, 1500ms);
+  CHECK(cluster.mount(0).status().lost_files == 0);
+  return cluster.run(0, call(cluster.mount(0).operations(), kernel.inode_of(file))).has_value();
+}
+
+TEST(LossTest, CallsThatWaitedForARefusedWriteBackAreTold) {
+  EXPECT_FALSE(succeeds_behind_refusal([](fs::Operations& files, InodeNumber inode) {
+    return files.read(inode, 0, 100, fs::Access::normal);
+  }));
+  EXPECT_FALSE(succeeds_behind_refusal([](fs::Operations& files, InodeNumber inode) {
+    return files.getattr_unless_revoked(inode, lock::Mode::shared);
+  }));
+  EXPECT_FALSE(succeeds_behind_refusal([](fs::Operations& files, InodeNumber inode) {
+    return files.write(inode, 0, SharedBytes(filled(1, 'c')), true, nullptr, false,
+                       fs::Access::normal);
+  }));
+  EXPECT_FALSE(succeeds_behind_refusal(
+      [](fs::Operations& files, InodeNumber) { return files.sync_everything(); }));
+}
+
 TEST_F(RefusedDataTest, TheFileCanStillBeUnlocked) {
   Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
   const Descriptor locked = cluster.run(0, kernel.open("file", to_write(true), 0644)).value();
@@ -134,6 +176,9 @@ TEST_F(RefusedDataTest, AnotherFileWithTheSameNumberLacksNothing) {
     if (cluster.run(1, other.stat(path)).value().inode == number) break;
   }
   ASSERT_EQ(cluster.run(0, cluster.kernel(0).stat(path)).value().inode, number);
+  const Descriptor clean = cluster.run(0, cluster.kernel(0).open(path, OpenFlags{}, 0)).value();
+  lose_lease_of_mount_0(cluster, write_file(&other, path, 0, filled(1, 'a')));
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pread(clean, 0, 1)));
   EXPECT_TRUE(syncs(path));
 }
 

@@ -199,7 +199,7 @@ TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable)
   Cluster cluster({.mounts = 2, .lease = 20s});
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
-  for (const char* name : {"grows", "first", "second"}) {
+  for (const char* name : {"grows", "first", "second", "small"}) {
     ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, Bytes(1))));
   }
   ASSERT_TRUE(cluster.run(0, kernel.link("second", "third")));
@@ -210,11 +210,13 @@ TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable)
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(10'000))));
   cluster.simulation().run_for(2s);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("second")));
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "small", Bytes(2))));
   cluster.simulation().run_for(2s);
   ASSERT_GT(cluster.mount(0).status().dirty_data, 0u);
   cluster.crash_mount(0);
   cluster.wait_until_all_up(100s);
   EXPECT_FALSE(cluster.run(0, cluster.kernel(0).stat("second")));
+  EXPECT_EQ(cluster.run(0, cluster.kernel(0).stat("small")).value().size, 2u);
 }
 
 // Else each stat(2) and lseek(2) goes through tens of thousands of runs.

@@ -65,6 +65,7 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
   co_await make_sure_of_space(inode);
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY_STATUS(check_lost(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(*pin));
   co_return reply;
@@ -89,6 +90,7 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber
   co_await make_sure_of_space(inode);
   auto hold = co_await hold_data(inode, mode, Access::normal);
   if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(check_lost(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(hold->pin));
   co_return reply;
@@ -148,6 +150,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     CO_TRY(change.barrier, co_await hold_barrier(inode, access));
     auto held = co_await hold_data(inode, Mode::exclusive, access);
     if (!held) co_return fail(std::move(held).error());
+    CO_TRY_STATUS(check_lost(inode));
     hold.pin = std::move(held->pin);
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {

@@ -138,7 +138,8 @@ Task<void> FileSystem::background() {
   while (!stopping_) {
     // What is dirty now, not what becomes dirty meanwhile: else this would go on for ever.
     const TimePoint begun = core_.world.clock.now();
-    while (!stopping_ && co_await commit_oldest(begun)) clean_.notify_all();
+    while (!stopping_ && co_await commit_oldest(begun)) {
+    }
     if (stopping_) break;
     // What was changed without data becomes durable within the interval as well.
     if (core_.log.end() > core_.log.durable()) {
@@ -160,7 +161,7 @@ Task<void> FileSystem::background() {
   }
 }
 
-// For when a round of background() takes long: many files, or one whose piece a dead mount has.
+// For when a round of background() takes long.
 Task<void> FileSystem::log_syncer() {
   while (!stopping_) {
     const LogPosition due = core_.log.end();
@@ -182,7 +183,8 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
   };
   std::vector<Task<Status>> commits;
   auto& order = core_.dirty_order;
-  while (!order.empty() && is_due(order.front()) && commits.size() < commits_in_flight) {
+  while (!order.empty() && is_due(order.front()) &&
+         committing_ + commits.size() < commits_in_flight) {
     const Core::DirtySince entry = order.front();
     order.pop_front();
     const FileState* file = core_.find_file(entry.inode);
@@ -190,8 +192,26 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
     commits.push_back(commit_one(entry.inode));
   }
   if (commits.empty()) co_return false;
-  co_await gather(core_.world.executor, std::move(commits));
+  // One may wait for a piece that a dead mount has, which the next ones do not need.
+  const auto left = std::make_shared<std::size_t>(commits.size());
+  for (Task<Status>& commit : commits) tasks_.spawn(count_commit(std::move(commit), left));
+  const TimePoint end = core_.world.clock.now() + options_.write_back_interval / 2;
+  const TimerId timer = core_.world.executor.at(end, [this] { committed_.notify_all(); });
+  while (*left > 0 && (core_.world.clock.now() < end || committing_ >= commits_in_flight / 2)) {
+    co_await committed_.next();
+  }
+  core_.world.executor.cancel(timer);
   co_return true;
+}
+
+Task<void> FileSystem::count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left) {
+  ++committing_;
+  (void)co_await commit;
+  --committing_;
+  --*left;
+  committed_.notify_all();
+  // Else those who wait would call again at once, and nobody rest while all is pinned.
+  if (core_.dirty_bytes <= dirty_data_max()) clean_.notify_all();
 }
 
 // Waits for no lock: whoever takes it away sees to the data as well, and one that is pinned is left
@@ -239,6 +259,7 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
     if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
   }
   note_lost(inode);
+  tasks_.spawn(hide_lost_data(inode));
   // What did go out must not be sent again when the lock is somebody else's.
   co_return co_await core_.disk.flush_retained();
 }

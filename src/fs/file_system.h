@@ -259,6 +259,7 @@ class FileSystem : public Operations {
   bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<void> make_sure_of_space(InodeNumber inode);
   Task<Status> commit_or_lose(InodeNumber inode);
+  Task<void> hide_lost_data(InodeNumber inode);
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
   Task<Status> settle_data(InodeNumber inode);
   // Room in the log, under the barrier of snapshots.
@@ -285,6 +286,7 @@ class FileSystem : public Operations {
   Task<void> log_syncer();
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
+  Task<void> count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left);
   Task<void> commit_overdue(InodeNumber inode);
   // The inode that a request names; `if_gone` if that is gone. Requires: its lock is held.
   Task<Result<BlockRef>> load_named(InodeNumber inode, Errc if_gone = Errc::stale);
@@ -303,7 +305,8 @@ class FileSystem : public Operations {
   void note(const Loss& loss);
   std::uint64_t known_generation(InodeNumber inode) const;  // 0: none
   bool has_lost_data(InodeNumber inode) const;
-  Status check_lost(InodeNumber inode);    // The caller is to pass the error on.
+  // The caller is to pass the error on. To be asked again after a wait for the lock.
+  Status check_lost(InodeNumber inode);
   Status tell_of_loss(InodeNumber inode);  // as check_lost(), and once of one before the last open
   // While it lives, the lock of the inode is not given up: an operation runs under it without a
   // pin.
@@ -366,8 +369,10 @@ class FileSystem : public Operations {
   Event space_search_ended_{core_.world.executor};
   std::uint64_t segment_max_ = disk::segment_limit;
   TimePoint space_asked_{};
-  Event clean_;  // dirty data were written back
-  Event wake_;   // work for the background task
+  Event clean_;                 // dirty data were written back
+  Event wake_;                  // work for the background task
+  std::size_t committing_ = 0;  // files, for the background task
+  Event committed_{core_.world.executor};
   Event wake_trimmer_;
   Event wake_syncer_{core_.world.executor};
   Event locks_changed_;

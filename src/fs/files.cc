@@ -165,6 +165,7 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
             : hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
     auto hold = co_await holding;
     if (!hold) co_return fail(std::move(hold).error());
+    CO_TRY_STATUS(check_lost(inode));
     // A writer may have come while we waited for the shared lock.
     if (!exclusive && has_writer(inode) && access == Access::normal) continue;
     auto bytes = co_await read_data(core_, inode, offset, size);
@@ -232,6 +233,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
       joins ? Task<Result<DataHold>>::ready(DataHold()) : hold_data(inode, Mode::exclusive, access);
   auto hold = co_await holding;
   if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(check_lost(inode));
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
@@ -351,6 +353,7 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   CO_TRY(const Pin barrier, co_await hold_barrier(inode, access));
   auto hold = co_await hold_data(inode, Mode::exclusive, access);
   if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(check_lost(inode));
   CO_TRY(const BlockRef block, co_await load_named(inode));
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   const std::uint64_t longest = reserves ? std::min(file_size_max, segment_max_) : file_size_max;
@@ -381,6 +384,7 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
   CO_TRY_STATUS(check_lost(inode));
   auto hold = co_await hold_data(inode, Mode::shared, access);
   if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(check_lost(inode));
   CO_TRY(const BlockRef block, co_await load_named(inode));
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   co_return co_await seek_data(core_, inode, offset, hole);
@@ -415,11 +419,9 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
 }
 
 Task<Status> FileSystem::sync_everything() {
-  if (!lost_unsaid_.empty()) {
-    const std::size_t count = std::exchange(lost_unsaid_, {}).size();
-    co_return fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
-  }
-  co_return co_await commit_everything();
+  CO_TRY_STATUS(co_await commit_everything());
+  const std::size_t count = std::exchange(lost_unsaid_, {}).size();
+  co_return count == 0 ? Status() : fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
 }
 
 // What the disk refuses stays dirty.

@@ -8,6 +8,11 @@
 
 namespace plumeria::fs {
 
+// Of two generations; 0 is not known.
+static bool are_of_two_files(std::uint64_t one, std::uint64_t other) {
+  return one != 0 && other != 0 && one != other;
+}
+
 std::vector<Handle> FileSystem::handles() const {
   std::vector<Handle> all;
   for (const auto& [id, handle] : handles_) all.push_back(handle);
@@ -55,10 +60,23 @@ void FileSystem::note_lost(InodeNumber inode) { note({inode, known_generation(in
 
 void FileSystem::note(const Loss& loss) {
   FileState* file = core_.find_file(loss.inode);
+  if (file != nullptr && are_of_two_files(loss.generation, file->generation)) return;
   if (file != nullptr && file->handles > 0) file->lost = true;
   if (!loss.of_changes) return;
   lost_unsaid_[loss.inode] = loss.generation;
   ++losses_noted_;
+}
+
+// The kernel shows them, and their size, until the lock goes.
+Task<void> FileSystem::hide_lost_data(InodeNumber inode) {
+  const LockName lock = inode_lock(inode);
+  while (!stopping_ && core_.clerk.held(lock) != Mode::none) {
+    if (!core_.clerk.revoking(lock)) {
+      core_.clerk.give_back(lock);
+      if (core_.clerk.revoking(lock)) break;
+    }
+    co_await sleep_for(core_.world, 1ms);
+  }
 }
 
 std::uint64_t FileSystem::known_generation(InodeNumber inode) const {
@@ -87,9 +105,7 @@ Status FileSystem::check_lost(InodeNumber inode) {
 Status FileSystem::tell_of_loss(InodeNumber inode) {
   const auto unsaid = lost_unsaid_.extract(inode);
   TRY_STATUS(check_lost(inode));
-  if (!unsaid) return {};
-  const std::uint64_t then = unsaid.mapped(), now = known_generation(inode);
-  if (then != 0 && now != 0 && then != now) return {};
+  if (!unsaid || are_of_two_files(unsaid.mapped(), known_generation(inode))) return {};
   return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost changes"));
 }
 

@@ -448,6 +448,7 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   auto place = co_await find_name(core_, *directory, name);
   if (!place) co_return fail(std::move(place).error());
   if (place->found) co_return fail(Errc::exist);
+  CO_TRY_STATUS(tell_of_loss(inode));
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   auto piece = co_await allocator_.pin(needs);
