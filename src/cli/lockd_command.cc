@@ -91,7 +91,7 @@ Exit run_lockd(LockdArguments arguments) {
   Event stop(runtime.executor);
   bool stop_asked = false;
   runtime.on_signal([&](int signal) {
-    log_info(absl::StrCat("signal ", signal));
+    if (!launch.take_signal(signal)) return;
     launch.end_if_starting(signal);
     stop_asked = true;
     stop.notify_all();

@@ -6,6 +6,7 @@
 #include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
 
+#include <csignal>
 #include <cstdlib>
 #include <memory>
 #include <optional>
@@ -137,7 +138,9 @@ struct Mounted {
   std::unique_ptr<fuse::Session> session;
   std::unique_ptr<mount::Mount> mount;
   Event changed;
-  int signals = 0;
+  bool end_asked = false;
+  bool grace_is_over = false;
+  int signals = 0;  // without SIGHUP
   bool ended = false;
   bool writes_back = false;                        // already before it has ended
   std::optional<std::uint64_t> losses_before_end;  // MountStatus::losses_of_changes
@@ -224,7 +227,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
 
 // After the first signal: unmounts, at once if nothing is open, else when the grace is over.
 Task<void> unmount_when_asked(Mounted& mounted) {
-  while (mounted.signals == 0) co_await mounted.changed.next();
+  while (!mounted.end_asked) co_await mounted.changed.next();
   mounted.begins_to_end();
   if (!mounted.session->is_connected()) co_return;  // Its number may be another mount's by now.
   const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
@@ -235,10 +238,10 @@ Task<void> unmount_when_asked(Mounted& mounted) {
   const Status detached = co_await mounted.session->unmount(/*lazily=*/true);
   if (!detached) log_error(detached.error().message());
   mounted.runtime.executor.at(mounted.runtime.executor.now() + grace_for_open_files, [&mounted] {
-    ++mounted.signals;
+    mounted.grace_is_over = true;
     mounted.changed.notify_all();
   });
-  while (mounted.signals < 2 && !mounted.ended) co_await mounted.changed.next();
+  while (!mounted.grace_is_over && !mounted.ended) co_await mounted.changed.next();
   if (mounted.ended) co_return;
   mounted.writes_back = true;
   co_await mounted.session->flush_mappings();
@@ -387,10 +390,14 @@ Exit run_mount(const MountArguments& arguments) {
                   std::move(wanted.snapshot), std::move(point));
   mounted.name_cache = name_caches().at(arguments.name_cache);
   runtime.on_signal([&launch, &mounted](int signal) {
-    log_info(absl::StrCat("signal ", signal));
+    if (!launch.take_signal(signal)) return;
     launch.end_if_starting(signal);
-    if (mounted.ended || mounted.writes_back) give_up_at_second_signal(mounted);
-    ++mounted.signals;
+    mounted.end_asked = true;
+    // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
+    if (signal != SIGHUP) {
+      if (mounted.ended || mounted.writes_back) give_up_at_second_signal(mounted);
+      if (++mounted.signals >= 2) mounted.grace_is_over = true;
+    }
     mounted.changed.notify_all();
   });
   const Status ended =

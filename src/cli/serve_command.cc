@@ -143,8 +143,8 @@ Exit run_serve(const ServeArguments& arguments) {
     launch.begin_again(error);
   });
   const char* const served_at = launch.is_again() ? std::getenv(address_variable) : nullptr;
-  runtime.on_signal([&service](int signal) {
-    log_info(absl::StrCat("signal ", signal));
+  runtime.on_signal([&launch, &service](int signal) {
+    if (!launch.take_signal(signal)) return;
     service.stop_asked = true;
     service.stop.notify_all();
   });

@@ -58,13 +58,25 @@ void open_log(const DaemonOptions& options) {
   set_log_sink(to_spdlog);
 }
 
+int open_log_file(const std::string& path) {
+  return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0644);
+}
+
+// If that fails the old one stays.
+void reopen_log_file(const std::string& path) {
+  const int file = open_log_file(path);
+  if (file < 0) return log_warning(absl::StrCat("log file ", path, ": ", std::strerror(errno)));
+  ::dup2(file, STDERR_FILENO);
+  ::close(file);
+}
+
 // Replaces the three standard descriptors. Returns an empty text or what went wrong.
 std::string redirect(const std::string& log) {
   const int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
   if (null < 0) return absl::StrCat("/dev/null: ", std::strerror(errno));
   int messages = null;
   if (log != "syslog") {
-    messages = ::open(log.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    messages = open_log_file(log);
     if (messages < 0) {
       return absl::StrCat("log file ", log, ": ", std::strerror(errno),
                           ::geteuid() == 0 ? "" : " (a daemon is started by root, or with --log)");
@@ -175,10 +187,11 @@ int count_attempts() {
   return attempts;
 }
 
-// A signal ends it meanwhile.
-void wait_for_better_times(int attempts) {
+// A signal ends it meanwhile, if it is one that asks for that.
+void wait_for_better_times(int attempts, bool foreground) {
   sigset_t all;
   sigfillset(&all);
+  if (!foreground) sigdelset(&all, SIGHUP);
   ::pthread_sigmask(SIG_UNBLOCK, &all, nullptr);
   ::sleep(std::min(1 << std::min(attempts - 1, 10), pause_max));
 }
@@ -198,7 +211,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   options_.pid_file = absolute(options_.pid_file);
   std::string wrong;
   if (is_again()) {
-    wait_for_better_times(attempts_);
+    wait_for_better_times(attempts_, options_.foreground);
     if (!options_.foreground && ::chdir("/") != 0) wrong = "cannot change to /";
   } else if (!options_.foreground) {
     int ends[2];
@@ -269,6 +282,13 @@ void Daemon::ready(std::string_view message) {
 }
 
 bool Daemon::is_next_life() { return std::getenv(attempts_variable) != nullptr; }
+
+bool Daemon::take_signal(int signal) {
+  const bool asks_for_end = signal != SIGHUP || options_.foreground;
+  if (!asks_for_end && options_.log != "syslog") reopen_log_file(options_.log);
+  log_info(absl::StrCat("signal ", signal));
+  return asks_for_end;
+}
 
 void Daemon::end_if_starting(int signal) {
   if (is_ready_) return;

@@ -44,6 +44,9 @@ class Daemon {
   void still_waits(std::string_view message);
   // The command that started us fails with this error, which is logged too.
   void failed(const Error& error, int exit_code);
+  // Logs the signal, and returns whether it asks for the end. In the background SIGHUP does not:
+  // it opens the log file again.
+  bool take_signal(int signal);
   // Whoever asks to end a daemon that is not ready() yet need not wait for what it waits for: then
   // this does not return.
   void end_if_starting(int signal);

@@ -47,6 +47,30 @@ class Surroundings(harness.Case):
     def mount_through(self, target, *wrapper, **options):
         return run(*wrapper, PLUMERIA, "mount", target, self.point, "--log", self.log, **options)
 
+    def test_sighup_opens_the_log_again(self):
+        point, log, pid = (self.world.folder / name for name in ("point", "log", "pid"))
+        point.mkdir()
+        run(PLUMERIA, "mount", self.world.mkfs("rotated"), point, "--log", log, "--pid-file", pid)
+        log.unlink()
+        os.kill(int(pid.read_text()), signal.SIGHUP)
+        self.eventually(log.exists, 10, "a new log")
+        run(PLUMERIA, "umount", point)
+        self.assertIn("unmounted", log.read_text())
+
+    def test_sighup_beside_sigterm_gives_nothing_up(self):
+        server = self.world.serve(self.world.mkfs("served"))
+        mount = self.world.mount(server, "a")
+        (mount / "f").write_text("x")
+        server.signal(signal.SIGSTOP)
+        run(PLUMERIA, "umount", "--lazy", mount.path)
+        self.eventually(lambda: "writing everything back" in mount.messages(), 10, "it ends")
+        mount.signal(signal.SIGTERM)
+        mount.signal(signal.SIGHUP)
+        self.eventually(lambda: mount.messages().count("info signal") == 2, 10, "both arrive")
+        server.signal(signal.SIGCONT)
+        self.assertEqual(mount.wait(), 0)
+        self.assertEqual((self.world.mount(server, "b") / "f").read_text(), "x")
+
     def test_closed_standard_descriptors(self):
         store = self.world.mkfs()
         self.mount_through(store, "sh", "-c", 'exec "$@" >&- 2>&-', "sh", timeout=20)
