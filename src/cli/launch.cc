@@ -3,6 +3,8 @@
 #include <cstdlib>
 #include <utility>
 
+#include "cli/security.h"
+
 namespace plumeria::cli {
 
 static_assert(static_cast<int>(Exit::failed) == EXIT_FAILURE);  // what os::Daemon exits with
@@ -26,7 +28,10 @@ void add_launch_options(CLI::App& command, LaunchOptions& options) {
       ->type_name("N");
 }
 
-Launch::Launch(LaunchOptions options) : Daemon(std::move(options), complain) {}
+Launch::Launch(LaunchOptions options) : Daemon(std::move(options), complain) {
+  const std::string warning = expiry_warning();
+  if (!warning.empty()) still_waits(warning);
+}
 
 Exit Launch::failed(const Error& error) {
   Daemon::failed(error, static_cast<int>(exit_of(error)));

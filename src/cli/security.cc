@@ -54,6 +54,12 @@ os::AsioTransport::Options secured(os::AsioTransport::Options options) {
   return options;
 }
 
+std::string expiry_warning() {
+  if (identity() == nullptr || !identity()->expires_within(30)) return {};
+  const std::string when = identity()->expires_within(0) ? "has expired" : "expires within 30 days";
+  return "this machine's certificate " + when + "; see plumeria-cert(1)";
+}
+
 Status check_may_serve(const std::string& address, bool is_reached_there) {
   TRY(const os::Place place, os::parse_address(address));
   if (identity() == nullptr || !place.unix_path.empty()) return {};

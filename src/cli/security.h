@@ -18,6 +18,8 @@ void add_cert(CLI::App& app, Exit& exit);
 void add_tls_options(CLI::App& app, const std::vector<std::string>& commands);
 // The same options, with our identity if there is one.
 os::AsioTransport::Options secured(os::AsioTransport::Options options);
+// Empty unless our certificate has expired, or soon will.
+std::string expiry_warning();
 // Errc::invalid if nobody would believe our identity when we listen at `address`. Its host must be
 // in the certificate if others connect by that name.
 Status check_may_serve(const std::string& address, bool is_reached_there);

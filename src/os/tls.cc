@@ -8,8 +8,12 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <cstring>
+#include <ctime>
+#include <filesystem>
+#include <mutex>
 
 #include "base/check.h"
 
@@ -31,20 +35,15 @@ struct FreeSession {
   void operator()(SSL* session) const { ::SSL_free(session); }
 };
 
-}  // namespace
+using TlsContext = std::unique_ptr<SSL_CTX, FreeContext>;
 
-struct TlsIdentity::State {
-  std::unique_ptr<SSL_CTX, FreeContext> context;
-};
-
-TlsIdentity::TlsIdentity(std::unique_ptr<State> state) : state_(std::move(state)) {}
-TlsIdentity::~TlsIdentity() = default;
-
-Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& folder) {
-  auto state = std::make_unique<State>();
-  state->context.reset(::SSL_CTX_new(::TLS_method()));
-  SSL_CTX* const context = state->context.get();
+Result<TlsContext> read_context(const std::string& folder, bool may_ask_for_password) {
+  TlsContext owned(::SSL_CTX_new(::TLS_method()));
+  SSL_CTX* const context = owned.get();
   CHECK(context != nullptr && ::SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1);
+  if (!may_ask_for_password) {
+    ::SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
+  }
   const std::string ca = folder + "/ca.crt", certificate = folder + "/node.crt",
                     key = folder + "/node.key";
   const auto wrong = [](const std::string& file) {
@@ -57,20 +56,68 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
     return wrong(certificate);
   }
   if (::SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1) return wrong(key);
+  if (::SSL_CTX_check_private_key(context) != 1) return wrong(key);
   ::SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
   ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+  return owned;
+}
+
+bool certificate_expires(const TlsContext& context, int within_days) {
+  std::time_t then = std::time(nullptr) + std::time_t{within_days} * 86400;
+  return ::X509_cmp_time(::X509_get0_notAfter(::SSL_CTX_get0_certificate(context.get())), &then) <
+         0;
+}
+
+}  // namespace
+
+struct TlsIdentity::State {
+  SSL* new_session() {
+    const std::lock_guard lock(mutex);
+    const std::time_t now = std::time(nullptr);
+    // Not each time, as any stranger can make sessions fail.
+    if (now != read_again_at && (has_failed.exchange(false) || certificate_expires(context, 0))) {
+      read_again_at = now;
+      auto renewed = read_context(folder, /*may_ask_for_password=*/false);
+      if (renewed) context = *std::move(renewed);  // Sessions keep the one that they began with.
+    }
+    return ::SSL_new(context.get());
+  }
+
+  std::string folder;  // absolute: daemons work in /
+  std::atomic<bool> has_failed = false;
+  std::mutex mutex;  // for what follows
+  TlsContext context;
+  std::time_t read_again_at = 0;
+};
+
+TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)) {}
+TlsIdentity::~TlsIdentity() = default;
+
+Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& folder) {
+  auto state = std::make_shared<State>();
+  TRY(state->context, read_context(folder, /*may_ask_for_password=*/true));
+  std::error_code error;
+  state->folder = std::filesystem::absolute(folder, error);
+  if (error) return fail(Errc::invalid, absl::StrCat("TLS: ", folder, ": ", error.message()));
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 
 bool TlsIdentity::may_serve(const std::string& host) const {
+  const std::lock_guard lock(state_->mutex);
   X509* const certificate = ::SSL_CTX_get0_certificate(state_->context.get());
   if (::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1) return false;
   return host.empty() || ::X509_check_ip_asc(certificate, host.c_str(), 0) == 1 ||
          ::X509_check_host(certificate, host.data(), host.size(), 0, nullptr) == 1;
 }
 
+bool TlsIdentity::expires_within(int days) const {
+  const std::lock_guard lock(state_->mutex);
+  return certificate_expires(state_->context, days);
+}
+
 struct TlsSession::State {
+  std::shared_ptr<TlsIdentity::State> identity;
   std::unique_ptr<SSL, FreeSession> session;
   BIO* incoming = nullptr;  // both owned by the session
   BIO* outgoing = nullptr;
@@ -78,7 +125,8 @@ struct TlsSession::State {
 
 TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server)
     : state_(std::make_unique<State>()) {
-  SSL* const session = ::SSL_new(identity.state_->context.get());
+  state_->identity = identity.state_;
+  SSL* const session = state_->identity->new_session();
   state_->session.reset(session);
   state_->incoming = ::BIO_new(::BIO_s_mem());
   state_->outgoing = ::BIO_new(::BIO_s_mem());
@@ -102,6 +150,11 @@ TlsSession::~TlsSession() = default;
 
 bool TlsSession::is_open() const { return ::SSL_is_init_finished(state_->session.get()) == 1; }
 
+Error TlsSession::failure(const std::string& why) {
+  state_->identity->has_failed = true;
+  return Error{Errc::access, "TLS: " + why};
+}
+
 Status TlsSession::proceed() {
   if (is_open()) return {};
   ::ERR_clear_error();
@@ -116,8 +169,7 @@ Status TlsSession::proceed() {
   ::ERR_clear_error();
   const bool is_foreign = verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
                           verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
-  return fail(Errc::access,
-              "TLS: " + why + (is_foreign ? "; the two sides have different authorities" : ""));
+  return fail(failure(why + (is_foreign ? "; the two sides have different authorities" : "")));
 }
 
 Status TlsSession::receive(ByteView encrypted) {
@@ -136,7 +188,7 @@ Result<std::size_t> TlsSession::read(MutableByteView into) {
   collect_output();  // an answer to a change of keys
   if (error == SSL_ERROR_NONE) return size;
   if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_ZERO_RETURN) return std::size_t{0};
-  return fail(Errc::access, "TLS: " + ssl_error());
+  return fail(failure(ssl_error()));
 }
 
 Status TlsSession::write(ByteView plain) {
@@ -147,7 +199,7 @@ Status TlsSession::write(ByteView plain) {
   const int done = ::SSL_write_ex(state_->session.get(), plain.data(), plain.size(), &size);
   collect_output();
   if (done == 1 && size == plain.size()) return {};
-  return fail(Errc::access, "TLS: " + ssl_error());
+  return fail(failure(ssl_error()));
 }
 
 void TlsSession::collect_output() {

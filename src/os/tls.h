@@ -4,6 +4,10 @@
 // (who it is), made by os/certificates.h or anybody else. Both sides show a certificate; a client
 // also checks that the server's is for the address that it has connected to.
 //
+// Certificates are renewed under running processes: after a session has failed, or when ours has
+// expired, a new session reads the folder again, once a second at most. If that fails, what was
+// read before stays.
+//
 // A session is pure in this respect: bytes from the network go in, bytes for it come out. It owns
 // no socket and never waits. Threads: any, one at a time.
 #pragma once
@@ -27,12 +31,14 @@ class TlsIdentity {
 
   // Whether it is a server's, and for this name or address unless that is empty.
   bool may_serve(const std::string& host) const;
+  // Whether the certificate has expired, or will have in so many days.
+  bool expires_within(int days) const;
 
  private:
   friend class TlsSession;
   struct State;
-  explicit TlsIdentity(std::unique_ptr<State> state);
-  std::unique_ptr<State> state_;
+  explicit TlsIdentity(std::shared_ptr<State> state);
+  std::shared_ptr<State> state_;  // with its sessions
 };
 
 class TlsSession {
@@ -57,6 +63,7 @@ class TlsSession {
 
  private:
   Status proceed();
+  Error failure(const std::string& why);
   void collect_output();
 
   struct State;

@@ -3,6 +3,7 @@
 import errno
 import os
 import pathlib
+import shutil
 import socket
 import ssl
 import subprocess
@@ -106,6 +107,27 @@ class Security(harness.Case):
         (one.path / "file").write_bytes(data)
         self.assertEqual((other.path / "file").read_bytes(), data)
         self.assertEqual(server.status()["server"]["expired"], 0)
+
+    def test_a_mount_that_is_refused_reads_its_certificate_again(self):
+        server, point = self.serve(), self.folder("m")
+        point.mkdir()
+        run(PLUMERIA, "mount", server.address, point, "--tls", "client", "--log", "log",
+            cwd=self.world.folder)
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.folder("run")))
+        server.stop()
+        for name in ("server", "client"):
+            shutil.rmtree(self.folder(name))
+        self.issue("foreign", "server", "127.0.0.1")
+        server = self.world.serve(server.store, port=server.port)
+        self.eventually(lambda: server.messages().count("TLS: ") > 1, 10, "it keeps the old one")
+        self.issue("foreign", "client")
+        run(PLUMERIA, "umount", point, "--timeout", "15")
+
+    def test_a_certificate_near_its_end_is_told(self):
+        self.assertNotIn("expire", self.serve().messages())
+        self.issue("ca", "brief", "127.0.0.1", "--days", "29")
+        server = self.world.serve(self.world.mkfs("other"), options=("--tls", self.folder("brief")))
+        self.assertIn("expires within 30 days", server.messages())
 
     def test_another_lock_server(self):
         server = self.serve()
