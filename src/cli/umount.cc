@@ -1,4 +1,5 @@
 // plumeria umount DIR
+#include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 
 #include <cerrno>
@@ -11,6 +12,7 @@
 #include "cli/report.h"
 #include "cli/runtime.h"
 #include "fuse/mount_table.h"
+#include "os/local_sockets.h"
 
 namespace plumeria::cli {
 namespace {
@@ -49,7 +51,7 @@ Exit run_umount(const UmountArguments& arguments) {
   const Duration patience =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
   // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
-  // if it does not answer there is nothing to wait for.
+  // if it does not answer there is nothing to wait for, unless it is of another version.
   int error = -1;  // errno of the unmount, 0 for success
   const auto unmount = [&] { error = fuse::unmount(*path, arguments.lazy); };
   const std::string address = admin_address_of_connection(mount->connection);
@@ -67,7 +69,11 @@ Exit run_umount(const UmountArguments& arguments) {
     return !synced;
   });
   if (synced) ended = *synced;
+  os::FileDescriptor other_version;  // the daemon's process
   if (error == -1) {
+    if (is_last && !ended && absl::StrContains(ended.error().what, "protocol version")) {
+      other_version = os::process_at_socket(address.substr(address.find(':') + 1));
+    }
     was_dead = fuse::is_dead_mount(*path);
     unmount();
   }
@@ -86,7 +92,12 @@ Exit run_umount(const UmountArguments& arguments) {
         *path, " is unmounted; its daemon had died, and with it what was not yet ", "written"));
     return Exit::ok;
   }
-  if (!ended && ended.error().code == Errc::again) {
+  if (other_version && os::wait_for_end(other_version, patience)) {
+    complain(absl::StrCat(*path, " is unmounted and its daemon has ended; it was of another ",
+                          "version, so only its log tells whether all is written"));
+    return Exit::failed;
+  }
+  if (other_version || (!ended && ended.error().code == Errc::again)) {
     complain(absl::StrCat(*path, " is unmounted, but its daemon is still writing back, or waits ",
                           "for its server to do so; leave it running: it ends by itself then"));
     return Exit::failed;

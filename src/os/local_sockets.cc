@@ -1,8 +1,10 @@
 #include "os/local_sockets.h"
 
 #include <absl/strings/str_cat.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -13,19 +15,22 @@
 namespace plumeria::os {
 namespace {
 
-// Whether a process listens at this socket, or may do so: its file stays behind when it was killed.
-bool listens(const std::string& path) {
+// Returns an errno, or 0.
+int connect_locally(const std::string& path, FileDescriptor& socket) {
   sockaddr_un where{};
   where.sun_family = AF_UNIX;
-  if (path.size() >= sizeof where.sun_path) return false;
+  if (path.size() >= sizeof where.sun_path) return ENOENT;
   std::copy(path.begin(), path.end(), where.sun_path);
-  const int socket = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (socket < 0) return true;
-  const bool refused =
-      ::connect(socket, reinterpret_cast<const sockaddr*>(&where), sizeof where) != 0 &&
-      (errno == ECONNREFUSED || errno == ENOENT);
-  ::close(socket);
-  return !refused;
+  socket = FileDescriptor(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  const auto* const address = reinterpret_cast<const sockaddr*>(&where);
+  return socket && ::connect(socket.get(), address, sizeof where) == 0 ? 0 : errno;
+}
+
+// Whether a process listens at this socket, or may do so: its file stays behind when it was killed.
+bool listens(const std::string& path) {
+  FileDescriptor socket;
+  const int error = connect_locally(path, socket);
+  return error != ECONNREFUSED && error != ENOENT;
 }
 
 }  // namespace
@@ -49,6 +54,20 @@ Status probe_socket(const std::string& path) {
     return fail(Errc::access, "only its owner, mostly root, may ask the daemon");
   }
   return {};
+}
+
+FileDescriptor process_at_socket(const std::string& path) {
+  FileDescriptor socket;
+  if (connect_locally(path, socket) != 0) return {};
+  ucred peer{};
+  socklen_t size = sizeof peer;
+  if (::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return {};
+  return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, peer.pid, 0)));
+}
+
+bool wait_for_end(const FileDescriptor& process, Duration patience) {
+  pollfd ended{process.get(), POLLIN, 0};
+  return ::poll(&ended, 1, static_cast<int>(patience / 1ms)) == 1;
 }
 
 }  // namespace plumeria::os

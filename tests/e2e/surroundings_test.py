@@ -10,8 +10,10 @@ import platform
 import re
 import resource
 import signal
+import socket
 import struct
 import threading
+import time
 
 import harness
 from harness import PLUMERIA, run
@@ -36,6 +38,23 @@ def list_into_a_page_that_never_comes(directory):
 def written_by_first_thread(process):
     text = pathlib.Path(f"/proc/{process.popen.pid}/task/{process.popen.pid}/io").read_text()
     return int(re.search(r"(?m)^wchar: (\d+)$", text)[1])
+
+
+def listen_in_another_version(paths, point, listening, written):
+    """Plays a daemon that takes a moment to write back."""
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(f"{point}.sock")
+        listener.listen()
+        for path in paths:
+            path.unlink()
+            path.symlink_to(listener.getsockname())
+        listening.set()
+        while not (peer := listener.accept()[0]).recv(100):
+            peer.close()
+        peer.send(b"PLUMERIA" + bytes(40))
+        harness.wait_until(lambda: str(point) not in harness.mount_table(), 20, "it is unmounted")
+        time.sleep(0.3)
+        written.set()
 
 
 class Surroundings(harness.Case):
@@ -70,6 +89,17 @@ class Surroundings(harness.Case):
         server.signal(signal.SIGCONT)
         self.assertEqual(mount.wait(), 0)
         self.assertEqual((self.world.mount(server, "b") / "f").read_text(), "x")
+
+    def test_umount_waits_for_a_daemon_of_another_version(self):
+        mount = self.world.mount(self.world.mkfs("old"), "a")
+        sockets = list(self.world.folder.glob("run/*.sock"))
+        listening, written = harness.fork.Event(), harness.fork.Event()
+        harness.fork.Process(target=listen_in_another_version, daemon=True,
+                             args=(sockets, mount.path, listening, written)).start()
+        self.assertTrue(listening.wait(20))
+        done = run(PLUMERIA, "umount", mount.path, check=False)
+        self.assertTrue(written.is_set(), done.stderr)
+        self.assertIn("another version", done.stderr)
 
     def test_closed_standard_descriptors(self):
         store = self.world.mkfs()
