@@ -14,8 +14,10 @@ if(PLUMERIA_SANITIZE MATCHES thread)
   # Asio's fences, which ThreadSanitizer does not see, only repeat what its mutexes do.
   target_compile_options(os PRIVATE -Wno-tsan)
 endif()
-add_unit_tests(os SOURCES asio_transport_test.cc tls_test.cc host_store_test.cc kept_ranges_test.cc real_world_test.cc
-  shared_syncs_test.cc snapshots_test.cc spin_policy_test.cc)
+add_unit_tests(os SOURCES asio_transport_test.cc daemon_test.cc tls_test.cc host_store_test.cc
+    kept_ranges_test.cc real_world_test.cc shared_syncs_test.cc snapshots_test.cc
+    spin_policy_test.cc
+  LINKS daemon)
 # Apart from `os`, because nothing else needs spdlog.
 find_package(spdlog REQUIRED)
 add_layer(daemon SOURCES daemon.cc LINKS base absl::strings spdlog::spdlog)

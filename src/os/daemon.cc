@@ -9,6 +9,7 @@
 #include <spdlog/spdlog.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
+#include <syslog.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -45,10 +46,24 @@ void log_to_stderr(const std::string& name) {
   spdlog::set_pattern(absl::StrCat("%Y-%m-%d %H:%M:%S.%e %P ", name, " %^%l%$ %v"));
 }
 
+// For the same lines. Not through a pipe, which nobody would read any more when the process aborts.
+void send_stderr_to_syslog() {
+  cookie_io_functions_t functions{};
+  functions.write = [](void*, const char* text, std::size_t size) {
+    ::syslog(LOG_ERR, "%.*s", static_cast<int>(size), text);
+    return static_cast<ssize_t>(size);
+  };
+  std::FILE* const stream = ::fopencookie(nullptr, "w", functions);
+  if (stream == nullptr) return;
+  ::setlinebuf(stream);
+  stderr = stream;
+}
+
 void open_log(const DaemonOptions& options) {
   if (!options.foreground && options.log == "syslog") {
     spdlog::set_default_logger(spdlog::syslog_logger_mt("syslog", "plumeria", LOG_PID, LOG_DAEMON));
     spdlog::set_pattern(absl::StrCat(options.name, " %v"));
+    send_stderr_to_syslog();
   } else {
     log_to_stderr(options.name);
   }
