@@ -1,5 +1,6 @@
 #include "os/certificates.h"
 
+#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 #include <arpa/inet.h>
@@ -10,6 +11,7 @@
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 
+#include <algorithm>
 #include <memory>
 
 #include "base/check.h"
@@ -19,6 +21,7 @@ namespace plumeria::os {
 namespace {
 
 constexpr std::size_t file_size_max = 1u << 20;
+constexpr std::size_t common_name_max = 64;  // RFC 5280; hosts are known by the alternative names
 constexpr long seconds_per_day = 86400;
 constexpr long clock_error_max = 3600;  // seconds that another machine's clock may be behind
 
@@ -104,7 +107,8 @@ bool is_address(const std::string& name) {
 Result<std::string> alternative_names(const std::vector<std::string>& names) {
   std::vector<std::string> all;
   for (const std::string& name : names) {
-    if (name.empty() || name.find_first_of(",=;: \t\n") != name.npos) {
+    const bool is_printable = std::ranges::all_of(name, absl::ascii_isgraph);
+    if (name.empty() || !is_printable || name.find_first_of(",=;:") != name.npos) {
       if (!is_address(name)) return fail(Errc::invalid, absl::StrCat("host name `", name, "`"));
     }
     all.push_back((is_address(name) ? "IP:" : "DNS:") + name);
@@ -142,7 +146,7 @@ Status issue_certificate(const std::string& authority, const std::string& to,
   if (ca_key == nullptr) return fail(Errc::invalid, ca_key_path + " is no key");
 
   const Key key = make_key();
-  const Certificate certificate = begin_certificate(machine, *key, days);
+  const Certificate certificate = begin_certificate(machine.substr(0, common_name_max), *key, days);
   add_extension(*certificate, *ca, NID_basic_constraints, "critical,CA:FALSE");
   add_extension(*certificate, *ca, NID_key_usage, "critical,digitalSignature");
   add_extension(*certificate, *ca, NID_ext_key_usage,

@@ -165,6 +165,12 @@ class Security(harness.Case):
         harness.wait_until(lambda: run(PLUMERIA, "status", f"127.0.0.1:{port}",
                                        check=False).returncode == 0, 20, "it serves")
 
+    def test_host_names_may_be_long_but_are_ascii(self):
+        self.issue("ca", "long", "a" * 60 + ".example")
+        done = run(PLUMERIA, "cert", "issue", self.folder("ca"), self.folder("odd"),
+                   "a" * 63 + "é", check=False)
+        self.assertIn("host name", done.stderr)
+
     def test_mistakes(self):
         done = run(PLUMERIA, "status", "127.0.0.1:1", "--tls", "/none", check=False)
         self.assertEqual(done.returncode, 2)
