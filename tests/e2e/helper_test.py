@@ -144,6 +144,20 @@ class Helper(harness.Case):
         run("umount", self.point, **environment)
         self.world.fsck(self.store)
 
+    def mount_by_fstab(self, source, options):
+        """Returns the environment in which the line counts."""
+        fstab = self.world.folder / "fstab"
+        fstab.write_text(f"{source} {self.point} fuse.plumeria {options},log={self.log} 0 0\n")
+        environment = {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}
+        run("mount", "-a", env=environment)
+        return environment
+
+    def test_a_remounted_snapshot_stays_without_suid_and_dev(self):
+        run(PLUMERIA, "snapshot", "create", self.store, "monday")
+        environment = self.mount_by_fstab(self.store, "snapshot=monday")
+        run("mount", "-o", "remount,ro", self.point, env=environment)
+        self.assertIn("ro,nosuid,nodev", run("findmnt", "-no", "OPTIONS", self.point).stdout)
+
     def test_what_the_unit_of_the_server_runs(self):
         """As systemd would, with a configuration as the example is."""
         unit = (TREE / "share/plumeria-serve@.service").read_text()
