@@ -158,6 +158,13 @@ class Helper(harness.Case):
         run("mount", "-o", "remount,ro", self.point, env=environment)
         self.assertIn("ro,nosuid,nodev", run("findmnt", "-no", "OPTIONS", self.point).stdout)
 
+    def test_mount_a_passes_over_a_snapshot_that_is_mounted(self):
+        present = self.world.mount(self.store, "present")
+        run(PLUMERIA, "snapshot", "create", self.store, "monday")
+        for source in (self.store, self.store, f"{self.store}/", present.path):
+            self.mount_by_fstab(source, "snapshot=monday")
+        self.helper(self.store, self.point, "-o", "snapshot=tuesday", code=32)
+
     def test_what_the_unit_of_the_server_runs(self):
         """As systemd would, with a configuration as the example is."""
         unit = (TREE / "share/plumeria-serve@.service").read_text()
