@@ -165,6 +165,16 @@ class Helper(harness.Case):
             self.mount_by_fstab(source, "snapshot=monday")
         self.helper(self.store, self.point, "-o", "snapshot=tuesday", code=32)
 
+    def test_the_note_has_what_systemd_looks_for(self):
+        address = self.world.serve(self.world.mkfs("served")).address
+        for source, options, noted in ((self.store, "defaults", ""),
+                                       (self.store, "x-a=b,_netdev,x-c", ",_netdev,x-a=b,x-c"),
+                                       (address, "defaults", ",_netdev")):
+            self.mount_by_fstab(source, options)
+            self.assertIn(f"{self.point} ROOT=/ OPTS=uhelper=fuse.plumeria{noted}\n",
+                          pathlib.Path("/run/mount/utab").read_text())
+            run("umount", self.point)
+
     def test_what_the_unit_of_the_server_runs(self):
         """As systemd would, with a configuration as the example is."""
         unit = (TREE / "share/plumeria-serve@.service").read_text()
