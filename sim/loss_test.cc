@@ -416,6 +416,19 @@ TEST(LossTest, FsyncOfADirectoryTellsOnceThatACreationWasLost) {
   EXPECT_TRUE(cluster.run(0, kernel.fsync_directory("directory")));
 }
 
+TEST(LossTest, ADirectoryWhoseCreationWasLostIsNotTakenForTheNextOfItsNumber) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, kernel.mkdir("lost", 0755)));
+  const Attributes lost = cluster.run(0, kernel.stat("lost")).value();
+  lose_lease_of_mount_0(cluster, cluster.kernel(1).mkdir("next", 0755));
+
+  const Attributes next = cluster.run(0, kernel.stat("next")).value();
+  ASSERT_EQ(next.inode, lost.inode);
+  EXPECT_NE(next.generation, lost.generation);
+}
+
 // An editor that does not sync: its new file lost what it wrote, and must not replace the old one
 // unnoticed.
 TEST(LossTest, AFileThatLostItsContentIsNotPutInPlaceOfAnother) {

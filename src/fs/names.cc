@@ -32,6 +32,14 @@ std::uint8_t entry_type(std::uint32_t mode) {
   return static_cast<std::uint8_t>((mode & S_IFMT) >> 12);
 }
 
+// A creation that is lost with its lease leaves no trace, so the version alone may come again. The
+// golden ratio keeps leases apart: two are equal only where the distance of the leases times that
+// of the versions is above 2^28. Never 0, and of 32 bits, as the kernel's.
+std::uint64_t new_generation(std::uint64_t first_version, lock::LeaseNumber lease) {
+  constexpr std::uint64_t prime = 4'294'967'291, golden_part = 2'654'435'766;
+  return 1 + (first_version - 1 + raw(lease) % prime * golden_part) % prime;
+}
+
 Status check_parent(ByteView block) {
   const InodeView view(block);
   if (!view.is_directory()) return fail(Errc::not_directory);
@@ -220,7 +228,7 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
   const std::int64_t now = core_.now();
   InodeEditor editor(bytes);
   editor.stored_size(parent.stored_size());
-  editor.generation(version);
+  editor.generation(new_generation(version, core_.lease));
   editor.mode(mode);
   editor.links(directory ? 2 : kind.has_name ? 1 : 0);
   editor.uid(kind.caller.uid);
