@@ -429,6 +429,44 @@ TEST(LossTest, ADirectoryWhoseCreationWasLostIsNotTakenForTheNextOfItsNumber) {
   EXPECT_NE(next.generation, lost.generation);
 }
 
+void outlive_the_number(bool is_creation_lost) {
+  Cluster cluster(two_mounts());
+  cluster.start();
+  Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
+  const Descriptor old = cluster.run(0, kernel.open("old", to_write(true), 0644)).value();
+  const InodeNumber inode = kernel.inode_of(old);
+  if (!is_creation_lost) {
+    ASSERT_TRUE(cluster.run(0, kernel.unlink("old")));
+    ASSERT_TRUE(cluster.run(0, kernel.sync()));
+  }
+  cluster.network().cut_both("mount0", "server");
+  cluster.simulation().run_for(15s);
+  lose_lease_of_mount_0(cluster, write_file(&other, "new", 0, filled(100, 'b')));
+  ASSERT_EQ(cluster.run(1, other.stat("new")).value().inode, inode);
+
+  fs::Operations& operations = cluster.mount(0).operations();
+  EXPECT_FALSE(cluster.run(0, kernel.fstat(old)));
+  EXPECT_TRUE(cluster.run(0, kernel.stat("new")));
+  EXPECT_TRUE(cluster.run(0, kernel.chmod("new", 0600)));
+  ASSERT_TRUE(cluster.run(0, kernel.rename("new", "moved", 0)));
+  EXPECT_FALSE(cluster.run(0, kernel.open("moved", {}, 0)));
+  const SharedBytes page(filled(100, 'a'));
+  EXPECT_FALSE(cluster.run(0, operations.write_mapped(inode, 0, page, fs::Access::normal)));
+  EXPECT_FALSE(cluster.run(0, kernel.pread(old, 0, 100)));
+  EXPECT_FALSE(cluster.run(0, kernel.ftruncate(old, 0)));
+  ASSERT_TRUE(cluster.run(0, kernel.link("moved", "linked")));
+  EXPECT_TRUE(cluster.run(0, kernel.unlink("moved")));
+  (void)cluster.run(0, kernel.close(old));
+  EXPECT_EQ(cluster.run(0, read_file(&kernel, "linked", 200)), filled(100, 'b'));
+}
+
+TEST(LossTest, AnOpenFileThatWasReclaimedDoesNotHideTheNextOfItsNumber) {
+  outlive_the_number(/*is_creation_lost=*/false);
+}
+TEST(LossTest, AnOpenFileWhoseCreationWasLostDoesNotHideTheNextOfItsNumber) {
+  outlive_the_number(/*is_creation_lost=*/true);
+}
+
 // An editor that does not sync: its new file lost what it wrote, and must not replace the old one
 // unnoticed.
 TEST(LossTest, AFileThatLostItsContentIsNotPutInPlaceOfAnother) {

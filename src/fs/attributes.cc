@@ -61,11 +61,11 @@ Status check_rights(const InodeView& view, const Caller& caller, Changes& change
 
 // Also of a file that lost data: a size without them would make a read(2) end early, not fail.
 Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   co_await make_sure_of_space(inode);
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(*pin));
   co_return reply;
@@ -75,7 +75,7 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber i
   CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
   // The revoke may be over by the time this runs. Another may begin, and wait for this.
   if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
-    CO_TRY_STATUS(check_lost(inode));
+    CO_TRY_STATUS(check_lost_if_meant(inode));
     CO_TRY(DataHold hold, co_await hold_data(inode, Mode::shared, Access::under_revoke));
     auto reply = co_await attributes(inode);
     if (reply && hold.pin) reply->pins.push_back(std::move(hold.pin));
@@ -86,11 +86,11 @@ Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber i
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   co_await make_sure_of_space(inode);
   auto hold = co_await hold_data(inode, mode, Access::normal);
   if (!hold) co_return fail(std::move(hold).error());
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(hold->pin));
   co_return reply;
@@ -139,7 +139,7 @@ Task<Result<FileSystem::ChangeHold>> FileSystem::hold_for_change(InodeNumber ino
 
 Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
                                                       Caller caller, Access access) {
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(changes.size ? check_lost(inode) : check_lost_if_meant(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
   Covered<Attributes> reply;
   Change change;
@@ -176,6 +176,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
   }
   if (changes.size) {
+    CO_TRY_STATUS(core_.check_handles(*block));
     if (view.is_directory()) co_return fail(Errc::is_directory);
     if (!view.is_regular()) co_return fail(Errc::invalid);
     const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
@@ -195,7 +196,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
 std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size) {
   if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-  if (!block || !has_writer(inode)) return {};
+  if (!block || !has_writer(inode) || !core_.check_handles(block)) return {};
   FileState& file = core_.file(inode);
   file.promised_size = size;
   return attributes_of(block.bytes(), &file);

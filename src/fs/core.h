@@ -219,6 +219,15 @@ struct Core {
     BlockRef block = cache.find(format::inode_block(raw(inode)));
     return block && !is_gone(inode, *block) ? std::move(block) : BlockRef();
   }
+  // Errc::stale if an earlier file of this number is still open here, after a lost lease. Before
+  // data are touched or a handle is added: requests come by number, and may be for that one.
+  Status check_handles(const BlockRef& block) const {
+    const format::InodeView view(block.bytes());
+    const auto file = files.find(InodeNumber{view.number()});
+    const std::uint64_t opened = file == files.end() ? 0 : file->second->generation;
+    if (opened == 0 || opened == view.generation()) return {};
+    return fail(Errc::stale, absl::StrCat("inode ", view.number()));
+  }
 
  private:
   Task<Result<BlockRef>> fetch_inode(InodeNumber inode) {
@@ -230,10 +239,7 @@ struct Core {
   }
   bool is_gone(InodeNumber inode, const cache::Block& block) {
     CHECK(block.lock() == inode_lock(inode));
-    const FileState* file = find_file(inode);
-    const format::InodeView view(block.bytes());
-    return block.never_written() || view.is_free() ||
-           (file != nullptr && file->generation != 0 && file->generation != view.generation());
+    return block.never_written() || format::InodeView(block.bytes()).is_free();
   }
 };
 

@@ -376,6 +376,7 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
                               std::uint64_t length) {
   auto loaded = co_await core.load_inode(inode);
   if (!loaded) co_return fail(std::move(loaded).error());
+  CO_TRY_STATUS(core.check_handles(*loaded));
   const BlockRef block = std::move(*loaded);
   FileState* file = core.find_file(inode);
   if (file != nullptr) file->was_read = true;

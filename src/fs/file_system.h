@@ -308,6 +308,8 @@ class FileSystem : public Operations {
   // The caller is to pass the error on. To be asked again after a wait for the lock.
   Status check_lost(InodeNumber inode);
   Status tell_of_loss(InodeNumber inode);  // as check_lost(), and once of one before the last open
+  // As check_lost(), unless the kernel knows a later file by the number. Not for data.
+  Status check_lost_if_meant(InodeNumber inode);
   // While it lives, the lock of the inode is not given up: an operation runs under it without a
   // pin.
   class UnderRevoke {

@@ -53,6 +53,7 @@ Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) 
   if (!pin) co_return fail(std::move(pin).error());
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
+  CO_TRY_STATUS(core_.check_handles(*block));
   co_return add_handle(inode, InodeView(block->bytes()).generation(), flags);
 }
 
@@ -236,6 +237,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   CO_TRY_STATUS(check_lost(inode));
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
+  CO_TRY_STATUS(core_.check_handles(*block));
   const InodeView view(block->bytes());
   if (!view.is_regular()) co_return fail(Errc::invalid);
   const std::uint64_t end = size_of(block->bytes(), core_.find_file(inode));
@@ -355,6 +357,7 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (!hold) co_return fail(std::move(hold).error());
   CO_TRY_STATUS(check_lost(inode));
   CO_TRY(const BlockRef block, co_await load_named(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   const std::uint64_t longest = reserves ? std::min(file_size_max, segment_max_) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
@@ -386,6 +389,7 @@ Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t of
   if (!hold) co_return fail(std::move(hold).error());
   CO_TRY_STATUS(check_lost(inode));
   CO_TRY(const BlockRef block, co_await load_named(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
   if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
   co_return co_await seek_data(core_, inode, offset, hole);
 }

@@ -101,6 +101,13 @@ Status FileSystem::check_lost(InodeNumber inode) {
                                      " lost data: writing them failed, or the lease ended"));
 }
 
+// A kernel that was told of the later file refuses calls on the earlier one by itself.
+Status FileSystem::check_lost_if_meant(InodeNumber inode) {
+  if (!has_lost_data(inode)) return {};
+  const std::uint64_t meant = generation_told(inode);
+  return meant == 0 || meant == known_generation(inode) ? check_lost(inode) : Status();
+}
+
 // Once, as Linux does. Another mount may have given the number to a new file since.
 Status FileSystem::tell_of_loss(InodeNumber inode) {
   const auto unsaid = lost_unsaid_.extract(inode);

@@ -162,7 +162,8 @@ Task<Result<FileSystem::PinnedChild>> FileSystem::pin_child(InodeNumber parent,
 
 bool FileSystem::is_meant(InodeNumber inode, const BlockRef& block) const {
   const std::uint64_t meant = generation_told(inode);
-  return meant == 0 || meant == InodeView(block.bytes()).generation();
+  if (meant == 0) return core_.check_handles(block).has_value();
+  return meant == InodeView(block.bytes()).generation();
 }
 
 Task<Result<BlockRef>> FileSystem::load_named(InodeNumber inode, Errc if_gone) {
@@ -415,6 +416,7 @@ Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std
     CO_TRY(const bool may, co_await may_open(existing->child, caller, reads, writes));
     if (!may) co_return fail(Errc::access);
     CO_TRY_STATUS(check_lost(inode));
+    CO_TRY_STATUS(core_.check_handles(existing->child));
     if ((flags & O_TRUNC) != 0) {
       const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
       CO_TRY_STATUS(co_await truncate(inode, existing->child, 0, unprivileged));
@@ -456,7 +458,7 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   auto place = co_await find_name(core_, *directory, name);
   if (!place) co_return fail(std::move(place).error());
   if (place->found) co_return fail(Errc::exist);
-  CO_TRY_STATUS(tell_of_loss(inode));
+  if (core_.check_handles(*target)) CO_TRY_STATUS(tell_of_loss(inode));
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
   auto piece = co_await allocator_.pin(needs);

@@ -181,7 +181,9 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   const bool source_is_directory = InodeView(source->bytes()).is_directory();
   // Who writes a file anew and puts it in the place of the old one would replace it by less than he
   // wrote, and if he does not sync, this is the last time to tell him.
-  if (!source_is_directory) CO_TRY_STATUS(tell_of_loss(source_number));
+  if (!source_is_directory && core_.check_handles(*source)) {
+    CO_TRY_STATUS(tell_of_loss(source_number));
+  }
   BlockRef target;
   bool target_is_directory = false;
   if (peek.target) {
@@ -191,7 +193,9 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     CO_TRY_STATUS(check_sticky(*to, target, request.acts_as));
     const InodeView view(target.bytes());
     target_is_directory = view.is_directory();
-    if (exchange && !target_is_directory) CO_TRY_STATUS(tell_of_loss(peek.target->inode));
+    if (exchange && !target_is_directory && core_.check_handles(target)) {
+      CO_TRY_STATUS(tell_of_loss(peek.target->inode));
+    }
     if (!exchange) {
       if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
       if (!source_is_directory && target_is_directory) co_return fail(Errc::is_directory);

@@ -54,7 +54,7 @@ Result<AccessList> as_access_list(ByteView value) {
 Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
                                                                  std::string name) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   CO_TRY(Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   Covered<std::optional<Bytes>> reply;
   CO_TRY(reply.value, co_await find_xattr(inode, std::move(name)));
@@ -66,7 +66,7 @@ Task<Result<std::optional<Bytes>>> FileSystem::getxattr_unless_revoked(InodeNumb
                                                                        std::string name,
                                                                        Access access) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   auto hold = co_await hold_data(inode, Mode::shared, access);
   if (!hold) co_return fail(std::move(hold).error());
   co_return co_await find_xattr(inode, std::move(name));
@@ -80,7 +80,7 @@ Task<Result<std::optional<Bytes>>> FileSystem::find_xattr(InodeNumber inode, std
 }
 
 Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) {
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await load_named(inode));
   CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
@@ -93,7 +93,7 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
 
 // Space is waited for without a lock, and only under the lock is it known how much is needed.
 Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
-  CO_TRY_STATUS(check_lost(inode));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   for (std::uint32_t blocks = 0;;) {
     CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks));
     if (blocks == 0) co_return Status();
