@@ -287,5 +287,45 @@ INSTANTIATE_TEST_SUITE_P(Stores, SmallDiskTest, testing::Values(true, false),
                            return std::string(param_info.param ? "Embedded" : "Served");
                          });
 
+// Mount 1 frees what mount 0 needs.
+class SharedSmallDiskTest : public testing::Test {
+ protected:
+  SharedSmallDiskTest() {
+    cluster_.start();
+    cluster_.disk().set_capacity(cluster_.disk().used_bytes() + (18u << 20));
+    CHECK(write(0, "first", 1));
+  }
+  Status write(std::size_t mount, std::string name, std::size_t size) {
+    return cluster_.run(mount,
+                        write_file(&cluster_.kernel(mount), name, Bytes(size, std::byte{7})));
+  }
+  // How many files.
+  int fill(std::size_t mount, std::size_t size) {
+    int count = 0;
+    while (write(mount, absl::StrCat(count), size)) ++count;
+    CHECK(cluster_.run(mount, cluster_.kernel(mount).sync()));
+    return count;
+  }
+  void remove(int count) {
+    for (int i = 0; i < count; ++i)
+      CHECK(cluster_.run(1, cluster_.kernel(1).unlink(absl::StrCat(i))));
+    cluster_.simulation().run_for(3s);
+  }
+
+  Cluster cluster_{{.mounts = 2}};
+};
+
+TEST_F(SharedSmallDiskTest, InodesInThePieceOfAnotherMountAreUsedAgain) {
+  const int count = fill(1, 0);
+  remove(count);
+  EXPECT_GE(fill(0, 0), count - 5);
+}
+
+TEST_F(SharedSmallDiskTest, InodesWhoseLocksAnotherMountKeepsAreUsedAgain) {
+  const int count = fill(0, 0);
+  remove(count);
+  EXPECT_GE(fill(0, 0), count - 5);
+}
+
 }  // namespace
 }  // namespace plumeria::sim::full_disk_test

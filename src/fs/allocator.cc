@@ -165,6 +165,15 @@ Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
   co_return std::nullopt;
 }
 
+void Allocator::make_current(std::uint64_t piece) {
+  current_ = piece;
+  ++pieces_found_;
+  inodes_when_given_up_.reset();
+  revoked_in_vain_ = false;
+  batches_refused_ = known_to_take_ = 0;
+  inode_hint_ = piece * format::units_per_piece(Unit::inode);
+}
+
 // To another mount that takes inodes from it.
 void Allocator::leave(std::uint64_t piece) {
   rarely<"fs: a piece is left to another mount that takes from it">();
@@ -262,12 +271,7 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
       passed_over(number, needs, &view);
       continue;
     }
-    current_ = number;
-    ++pieces_found_;
-    inodes_when_given_up_.reset();
-    revoked_in_vain_ = false;
-    batches_refused_ = known_to_take_ = 0;
-    inode_hint_ = number * format::units_per_piece(Unit::inode);
+    make_current(number);
     co_return std::move(*piece);
   }
   co_return fail(Errc::no_space, "no allocation piece has room");
@@ -569,9 +573,50 @@ Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
   co_return is_there;
 }
 
-void Allocator::begin_again() {
-  current_.reset();
-  search_from_ = {};
+// The locks of one batch. Of inodes that the kernel knows only if there are no others.
+Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(const PinnedPiece* piece) {
+  const disk::Segment segment{format::inode_segment};
+  std::vector<LockName> unknown, known;
+  std::optional<disk::Extent> extent;
+  for (auto free = piece->view().find_free(Unit::inode, 0); free && unknown.size() < prefetch_batch;
+       free = piece->view().find_free(Unit::inode, *free + 1)) {
+    const std::uint64_t offset = core_.superblock.geometry.offset(format::inode_block(*free));
+    if (!extent || offset >= extent->offset + extent->length) {
+      CO_TRY(extent, co_await core_.disk.next_extent(segment, offset));
+      if (!extent) break;
+    }
+    const InodeNumber inode{*free};
+    const FileState* file = core_.find_file(inode);
+    if (offset < extent->offset || (file != nullptr && file->handles > 0)) continue;
+    std::vector<LockName>& names = is_known_(inode) ? known : unknown;
+    if (names.size() < prefetch_batch) names.push_back(inode_lock(inode));
+  }
+  co_return unknown.empty() ? known : unknown;
+}
+
+Task<Status> Allocator::refill_with_placed(Needs needs) {
+  const Mutex::Guard alone = co_await refilling_.lock();
+  const disk::Segment segment{format::inode_segment};
+  const std::uint64_t bytes =
+      format::units_per_piece(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
+  for (std::uint64_t number = 0;; ++number) {
+    number = co_await skip_full_pieces(number, needs);
+    CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
+    if (!extent) co_return fail(Errc::no_space);
+    number = std::max(number, extent->offset / bytes);
+    auto piece = co_await pin_number(number);
+    if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
+    if (!piece || !has_room(piece->view(), needs)) continue;
+    CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*piece));
+    if (names.empty()) continue;
+    piece->pin.drop();  // Who waits holds nothing.
+    co_await core_.clerk.prefetch(names, Mode::exclusive, /*is_try=*/false);
+    CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
+    make_current(number);
+    inode_hint_ = names.front().number;
+    if (is_known_(InodeNumber{inode_hint_})) known_to_take_ = names.size();
+    co_return Status();
+  }
 }
 
 void Allocator::give_idle_locks_back() {

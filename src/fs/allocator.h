@@ -102,8 +102,8 @@ class Allocator {
 
   // Whether the disk has space for this inode already: it keeps that of all that were ever used.
   Task<Result<bool>> has_place(InodeNumber inode);
-  // The next inode is the lowest that can be had.
-  void begin_again();
+  // As refill(), with such inodes, whoever has their locks or their piece. Errc::no_space: none.
+  Task<Status> refill_with_placed(Needs needs);
 
   bool takes_from(std::uint64_t piece) const { return current_ == piece; }
   // Of pieces that were not used for some seconds, if there are other mounts. To be called often.
@@ -118,6 +118,8 @@ class Allocator {
   Task<std::uint64_t> skip_full_pieces(std::uint64_t first, Needs needs);
   std::uint64_t first_to_search(const Needs& needs);
   void passed_over(std::uint64_t number, const Needs& needs, const format::PieceView* piece);
+  Task<Result<std::vector<LockName>>> placed_free_inodes(const PinnedPiece* piece);
+  void make_current(std::uint64_t piece);
   void leave(std::uint64_t piece);
   Task<Status> find_pieces_with_small_blocks();
   Task<Status> discard_free_small_blocks(std::uint64_t piece);

@@ -18,6 +18,8 @@ using format::InodeEditor;
 using format::InodeView;
 
 constexpr std::uint32_t links_max = 1u << 31;
+// For an inode on a full disk: others may take what was found.
+constexpr int inode_searches_max = 8;
 
 Status check_name(const std::string& name) {
   if (name.size() > name_max) return fail(Errc::name_too_long);
@@ -259,7 +261,7 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
       co_return fail(has_space.error());
     CO_TRY_STATUS(co_await wait_for_space_in_reserve());
   }
-  for (bool has_begun_again = false;;) {
+  for (int searches = 0;;) {
     auto reservation = co_await begin_change();
     if (!reservation) co_return fail(std::move(reservation).error());
     auto directory_pin = co_await core_.clerk.acquire(inode_lock(parent), Mode::exclusive);
@@ -297,8 +299,11 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     if (!has_space) {
       CO_TRY(const bool has_place, co_await allocator_.has_place(fresh->number));
       if (!has_place) {
-        if (std::exchange(has_begun_again, true)) co_return fail(Errc::no_space);
-        allocator_.begin_again();
+        if (++searches > inode_searches_max) co_return fail(Errc::no_space);
+        fresh->pin.drop();
+        piece->pin.drop();
+        directory_pin->drop();
+        CO_TRY_STATUS(co_await allocator_.refill_with_placed(needs));
         continue;
       }
     }
