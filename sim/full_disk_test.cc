@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "format/piece.h"
 #include "sim/cluster.h"
 #include "sim/write_file.h"
 
@@ -325,6 +326,32 @@ TEST_F(SharedSmallDiskTest, InodesWhoseLocksAnotherMountKeepsAreUsedAgain) {
   const int count = fill(0, 0);
   remove(count);
   EXPECT_GE(fill(0, 0), count - 5);
+}
+
+TEST(FullDiskTest, AWriteDoesNotWaitForASweepOfTheWholeStore) {
+  Cluster cluster(
+      {.mounts = 1,
+       .disk = {.write_time_max = 2ms, .flush_time_min = 20ms, .flush_time_max = 20ms}});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", Bytes(1))));
+  // Each has many free runs, of which one takes space.
+  for (std::uint64_t piece = 1; piece < 200; ++piece) {
+    const std::uint64_t first = piece * format::units_per_piece(format::Unit::small_block);
+    const format::BlockId id = format::piece_block(piece);
+    Bytes block(format::block_size);
+    format::format_piece(block, piece, 1);
+    for (std::uint64_t i = 1; i < 400; i += 2) {
+      format::PieceEditor(block).set_used(format::Unit::small_block, first + i, true);
+    }
+    format::seal(block, id);
+    cluster.disk().poke({Segment{id.segment}, id.offset()}, block);
+    cluster.disk().poke({Segment{format::small_segment}, first * format::block_size}, block);
+  }
+  cluster.simulation().run_for(3s);
+  cluster.disk().set_capacity(cluster.disk().used_bytes() + (16u << 20));
+  const auto before = cluster.simulation().now();
+  EXPECT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", Bytes(60'000))));
+  EXPECT_LT(cluster.simulation().now() - before, 4s);
 }
 
 }  // namespace

@@ -22,6 +22,8 @@ constexpr std::uint32_t operations_side_by_side = 32;
 constexpr std::size_t held_blocks_passed_over = 256;
 
 constexpr Duration give_back_pause = 5s;  // before a piece is tried again
+constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
+constexpr std::size_t discards_together = 64;
 constexpr Duration piece_idle_max = 5s;
 // A search begins at the first piece again only so often that it costs this many looks for each
 // piece that is found. So of as many pieces one may be begun although others have room.
@@ -495,7 +497,7 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
 }
 
 bool Allocator::may_give_back() const {
-  const bool is_left = !knows_all_to_give_back_ || !to_give_back_.empty();
+  const bool is_left = !has_swept_ || !to_give_back_.empty();
   return idle_bytes_ > 0 || (is_left && core_.world.clock.now() >= gives_back_at_);
 }
 
@@ -504,15 +506,21 @@ void Allocator::give_back_later() {
   gives_back_at_ = core_.world.clock.now() + give_back_pause;
 }
 
-Task<Status> Allocator::find_pieces_with_small_blocks() {
+// Goes on through the pieces that have small blocks, for what other mounts have freed.
+Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) {
   const disk::Segment segment{format::small_segment};
-  for (std::uint64_t piece = 0;; ++piece) {
-    CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, piece * piece_bytes_max));
-    if (!extent) break;
-    piece = std::max(piece, extent->offset / piece_bytes_max);
-    to_give_back_.insert(piece);
+  const TimePoint until = core_.world.clock.now() + sweep_time_max;
+  for (; !*ends && core_.world.clock.now() < until; ++sweep_from_) {
+    CO_TRY(const auto extent,
+           co_await core_.disk.next_extent(segment, sweep_from_ * piece_bytes_max));
+    if (!extent) {
+      has_swept_ = true;
+      co_return Status();
+    }
+    sweep_from_ = std::max(sweep_from_, extent->offset / piece_bytes_max);
+    if (!except.contains(sweep_from_)) co_await give_back_in(sweep_from_);
   }
-  knows_all_to_give_back_ = true;
+  gives_back_at_ = core_.world.clock.now();
   co_return Status();
 }
 
@@ -522,20 +530,24 @@ Task<Status> Allocator::give_back(const bool* ends) {
   // So that what has been freed until now may be used.
   if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
   CO_TRY_STATUS(co_await core_.logged_data->settle());
-  if (!knows_all_to_give_back_) CO_TRY_STATUS(co_await find_pieces_with_small_blocks());
   const std::set<std::uint64_t> pieces = std::exchange(to_give_back_, {});
   for (const std::uint64_t piece : pieces) {
     if (*ends) break;
-    const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
-    const Status done = co_await discard_free_small_blocks(piece);
-    if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
-    if (!done && done.error().code == Errc::io) {
-      log_warning(absl::StrCat("cannot give free blocks back: ", done.error().message()));
-    }
-    // Others allocate only from pieces that nobody keeps.
-    if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
+    co_await give_back_in(piece);
   }
+  if (!has_swept_) CO_TRY_STATUS(co_await sweep(pieces, ends));
   co_return Status();
+}
+
+Task<void> Allocator::give_back_in(std::uint64_t piece) {
+  const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
+  const Status done = co_await discard_free_small_blocks(piece);
+  if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
+  if (!done && done.error().code == Errc::io) {
+    log_warning(absl::StrCat("cannot give free blocks back: ", done.error().message()));
+  }
+  // Others allocate only from pieces that nobody keeps.
+  if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
 }
 
 // A block that may be written for a new file may as well be discarded, and is reserved in the same
@@ -553,11 +565,18 @@ Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
   }
   busy_small_[number].reserved.insert(blocks.begin(), blocks.end());
   Status done;
+  std::vector<Task<Status>> discards;
   for (std::size_t from = 0, to = 0; from < blocks.size() && done; from = to) {
     while (to < blocks.size() && blocks[to] - blocks[from] == to - from) ++to;
     const disk::Address first{disk::Segment{format::small_segment},
                               blocks[from] * format::block_size};
-    done = co_await core_.disk.discard(first, (to - from) * format::block_size, core_.lease);
+    discards.push_back(core_.disk.discard(first, (to - from) * format::block_size, core_.lease));
+    if (discards.size() < discards_together && to < blocks.size()) continue;
+    const std::vector<Status> results = co_await gather(core_.world.executor, std::move(discards));
+    discards.clear();
+    for (const Status& result : results) {
+      if (!result) done = result;
+    }
   }
   const Status flushed = co_await core_.disk.flush_retained();
   unreserve_small(blocks);

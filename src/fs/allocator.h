@@ -94,8 +94,9 @@ class Allocator {
 
   // Of small blocks: how much more was freed here than used since the last give_back().
   std::uint64_t idle_bytes() const { return idle_bytes_; }
-  // Discards free small blocks: in the pieces in which this mount has freed some, and the first
-  // time in all. Pieces that other mounts have are left for later. Ends early when `*ends` is true.
+  // Discards free small blocks: in the pieces in which this mount has freed some, and for a second
+  // in the others, if a sweep is due. Pieces that other mounts have are left for later. Ends early
+  // when `*ends` is true.
   Task<Status> give_back(const bool* ends);
   bool may_give_back() const;  // It is worth a try.
   void give_back_later();      // Not for some seconds, unless more is freed.
@@ -121,7 +122,8 @@ class Allocator {
   Task<Result<std::vector<LockName>>> placed_free_inodes(const PinnedPiece* piece);
   void make_current(std::uint64_t piece);
   void leave(std::uint64_t piece);
-  Task<Status> find_pieces_with_small_blocks();
+  Task<Status> sweep(std::set<std::uint64_t> except, const bool* ends);
+  Task<void> give_back_in(std::uint64_t piece);
   Task<Status> discard_free_small_blocks(std::uint64_t piece);
   Task<Result<bool>> was_touched(std::uint64_t piece);
   bool has_room(const format::PieceView& piece, const Needs& needs) const;
@@ -152,7 +154,8 @@ class Allocator {
   std::uint64_t inode_hint_ = 0;                  // where pick_inode() looks first
   std::uint64_t idle_bytes_ = 0;
   std::set<std::uint64_t> to_give_back_;  // pieces
-  bool knows_all_to_give_back_ = false;   // also of the mounts before this one
+  std::uint64_t sweep_from_ = 0;          // a piece
+  bool has_swept_ = false;
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()
