@@ -328,6 +328,25 @@ TEST_F(SharedSmallDiskTest, InodesWhoseLocksAnotherMountKeepsAreUsedAgain) {
   EXPECT_GE(fill(0, 0), count - 5);
 }
 
+TEST_F(SharedSmallDiskTest, SmallBlocksThatAMountHasLeftAreGivenBack) {
+  const int count = fill(0, 60'000);
+  ASSERT_TRUE(cluster_.run(0, cluster_.mount(0).create_snapshot("s")));
+  remove(count);
+  ASSERT_TRUE(cluster_.stop_mount(1));
+  ASSERT_TRUE(cluster_.run(0, cluster_.mount(0).delete_snapshot("s")));
+  cluster_.simulation().run_for(6s);
+  EXPECT_TRUE(write(0, "large", 1u << 20));
+}
+
+TEST_F(SharedSmallDiskTest, WhatASnapshotKeptIsGivenBackByAnIdleMount) {
+  const int count = fill(1, 60'000);
+  ASSERT_TRUE(cluster_.run(0, cluster_.mount(0).create_snapshot("s")));
+  remove(count);
+  ASSERT_TRUE(cluster_.run(0, cluster_.mount(0).delete_snapshot("s")));
+  cluster_.simulation().run_for(6s);
+  EXPECT_TRUE(write(0, "large", 1u << 20));
+}
+
 TEST(FullDiskTest, AWriteDoesNotWaitForASweepOfTheWholeStore) {
   Cluster cluster(
       {.mounts = 1,

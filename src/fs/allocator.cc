@@ -23,6 +23,7 @@ constexpr std::size_t held_blocks_passed_over = 256;
 
 constexpr Duration give_back_pause = 5s;  // before a piece is tried again
 constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
+constexpr Duration sweep_pause_per_piece = 100ms;
 constexpr std::size_t discards_together = 64;
 constexpr Duration piece_idle_max = 5s;
 // A search begins at the first piece again only so often that it costs this many looks for each
@@ -497,12 +498,12 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
 }
 
 bool Allocator::may_give_back() const {
-  const bool is_left = !has_swept_ || !to_give_back_.empty();
+  const bool is_left = core_.world.clock.now() >= sweeps_at_ || !to_give_back_.empty();
   return idle_bytes_ > 0 || (is_left && core_.world.clock.now() >= gives_back_at_);
 }
 
 void Allocator::give_back_later() {
-  idle_bytes_ = 0;
+  postponed_bytes_ += std::exchange(idle_bytes_, 0);
   gives_back_at_ = core_.world.clock.now() + give_back_pause;
 }
 
@@ -514,7 +515,8 @@ Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) 
     CO_TRY(const auto extent,
            co_await core_.disk.next_extent(segment, sweep_from_ * piece_bytes_max));
     if (!extent) {
-      has_swept_ = true;
+      const auto pieces = static_cast<std::int64_t>(std::exchange(sweep_from_, 0));
+      sweeps_at_ = core_.world.clock.now() + give_back_pause + pieces * sweep_pause_per_piece;
       co_return Status();
     }
     sweep_from_ = std::max(sweep_from_, extent->offset / piece_bytes_max);
@@ -527,6 +529,7 @@ Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) 
 Task<Status> Allocator::give_back(const bool* ends) {
   rarely<"fs: the space of free small blocks is given back">();
   give_back_later();
+  postponed_bytes_ = 0;
   // So that what has been freed until now may be used.
   if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
   CO_TRY_STATUS(co_await core_.logged_data->settle());
@@ -535,7 +538,7 @@ Task<Status> Allocator::give_back(const bool* ends) {
     if (*ends) break;
     co_await give_back_in(piece);
   }
-  if (!has_swept_) CO_TRY_STATUS(co_await sweep(pieces, ends));
+  if (core_.world.clock.now() >= sweeps_at_) CO_TRY_STATUS(co_await sweep(pieces, ends));
   co_return Status();
 }
 

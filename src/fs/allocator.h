@@ -93,7 +93,9 @@ class Allocator {
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
 
   // Of small blocks: how much more was freed here than used since the last give_back().
-  std::uint64_t idle_bytes() const { return idle_bytes_; }
+  std::uint64_t idle_bytes() const {
+    return idle_bytes_ + (core_.world.clock.now() >= gives_back_at_ ? postponed_bytes_ : 0);
+  }
   // Discards free small blocks: in the pieces in which this mount has freed some, and for a second
   // in the others, if a sweep is due. Pieces that other mounts have are left for later. Ends early
   // when `*ends` is true.
@@ -153,9 +155,10 @@ class Allocator {
   std::map<std::uint64_t, TimePoint> last_used_;  // of the pieces whose locks may be here
   std::uint64_t inode_hint_ = 0;                  // where pick_inode() looks first
   std::uint64_t idle_bytes_ = 0;
+  std::uint64_t postponed_bytes_ = 0;     // idle too, but not before `gives_back_at_`
   std::set<std::uint64_t> to_give_back_;  // pieces
   std::uint64_t sweep_from_ = 0;          // a piece
-  bool has_swept_ = false;
+  TimePoint sweeps_at_{};
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()
