@@ -260,6 +260,29 @@ TEST(ReuseTest, AFileIsFreedWhosePartsAreInAsManyPiecesAsCanBe) {
   EXPECT_FALSE(cluster.run(0, cluster.mount(0).operations().getattr(inode)));
 }
 
+TEST(ReuseTest, AnEmptyOrphanListIsReadAgainOnlyWhenItWasUsed) {
+  constexpr std::size_t blocks = 6;
+  Cluster cluster({.mounts = 2});
+  const auto die_with_orphans = [&](std::size_t count, std::size_t size) {
+    cluster.start();
+    Kernel& kernel = cluster.kernel(1);
+    for (std::size_t i = 0; i < count; ++i) {
+      CHECK(cluster.run(1, write_file(&kernel, "f", Bytes(size, std::byte{1}))));
+      CHECK(cluster.run(1, kernel.open("f", {}, 0)));
+      CHECK(cluster.run(1, kernel.unlink("f")));
+    }
+    CHECK(cluster.run(1, kernel.sync()));
+    cluster.crash_mount(1);
+    cluster.simulation().run_for(60s);
+  };
+  die_with_orphans(blocks * format::orphans_per_block, 1);
+  const std::uint64_t before = cluster.network().count().bytes;
+  cluster.simulation().run_for(5s);
+  EXPECT_LT(cluster.network().count().bytes - before, blocks * format::block_size);
+  die_with_orphans(1, 70'000);
+  EXPECT_EQ(data_segments(cluster), 0u);
+}
+
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   const Bytes old(8192, std::byte{1});
   Cluster cluster({.mounts = 2});

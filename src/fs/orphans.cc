@@ -405,7 +405,9 @@ Task<void> Orphans::adopt_foreign_lists() {
 Task<Status> Orphans::adopt(std::uint32_t slot) {
   auto pin = co_await core_.clerk.try_acquire(slot_lock(slot), Mode::exclusive);
   if (!pin) co_return fail(std::move(pin).error());
-  for (std::uint64_t number = 0;; ++number) {
+  CO_TRY(std::optional<BlockRef> first, co_await load(slot, 0));
+  const bool is_empty = first && (*first)->version() == empty_at_[slot];
+  for (std::uint64_t number = 0; !is_empty; ++number) {
     CO_TRY(std::optional<BlockRef> block, co_await load(slot, number));
     if (!block) continue;
     if ((*block)->never_written()) break;
@@ -414,6 +416,8 @@ Task<Status> Orphans::adopt(std::uint32_t slot) {
       CO_TRY_STATUS(co_await adopt_some(*block, i));
     }
   }
+  if (first) empty_at_[slot] = (*first)->version();
+  first.reset();
   pin->drop();
   core_.clerk.give_back(slot_lock(slot));
   co_return Status();

@@ -104,6 +104,9 @@ class Orphans {
   Pin slot_pin_;
   std::vector<BlockRef> blocks_;       // all blocks of the list, kept in memory; empty: damaged
   std::set<format::BlockId> damaged_;  // of any list
+  // By slot: the version of its list's first block when all of the list was empty. The next entry
+  // goes to that block.
+  std::map<std::uint32_t, std::uint64_t> empty_at_;
   std::map<Orphan, Place, Less> places_;
   std::vector<Place> free_places_;
   std::deque<Orphan> queue_;
