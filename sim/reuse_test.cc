@@ -283,6 +283,30 @@ TEST(ReuseTest, AnEmptyOrphanListIsReadAgainOnlyWhenItWasUsed) {
   EXPECT_EQ(data_segments(cluster), 0u);
 }
 
+TEST(ReuseTest, InodesAndSmallBlocksFromTwoPiecesCostNoMoreMessages) {
+  constexpr std::uint64_t count = 50;
+  const auto messages = [](std::vector<format::Unit> lacking_by_piece) {
+    Cluster cluster({.mounts = 1});
+    cluster.start();
+    for (std::uint64_t piece = 0; piece < lacking_by_piece.size(); ++piece) {
+      const format::BlockId id = format::piece_block(piece);
+      Bytes block = cluster.disk().peek({Segment{id.segment}, id.offset()}, format::block_size);
+      if (piece > 0) format::format_piece(block, piece, 1);
+      while (const auto free = format::PieceView(block).find_free(lacking_by_piece[piece], 0)) {
+        format::PieceEditor(block).set_used(lacking_by_piece[piece], *free, true);
+      }
+      format::seal(block, id);
+      cluster.disk().poke({Segment{id.segment}, id.offset()}, block);
+    }
+    for (std::uint64_t i = 0; i < count; ++i) {
+      CHECK(cluster.run(0, write_file(&cluster.kernel(0), absl::StrCat(i), Bytes(8000))));
+      CHECK(cluster.run(0, cluster.kernel(0).sync()));
+    }
+    return cluster.network().count().sent;
+  };
+  EXPECT_LT(messages({format::Unit::small_block, format::Unit::inode}), messages({}) + count);
+}
+
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   const Bytes old(8192, std::byte{1});
   Cluster cluster({.mounts = 2});

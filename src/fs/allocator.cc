@@ -226,9 +226,11 @@ Task<std::uint64_t> Allocator::skip_full_pieces(std::uint64_t first, Needs needs
 
 // Requires: search_.
 Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
-  // A host's file may not reach as far as the last piece.
-  CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
-  const std::uint64_t limit = std::min(format::piece_limit, usage.segment_max / piece_bytes_max);
+  if (!piece_limit_) {  // A host's file may not reach as far as the last piece.
+    CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
+    piece_limit_ = std::min(format::piece_limit, usage.segment_max / piece_bytes_max);
+  }
+  const std::uint64_t limit = *piece_limit_;
   std::uint64_t next = first_to_search(needs);
   for (std::uint64_t tried = 0; tried < limit; ++tried) {
     if (tried > 1) next = co_await skip_full_pieces(next, needs);

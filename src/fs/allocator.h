@@ -143,7 +143,8 @@ class Allocator {
 
   Core& core_;
   std::function<bool(InodeNumber)> is_known_;
-  std::uint64_t known_to_take_ = 0;  // inodes that the kernel knows: no others were left
+  std::uint64_t known_to_take_ = 0;           // inodes that the kernel knows: no others were left
+  std::optional<std::uint64_t> piece_limit_;  // of this disk, once it was asked
   std::optional<std::uint64_t> current_;
   std::optional<std::uint32_t> inodes_when_given_up_;  // in use in `current_`, if its lock has gone
   bool revoked_in_vain_ = false;  // refill() has taken locks from others, and none is used yet
