@@ -307,6 +307,20 @@ TEST(ReuseTest, InodesAndSmallBlocksFromTwoPiecesCostNoMoreMessages) {
   EXPECT_LT(messages({format::Unit::small_block, format::Unit::inode}), messages({}) + count);
 }
 
+TEST(ReuseTest, ASegmentThatCouldNotBeEmptiedLeavesTheOrphanList) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  cluster.disk().fail_next(DiskOperation::discard, Errc::io);
+  (void)cluster.run(0, write_file(&cluster.kernel(0), "f", Bytes(70'000, std::byte{1})));
+  (void)cluster.run(0, cluster.kernel(0).sync());
+  cluster.simulation().run_for(6s);
+  ASSERT_TRUE(cluster.stop_mount(0));
+  const Bytes list =
+      cluster.disk().peek({Segment{format::orphan_segment(0)}, 0}, format::block_size);
+  ASSERT_EQ(format::type_of(list), format::BlockType::orphan_list);
+  EXPECT_EQ(format::orphan_at(list, 0).kind, format::OrphanKind::none);
+}
+
 TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   const Bytes old(8192, std::byte{1});
   Cluster cluster({.mounts = 2});

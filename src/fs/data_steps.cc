@@ -53,9 +53,13 @@ Task<Status> take_segment(Core& core, FileState& file) {
   // A crash can take the number's record back after data went there; then it is handed out once
   // more, and must be empty.
   const disk::Address whole{disk::Segment{segment}, 0};
-  CO_TRY_STATUS(co_await core.disk.discard(whole, ~std::uint64_t{0}, core.lease));
-  file.segment = segment;
-  co_return Status();
+  const Status emptied = co_await core.disk.discard(whole, ~std::uint64_t{0}, core.lease);
+  if (emptied) {
+    file.segment = segment;
+  } else {
+    core.orphans->abandon(segment);
+  }
+  co_return emptied;
 }
 
 Task<Status> make_end_durable(Core& core, BlockRef block) {
