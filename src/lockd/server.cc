@@ -188,11 +188,12 @@ void LockServer::State::tick() {
   rearm();
 }
 
-// At least every tenth of a lease, to notice when this process was stopped.
+// At least every tenth of a lease, to notice when this process was stopped; and so often that
+// complaints of a lease are known to be about one matter (Leases::condemn).
 void LockServer::State::rearm() {
   if (!serving()) return;
-  alarm.set(
-      std::min({groups.next_tick(), members.next_tick(), last_tick + options.lease_duration / 10}));
+  const Duration pause = std::min<Duration>(options.lease_duration / 10, 2s);
+  alarm.set(std::min({groups.next_tick(), members.next_tick(), last_tick + pause}));
 }
 
 // ---- The interface ----

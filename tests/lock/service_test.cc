@@ -138,6 +138,16 @@ TEST_F(ServiceTest, ALongLeaseOutlastsTheDeadlineForReports) {
   EXPECT_EQ(world.server().status().expired, 0u);
 }
 
+TEST_F(ServiceTest, UnderALongLeaseWhoKeepsALockLosesItAllTheSame) {
+  ServiceWorld& world = make({.clients = 2, .lease = 300s});
+  auto pin = acquire(0, lock_seven, Mode::exclusive);
+  int done = 0;
+  TaskScope scope;
+  scope.spawn(take_both(&world.client(1).clerk(), {lock::LockClass::inode, 6}, lock_seven, &done));
+  EXPECT_FALSE(run_until([&] { return done == 1; }, 500s));
+  EXPECT_TRUE(run_until([&] { return done == 1; }, 120s));
+}
+
 TEST_F(ServiceTest, ALeaseThatWasOnlyRecordedIsAdmittedByTheNextServer) {
   ServiceWorld& world = make({.clients = 1, .lease = 30s});
   world.crash_client(0);
