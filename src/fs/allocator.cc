@@ -25,6 +25,7 @@ constexpr Duration give_back_pause = 5s;  // before a piece is tried again
 constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
 constexpr Duration sweep_pause_per_piece = 100ms;
 constexpr std::size_t discards_together = 64;
+constexpr Duration placed_search_pause = 1s;  // after one in vain: it takes the others' pieces
 constexpr Duration piece_idle_max = 5s;
 // A search begins at the first piece again only so often that it costs this many looks for each
 // piece that is found. So of as many pieces one may be begun although others have room.
@@ -442,6 +443,7 @@ void Allocator::free(Transaction& transaction, const PinnedPiece& piece, Unit un
   format::PieceEditor editor(edit(transaction, piece));
   editor.set_used(unit, number, false);
   editor.raise_floor(version);
+  if (unit == Unit::inode) seeks_placed_at_ = {};
   search_from(unit) = std::min(search_from(unit), piece.number);
 }
 
@@ -562,10 +564,14 @@ Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
   CO_TRY(Pin pin, co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive));
   CO_TRY(const PinnedPiece piece, co_await load(number, std::move(pin)));
   if (piece.block->never_written()) co_return Status();  // It may be damaged.
+  const std::uint64_t version = piece.block->version();
+  if (discarded_at_[number] == version) co_return Status();
   forget_durably_freed();
   std::vector<std::uint64_t> blocks;
+  std::size_t free_blocks = 0;
   for (auto free = piece.view().find_free(Unit::small_block, 0); free;
        free = piece.view().find_free(Unit::small_block, *free + 1)) {
+    ++free_blocks;
     if (small_block_usable(*free) && !core_.logged_data->holds(*free)) blocks.push_back(*free);
   }
   busy_small_[number].reserved.insert(blocks.begin(), blocks.end());
@@ -586,6 +592,7 @@ Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
   const Status flushed = co_await core_.disk.flush_retained();
   unreserve_small(blocks);
   search_from(Unit::small_block) = std::min(search_from(Unit::small_block), number);
+  if (done && flushed && blocks.size() == free_blocks) discarded_at_[number] = version;
   co_return done ? flushed : done;
 }
 
@@ -620,13 +627,17 @@ Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(const PinnedPi
 
 Task<Status> Allocator::refill_with_placed(Needs needs) {
   const Mutex::Guard alone = co_await refilling_.lock();
+  if (core_.world.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
       format::units_per_piece(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
   for (std::uint64_t number = 0;; ++number) {
     number = co_await skip_full_pieces(number, needs);
     CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
-    if (!extent) co_return fail(Errc::no_space);
+    if (!extent) {
+      seeks_placed_at_ = core_.world.clock.now() + placed_search_pause;
+      co_return fail(Errc::no_space);
+    }
     number = std::max(number, extent->offset / bytes);
     auto piece = co_await pin_number(number);
     if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());

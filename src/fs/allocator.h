@@ -159,7 +159,10 @@ class Allocator {
   std::uint64_t postponed_bytes_ = 0;     // idle too, but not before `gives_back_at_`
   std::set<std::uint64_t> to_give_back_;  // pieces
   std::uint64_t sweep_from_ = 0;          // a piece
+  std::map<std::uint64_t, std::uint64_t>
+      discarded_at_;  // by piece: its version when all free ones were
   TimePoint sweeps_at_{};
+  TimePoint seeks_placed_at_{};
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()

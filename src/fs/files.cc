@@ -51,6 +51,7 @@ Task<Result<HandleId>> FileSystem::open(InodeNumber inode, std::uint32_t flags) 
   const Mode mode = exclusive ? Mode::exclusive : Mode::shared;
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), mode);
   if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY_STATUS(check_lost(inode));
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   CO_TRY_STATUS(core_.check_handles(*block));
