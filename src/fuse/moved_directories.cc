@@ -121,6 +121,8 @@ bool MovedDirectories::is_held_back(const fs::Attributes& directory) const {
 
 // From the top, because the kernel moves nothing into what it takes to lie below it.
 Task<void> MovedDirectories::put_in_place(fs::Operations* operations, fs::Attributes directory) {
+  const auto place = places_.find(directory.inode);
+  if (place == places_.end() || executor_.now() < place->second.next_try) co_return;
   std::vector<fs::Attributes> way_up(1, directory);
   while (way_up.back().inode != fs::root_inode) {
     const auto parent = co_await operations->getattr(way_up.back().parent);
