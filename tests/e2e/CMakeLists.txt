@@ -11,7 +11,7 @@ set(with_sanitizers coherence_data)
 set(in_company operations xattrs posix tools security errors damage fio stress_ng space
   commands helper failing_calls)
 foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
-    coherence_sizes coherence_locks coherence_model races claims serial name_cache new_files exec xattrs posix space handles snapshot commands helper mount_table tools crash lease
+    coherence_sizes coherence_locks coherence_model races claims serial moved_trees name_cache new_files exec xattrs posix space handles snapshot commands helper mount_table tools crash lease
     lock_command lock_library lockd network security local_users durability errors failing_calls failed_writes surroundings broken_disk power_cut damage fio stress_ng replay scale)
   set(variants release)
   if(name IN_LIST with_sanitizers)
