@@ -28,7 +28,7 @@ constexpr std::size_t spare_buffers_max = 2;
 constexpr int drains_max = 8;  // within each other
 // Before others of the executor get their turn.
 constexpr std::size_t requests_per_wake = 64;
-constexpr Duration time_per_wake = 1ms;
+constexpr Duration time_per_wake = 250us;
 
 }  // namespace
 

@@ -28,6 +28,9 @@ namespace {
 // their system call cheap beside the events, and keeps them from starving.
 constexpr std::size_t events_per_poll = 32;
 constexpr int descriptors_per_poll = 16;
+// One call of a descriptor or of the idle poll may stand for many requests: then the others are
+// next.
+constexpr Duration long_turn = 100us;
 constexpr Duration spin_time = 50us;
 // Of so many looks for work one is at all file descriptors, which costs as much as the idle poll.
 // It is the first: who was just answered cannot be back yet.
@@ -141,10 +144,11 @@ void RealExecutor::run() {
     if (batch_.empty()) {
       take_inbox();
       run_due_timers();
+      const TimePoint began = now();
       if (ready_.empty() && !find_work() && ready_.empty()) {
         sleep();
         run_since_poll_ = 0;
-      } else if (++run_since_poll_ >= events_per_poll) {
+      } else if (++run_since_poll_ >= events_per_poll || now() - began > long_turn) {
         run_since_poll_ = 0;
         poll_descriptors();
       }
@@ -204,8 +208,9 @@ void RealExecutor::run_due_timers() {
 }
 
 void RealExecutor::poll_descriptors() {
+  const TimePoint enough = now() + long_turn;
   for (int i = 0; i < descriptors_per_poll; ++i) {
-    if (reactor_->io.poll_one() == 0) return;
+    if (reactor_->io.poll_one() == 0 || now() > enough) return;
   }
 }
 
@@ -215,6 +220,11 @@ bool RealExecutor::find_work() {
   if (!timers_.empty()) until = std::min(until, timers_.begin()->first.first);
   if (!idle_poll_ || until <= start || !spin_.wants(start)) return false;
   if (idle_poll_()) return true;  // That was no waiting, and says nothing of its use.
+  // A thread that never sleeps keeps its processor for milliseconds, also from the one that syncs.
+  if (start - yielded_at_ > long_turn) {
+    yielded_at_ = start;
+    std::this_thread::yield();
+  }
   bool found = false;
   TimePoint last = start;
   for (int look = 1; !found && last < until; ++look) {

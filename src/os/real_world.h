@@ -108,7 +108,7 @@ class RealExecutor final : public Executor, public Clock {
   std::uint64_t last_timer_ = 0;
   absl::AnyInvocable<bool()> idle_poll_;
   SpinPolicy spin_;
-  TimePoint expects_until_{};
+  TimePoint expects_until_{}, yielded_at_{};
   absl::flat_hash_map<int, std::shared_ptr<Watch>> watches_;  // never iterated
 
   std::mutex inbox_mutex_;

@@ -195,6 +195,27 @@ TEST(RealExecutorTest, WatchingAFileThatCannotBeWatchedIsAnError) {
   EXPECT_FALSE(executor.watch(-1, EPOLLIN, [] {}));
 }
 
+TEST(RealExecutorTest, ADescriptorThatIsAlwaysBusyKeepsNoEventWaiting) {
+  RealExecutor executor;
+  int ends[2];
+  ASSERT_EQ(::pipe(ends), 0);
+  int turns = 0, in_a_row = 0, most_in_a_row = 0;
+  ASSERT_TRUE(executor.watch(ends[1], EPOLLOUT, [&] {
+    std::this_thread::sleep_for(1ms);
+    most_in_a_row = std::max(most_in_a_row, ++in_a_row);
+    if (++turns == 20) executor.stop();
+  }));
+  std::function<void()> event = [&] {
+    in_a_row = 0;
+    executor.post([&] { event(); });
+  };
+  event();
+  executor.run();
+  EXPECT_EQ(most_in_a_row, 1);
+  executor.unwatch(ends[1]);
+  for (const int end : ends) ::close(end);
+}
+
 TEST(RealExecutorTest, TheIdlePollIsAskedOnlyWhileWorkIsExpected) {
   RealExecutor executor;
   int polls = 0;
