@@ -36,7 +36,7 @@ struct FileSystemOptions {
   std::function<std::uint64_t(InodeNumber)> generation_told;
   // Are told of an inode that a request does not name by its number, when its change is committed:
   // that it was renamed; that it has lost a link and has others.
-  std::function<void(InodeNumber, InodeNumber parent, std::string_view name)> renamed;
+  std::function<void(InodeNumber, Dentry from, Dentry to)> renamed;
   std::function<void(InodeNumber)> lost_link;
 };
 

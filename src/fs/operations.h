@@ -107,6 +107,12 @@ struct Changes {
   bool is_chown = false;
 };
 
+// A name in a directory, for the time of a call.
+struct Dentry {
+  InodeNumber parent{};
+  std::string_view name;
+};
+
 struct DirectoryEntry {
   std::string name;
   InodeNumber inode{};

@@ -279,10 +279,10 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   auto position = transaction.commit(room);
   if (!position) co_return fail(std::move(position).error());
   if (target && !exchange) after_link_drop(drop, *position);
-  if (options_.renamed) options_.renamed(source_number, request.new_parent, request.new_name);
-  if (options_.renamed && exchange) {
-    options_.renamed(peek.target->inode, request.parent, request.name);
-  }
+  const Dentry old_name{request.parent, request.name},
+      new_name{request.new_parent, request.new_name};
+  if (options_.renamed) options_.renamed(source_number, old_name, new_name);
+  if (options_.renamed && exchange) options_.renamed(peek.target->inode, new_name, old_name);
   co_return true;
 }
 

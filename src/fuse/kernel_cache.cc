@@ -12,6 +12,8 @@ namespace {
 constexpr std::size_t own_threads_max = 8, spare_threads_max = 64;
 constexpr Duration hole_afterwatch = 20ms;
 
+bool is_dot(std::string_view name) { return name == "." || name == ".."; }
+
 }  // namespace
 
 Bytes KernelCache::forget_range(fs::InodeNumber inode, Range range) {
@@ -341,7 +343,7 @@ bool KernelCache::links_come_early(fs::InodeNumber inode) {
 void KernelCache::removal_sent(std::uint32_t thread, fs::InodeNumber parent,
                                std::string_view name) {
   for (const fs::InodeNumber inode : lost_links_) {
-    lookups_.unnamed(inode, parent, name);
+    lookups_.unnamed(inode, {parent, name});
     untaken_removals_.sent(executor_.now(), thread, inode);
   }
   lost_links_.clear();
@@ -355,18 +357,34 @@ void KernelCache::entry_sent(fs::InodeNumber inode, std::uint32_t thread) {
   untaken_entries_.sent(executor_.now(), thread, inode);
 }
 
-void KernelCache::renamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
-  lookups_.named(inode, parent, name);
+bool KernelCache::named(const fs::Attributes& attributes, fs::Dentry dentry) {
+  const bool has_old_name = may_have_old_name(attributes, dentry);
+  const bool is_new = lookups_.add(attributes);
+  if (has_old_name) {
+    lookups_.named_twice(attributes.inode);
+  } else if (!is_dot(dentry.name)) {
+    lookups_.named(attributes.inode, dentry);
+  }
+  return is_new;
+}
+
+// The kernel moves what it has found, which is another file if those names were old.
+void KernelCache::renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) {
+  if (names_.are_any_expiring() && lookups_.has_other_name(inode, from)) {
+    lookups_.named_twice(inode);
+  } else {
+    lookups_.named(inode, to);
+  }
   changed(inode);
 }
 
-bool KernelCache::was_renamed_elsewhere(const fs::Attributes& attributes, fs::InodeNumber parent,
-                                        std::string_view name) const {
-  if (is_alone_ || name == "." || name == "..") return false;
+bool KernelCache::was_renamed_elsewhere(const fs::Attributes& attributes, fs::Dentry dentry) const {
+  if (is_alone_ || is_dot(dentry.name)) return false;
   // One with many names is looked up by any of them; but to be renamed its lock must have gone.
   const bool has_many = attributes.links > 1 && !S_ISDIR(attributes.mode);
   if (has_many && told_.contains(attributes.inode)) return false;
-  return lookups_.has_other_name(attributes, parent, name);
+  return lookups_.has_other_name(attributes.inode, dentry) &&
+         lookups_.generation(attributes.inode) == attributes.generation;
 }
 
 void KernelCache::changed(fs::InodeNumber inode) {

@@ -61,13 +61,18 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
-  void renamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) override;
+  void renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) override;
   void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
   // Its attributes, by a request that is about to be answered, and for which the kernel holds it.
   void changed(fs::InodeNumber inode);
   // Whether another mount has probably given this name to a file that the kernel has under another.
-  bool was_renamed_elsewhere(const fs::Attributes& attributes, fs::InodeNumber parent,
-                             std::string_view name) const;
+  bool was_renamed_elsewhere(const fs::Attributes& attributes, fs::Dentry dentry) const;
+  // And that one may not have expired: a rename(2) that is under way could find the file by both.
+  bool may_have_old_name(const fs::Attributes& attributes, fs::Dentry dentry) const {
+    return names_.are_any_expiring() && was_renamed_elsewhere(attributes, dentry);
+  }
+  // Before a reply that names it, which counts as a lookup. Whether the kernel did not know it.
+  bool named(const fs::Attributes& attributes, fs::Dentry dentry);
   // Before the connection is aborted: the kernel sends what mappings have changed.
   Task<void> flush_mappings();
 

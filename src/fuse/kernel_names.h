@@ -56,6 +56,7 @@ class KernelNames {
   // may keep it locked in the kernel for long.
   void lock_goes(fs::InodeNumber directory, bool is_occupied);
   bool are_expiring(fs::InodeNumber directory) const { return expiring_.contains(directory); }
+  bool are_any_expiring() const { return !expiring_.empty(); }
   // Until this thread, which has sent a request, can get at no old name of the directory.
   // Requires: nothing is pinned.
   Task<void> wait(fs::InodeNumber directory, std::uint32_t thread);

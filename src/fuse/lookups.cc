@@ -3,6 +3,8 @@
 #include <absl/hash/hash.h>
 #include <sys/stat.h>
 
+#include <algorithm>
+
 #include "base/checksum.h"
 #include "base/number.h"
 
@@ -12,8 +14,11 @@ static std::uint32_t rights_of(const fs::Attributes& attributes) {
   return static_cast<std::uint32_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
 }
 
-static std::uint32_t hash_of_name(fs::InodeNumber parent, std::string_view name) {
-  return static_cast<std::uint32_t>(checksum(as_bytes(name), raw(parent)));
+constexpr std::uint32_t no_name = 0, two_names = 1;
+
+static std::uint32_t hash_of(fs::Dentry dentry) {
+  const auto hash = static_cast<std::uint32_t>(checksum(as_bytes(dentry.name), raw(dentry.parent)));
+  return std::max(hash, two_names + 1);
 }
 
 std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const Known& known) {
@@ -60,20 +65,27 @@ bool Lookups::has_other_rights(const fs::Attributes& attributes) const {
          known->rights != rights_of(attributes);
 }
 
-void Lookups::named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
-  if (Known* known = inodes_.find(inode)) known->name = hash_of_name(parent, name);
+void Lookups::named(fs::InodeNumber inode, fs::Dentry dentry) {
+  if (Known* known = inodes_.find(inode)) known->name = hash_of(dentry);
 }
 
-void Lookups::unnamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name) {
+void Lookups::unnamed(fs::InodeNumber inode, fs::Dentry dentry) {
   Known* known = inodes_.find(inode);
-  if (known != nullptr && known->name == hash_of_name(parent, name)) known->name = 0;
+  if (known != nullptr && known->name == hash_of(dentry)) known->name = no_name;
 }
 
-bool Lookups::has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
-                             std::string_view name) const {
-  const Known* known = inodes_.find(attributes.inode);
-  return known != nullptr && known->generation == attributes.generation && known->name != 0 &&
-         known->name != hash_of_name(parent, name);
+void Lookups::named_twice(fs::InodeNumber inode) {
+  if (Known* known = inodes_.find(inode)) known->name = two_names;
+}
+
+bool Lookups::is_named_twice(fs::InodeNumber inode) const {
+  const Known* known = inodes_.find(inode);
+  return known != nullptr && known->name == two_names;
+}
+
+bool Lookups::has_other_name(fs::InodeNumber inode, fs::Dentry dentry) const {
+  const Known* known = inodes_.find(inode);
+  return known != nullptr && known->name != no_name && known->name != hash_of(dentry);
 }
 
 std::vector<fs::InodeNumber> Lookups::all() const {

@@ -29,11 +29,13 @@ class Lookups {
   bool has_other_rights(const fs::Attributes& attributes) const;
 
   // The kernel has a known inode under this name now; or no more, and under others.
-  void named(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
-  void unnamed(fs::InodeNumber inode, fs::InodeNumber parent, std::string_view name);
-  // Whether it knows this file, and last had it under another name.
-  bool has_other_name(const fs::Attributes& attributes, fs::InodeNumber parent,
-                      std::string_view name) const;
+  void named(fs::InodeNumber inode, fs::Dentry dentry);
+  void unnamed(fs::InodeNumber inode, fs::Dentry dentry);
+  // It may use one that the file has lost, too: until named(), any name is another.
+  void named_twice(fs::InodeNumber inode);
+  bool is_named_twice(fs::InodeNumber inode) const;
+  // Whether it knows the inode, and last had it under another name.
+  bool has_other_name(fs::InodeNumber inode, fs::Dentry dentry) const;
 
   bool contains(fs::InodeNumber inode) const { return inodes_.contains(inode); }
   std::vector<fs::InodeNumber> all() const;
@@ -56,7 +58,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t rights = 0, name = 0;         // hashes; name 0: not known
+    std::uint32_t rights = 0, name = 0;         // hashes; see hash_of()
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };

@@ -42,15 +42,24 @@ TEST(LookupsTest, ANumberIsReusedUntilTheFileBeforeIsForgotten) {
 
 TEST(LookupsTest, TheLastNameCountsUntilItIsRemoved) {
   Lookups lookups;
-  const fs::Attributes file = attributes_of(S_IFREG);
-  lookups.add(file);
-  lookups.named(inode, fs::root_inode, "b");
-  lookups.unnamed(inode, fs::root_inode, "c");
-  EXPECT_FALSE(lookups.has_other_name(file, fs::root_inode, "b"));
-  EXPECT_TRUE(lookups.has_other_name(file, fs::root_inode, "a"));
-  EXPECT_TRUE(lookups.has_other_name(file, fs::InodeNumber{9}, "b"));
-  lookups.unnamed(inode, fs::root_inode, "b");
-  EXPECT_FALSE(lookups.has_other_name(file, fs::root_inode, "a"));
+  lookups.add(attributes_of(S_IFREG));
+  lookups.named(inode, {fs::root_inode, "b"});
+  lookups.unnamed(inode, {fs::root_inode, "c"});
+  EXPECT_FALSE(lookups.has_other_name(inode, {fs::root_inode, "b"}));
+  EXPECT_TRUE(lookups.has_other_name(inode, {fs::root_inode, "a"}));
+  EXPECT_TRUE(lookups.has_other_name(inode, {fs::InodeNumber{9}, "b"}));
+  lookups.unnamed(inode, {fs::root_inode, "b"});
+  EXPECT_FALSE(lookups.has_other_name(inode, {fs::root_inode, "a"}));
+}
+
+TEST(LookupsTest, WithTwoNamesEachIsAnotherUntilThereIsOneAgain) {
+  Lookups lookups;
+  lookups.add(attributes_of(S_IFREG));
+  lookups.named(inode, {fs::root_inode, "b"});
+  lookups.named_twice(inode);
+  EXPECT_TRUE(lookups.has_other_name(inode, {fs::root_inode, "b"}));
+  lookups.named(inode, {fs::root_inode, "b"});
+  EXPECT_FALSE(lookups.is_named_twice(inode));
 }
 
 TEST(LookupsTest, ARemovedDirectoryIsAsItWasToldLastButWithoutLinks) {

@@ -97,7 +97,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   }
   const auto was_renamed = [&] {
     return found && found->attributes &&
-           cache_.was_renamed_elsewhere(*found->attributes, request.inode, name);
+           cache_.was_renamed_elsewhere(*found->attributes, {request.inode, name});
   };
   bool stands_in = false;
   if (was_renamed()) {
@@ -121,7 +121,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     if (pin) kept = std::move(*pin);
   }
   Validity validity;
-  validity.name = grant_name(found->pins, request.inode, name);
+  validity.name = !cache_.may_have_old_name(*found->attributes, {request.inode, name}) &&
+                  grant_name(found->pins, request.inode, name);
   validity.attributes =
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
   if (moved.concerns(request.thread)) validity.attributes = false;
@@ -164,7 +165,8 @@ Task<bool> NameRequests::wants_stand_in(const Request& request, const fs::Attrib
   const bool is_directory = S_ISDIR(file.mode);
   const bool is_to_move =
       is_directory && !cache_.moved_directories().is_in(file.inode, request.inode);
-  const bool has_one_name = is_directory || file.links == 1;
+  const bool has_one_name =
+      (is_directory || file.links == 1) && !cache_.lookups().is_named_twice(file.inode);
   const auto look = [=, this,
                      unique = request.unique](std::uint32_t thread) -> std::optional<bool> {
     if (!unanswered_lookups_.contains(unique)) return false;  // To look at him could wait now.
@@ -300,8 +302,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   Validity validity;
   validity.name = grant_name(made->entry.pins, request.inode, name);
   const fs::InodeNumber inode = made->entry.value.inode;
-  const bool is_new = cache_.lookups().add(made->entry.value);
-  cache_.lookups().named(inode, request.inode, name);
+  const bool is_new = cache_.named(made->entry.value, {request.inode, name});
   validity.attributes =
       !must_open && covers(made->entry.pins, inode) && cache_.may_cache_creation(request.thread);
   out.entry = encode_entry(made->entry.value, validity);
@@ -354,7 +355,8 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
     const bool named = entry.attributes && !cache_.settling(entry.inode) && entry.name != "." &&
                        entry.name != ".." &&
                        cache_.sizes().is_sure_of_size(entry.inode, entry.attributes->size) &&
-                       !cache_.links_come_early(entry.inode);
+                       !cache_.links_come_early(entry.inode) &&
+                       !cache_.may_have_old_name(*entry.attributes, {request.inode, entry.name});
     if (named) {
       Validity validity;
       validity.name = may_cache;
@@ -367,8 +369,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in, bool plus) {
   }
   for (const fs::DirectoryEntry* entry : told) {
     const auto& attributes = entry->attributes;
-    const bool is_new = cache_.lookups().add(*attributes);
-    cache_.lookups().named(entry->inode, request.inode, entry->name);
+    const bool is_new = cache_.named(*attributes, {request.inode, entry->name});
     cache_.entry_sent(attributes->inode, request.thread);
     if (may_cache) {
       cache_.names().cached(request.inode, entry->name);
@@ -401,8 +402,7 @@ bool NameRequests::may_keep(const fs::Attributes& attributes) const {
 int NameRequests::reply_entry(const Request& request, std::string_view name,
                               const fs::Attributes& attributes, Validity validity) {
   validity.attributes = validity.attributes && may_keep(attributes);
-  const bool is_new = cache_.lookups().add(attributes);
-  if (name != "." && name != "..") cache_.lookups().named(attributes.inode, request.inode, name);
+  const bool is_new = cache_.named(attributes, {request.inode, name});
   if (S_ISREG(attributes.mode)) {
     cache_.sizes().inode_told(attributes.inode, attributes.size, is_new);
   }

@@ -47,8 +47,8 @@ class KernelCache {
   // Of a file that is open, by something that the kernel was answered for earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
   // By a request that is about to be answered, and for which the kernel holds the inode: it
-  // has this name now; it has one link less, and others left. Neither waits.
-  virtual void renamed(fs::InodeNumber, fs::InodeNumber /*parent*/, std::string_view /*name*/) {}
+  // has another name now; it has one link less, and others left. Neither waits.
+  virtual void renamed(fs::InodeNumber, fs::Dentry /*from*/, fs::Dentry /*to*/) {}
   virtual void lost_link(fs::InodeNumber) {}
   // Of the inode that the kernel knows by this number; 0: it knows none, or there is no saying.
   virtual std::uint64_t generation_told(fs::InodeNumber) const { return 0; }

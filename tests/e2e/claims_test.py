@@ -34,16 +34,16 @@ def keep_renaming(path):
 class Claims(harness.SharedCase):
     seconds = 600
 
-    def in_rounds(self, step, user=0):
-        """The sum of all step(side, round, wait for the other)."""
-        barrier, sums = fork.Barrier(2), fork.Array("i", 2)
+    def in_rounds(self, step, user=0, count=2):
+        """The sum of all step(worker, round, wait for the others). Even workers are on mount a."""
+        barrier, sums = fork.Barrier(count), fork.Array("i", count)
 
-        def work(side):
-            os.chdir(self.sides[side])
+        def work(who):
+            os.chdir(self.sides[who % 2])
             os.setuid(user)
-            sums[side] = sum(step(side, i, lambda: barrier.wait(20)) for i in range(ROUNDS))
+            sums[who] = sum(step(who, i, lambda: barrier.wait(20)) for i in range(ROUNDS))
 
-        harness.together(work, seconds=self.seconds)
+        harness.together(work, count=count, seconds=self.seconds)
         return sum(sums)
 
     def each_is_claimed_once(self, make, folder, replaces=False):
@@ -91,6 +91,24 @@ class Claims(harness.SharedCase):
         os.mknod(self.a / "x")
         os.mknod(self.a / "y")
         self.assertEqual(self.in_rounds(step), 0)
+
+    def test_exchanges_that_queue_in_each_kernel_undo_each_other(self):
+        """Those who wait for the directory go on by names that have not expired yet."""
+        def step(who, i, wait):
+            x, y = (f"{i}/{name}".encode() for name in random.sample("xy", 2))
+            if who == 0:
+                os.mkdir(str(i))
+                os.mknod(x)
+                (os.mkdir if i % 2 else os.mknod)(y)
+            wait()
+            before = os.stat(x).st_ino, os.stat(y).st_ino
+            wait()
+            time.sleep(random.random() / 1000)
+            assert libc.renameat2(AT_FDCWD, x, AT_FDCWD, y, EXCHANGE) == 0
+            wait()
+            return (os.stat(x).st_ino, os.stat(y).st_ino) != before
+
+        self.assertEqual(self.in_rounds(step, count=6), 0)
 
     def test_the_new_name_of_a_directory_in_use_is_taken_while_its_old_parent_is_busy(self):
         os.makedirs(self.a / "d/0")
