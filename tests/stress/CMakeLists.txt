@@ -4,7 +4,8 @@ add_executable(plumeria-fake-mounts fake_fs.cc fake_locks.cc fake_mounts.cc)
 target_link_libraries(plumeria-fake-mounts PRIVATE planted_faults fuse os lock base)
 
 add_executable(plumeria-coherence-stress coherence_stress.cc watch.cc work.cc
-  append.cc halves.cc history.cc locks.cc mixed.cc model.cc names.cc pages.cc sizes.cc truncate.cc)
+  append.cc halves.cc history.cc late.cc locks.cc mixed.cc model.cc names.cc pages.cc sizes.cc
+  truncate.cc)
 target_link_libraries(plumeria-coherence-stress PRIVATE plumeria_options)
 
 # What a reader may find in a file that many change at once.
@@ -30,7 +31,8 @@ add_program_test(NAME stress.real_mounts
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
 # The parts of the stress to run, if not all.
 set(kernel_invalidation_left_out --only pages)
-set(fuse_unknown_not_told_again --only names)
+set(fuse_unknown_not_told_again --only late)
+set(fuse_append_not_invalidated --only append)
 set(fuse_write_range_not_invalidated --only halves)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
     fuse_lock_waits_for_names fuse_attributes_uncovered fuse_unknown_not_told_again

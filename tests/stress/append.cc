@@ -105,9 +105,42 @@ void append_reader(const std::string& path, Appended* appended, const char* who)
   }
 }
 
+// With O_APPEND that is set afterwards a write goes through the kernel's pages, at the end that it
+// knows: where the other mount has just appended. In turns, because such a record can be torn.
+void append_in_turns(const std::string& name) {
+  constexpr std::size_t records_max = 16;
+  const int fds[2] = {open_file(folders[0] + name, O_RDWR | O_CREAT),
+                      open_file(folders[1] + name, O_RDWR)};
+  for (const int fd : fds) must(fcntl(fd, F_SETFL, O_APPEND) == 0, "fcntl");
+  std::string expected;
+  for (std::size_t count = 0; !stopping(); ++count) {
+    const int fd = fds[count % 2];
+    if (count % records_max == 0) {
+      Call call("turns ftruncate");
+      must(ftruncate(fd, 0) == 0, "ftruncate");
+      expected.clear();
+    }
+    const std::string record(1 + below(3 * page), static_cast<char>('a' + count % 26));
+    {
+      Call call("turns append");
+      must(write(fd, record.data(), record.size()) == std::ssize(record), "append");
+    }
+    expected += record;
+    std::string found(expected.size(), '\0');
+    Call call("turns pread");
+    ++shared->checks;
+    if (pread(fd, found.data(), found.size(), 0) != std::ssize(found) || found != expected) {
+      violation("append: in turns: other bytes than were appended, after %zu records", count + 1);
+      return;
+    }
+    usleep(1000);
+  }
+}
+
 }  // namespace
 
 void add_append() {
+  add("append.turns", [] { append_in_turns("/append.turns"); });
   auto* appended = share<Appended>();
   appended->limit = 256u << 20;
   const std::string name = "/append";

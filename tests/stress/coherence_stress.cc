@@ -5,6 +5,7 @@
 // will do: it knows nothing of Plumeria. Its processes talk through shared memory, outside of the
 // file system: whatever one of them was told is done must be seen by all that begin to look later.
 //
+// --only: the parts to run; else all but `late`, whose process would starve beside the others.
 // --first: end at the first violation or stall, without waiting for anybody.
 // --disk: a folder on the disk below the file system. While that stands still, nothing is a stall
 // that ends within five seconds (watch.h).
@@ -64,8 +65,8 @@ int main(int argc, char** argv) {
   if (folder_count != 2) {
     std::fprintf(stderr,
                  "usage: plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] "
-                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks] [--first] "
-                 "[--disk DIR]\n");
+                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks,late] "
+                 "[--first] [--disk DIR]\n");
     return 2;
   }
   shared = share<Shared>();
@@ -76,6 +77,7 @@ int main(int argc, char** argv) {
       {"pages", add_pages}, {"model", add_model},       {"append", add_append},
       {"sizes", add_sizes}, {"truncate", add_truncate}, {"names", add_names},
       {"mixed", add_mixed}, {"halves", add_halves},     {"locks", add_locks},
+      {"late", add_late},
   };
   only += ",";
   for (const auto& [name, add_it] : all) {

@@ -13,5 +13,6 @@ void add_sizes();
 void add_truncate();
 void add_names();
 void add_locks();
+void add_late();
 
 }  // namespace plumeria::stress
