@@ -72,6 +72,17 @@ TEST(FullDiskTest, FreeSmallBlocksAreGivenBackWhenSpaceBecomesScarceLater) {
   EXPECT_TRUE(cluster.disk().blocks(small).empty());
 }
 
+TEST(FullDiskTest, ANewFileThatLostItsDataCanBeRemovedThoughItsInodeHasNoPlace) {
+  Cluster cluster({.mounts = 1});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(10'000, std::byte{7}))));
+  cluster.disk().set_capacity(cluster.disk().used_bytes());
+  cluster.simulation().run_for(3s);
+  EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 0u);
+  EXPECT_TRUE(cluster.run(0, kernel.unlink("file")));
+}
+
 TEST(FullDiskTest, WhatWentOutOfANewFileThatLosesItsDataIsGivenBack) {
   Cluster cluster({.mounts = 2});
   cluster.start();

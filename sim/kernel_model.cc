@@ -315,6 +315,10 @@ Task<void> Kernel::drop_pages(InodeNumber number) {
   ++inode.pages_dropped;
 }
 
+void Kernel::forget_pages(InodeNumber number) {
+  tasks_.spawn(forget_pages(number, std::make_shared<std::uint64_t>(1)));
+}
+
 // Of one inode whose lock does not go.
 Task<void> Kernel::forget_pages(InodeNumber number, std::shared_ptr<std::uint64_t> left) {
   hold(number);

@@ -259,7 +259,7 @@ Task<Status> FileSystem::commit_or_lose(InodeNumber inode) {
     if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
   }
   note_lost(inode);
-  tasks_.spawn(hide_lost_data(inode));
+  if (options_.lost_data) options_.lost_data(inode);
   // What did go out must not be sent again when the lock is somebody else's.
   co_return co_await core_.disk.flush_retained();
 }

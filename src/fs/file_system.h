@@ -38,6 +38,8 @@ struct FileSystemOptions {
   // that it was renamed; that it has lost a link and has others.
   std::function<void(InodeNumber, Dentry from, Dentry to)> renamed;
   std::function<void(InodeNumber)> lost_link;
+  // Of a file whose dirty data the disk has refused for good: the kernel still shows them.
+  std::function<void(InodeNumber)> lost_data;
 };
 
 // An open file or directory, as it survives the loss of a lease.
@@ -259,7 +261,6 @@ class FileSystem : public Operations {
   bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<void> make_sure_of_space(InodeNumber inode);
   Task<Status> commit_or_lose(InodeNumber inode);
-  Task<void> hide_lost_data(InodeNumber inode);
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
   Task<Status> settle_data(InodeNumber inode);
   // Room in the log, under the barrier of snapshots.

@@ -67,18 +67,6 @@ void FileSystem::note(const Loss& loss) {
   ++losses_noted_;
 }
 
-// The kernel shows them, and their size, until the lock goes.
-Task<void> FileSystem::hide_lost_data(InodeNumber inode) {
-  const LockName lock = inode_lock(inode);
-  while (!stopping_ && core_.clerk.held(lock) != Mode::none) {
-    if (!core_.clerk.revoking(lock)) {
-      core_.clerk.give_back(lock);
-      if (core_.clerk.revoking(lock)) break;
-    }
-    co_await sleep_for(core_.world, 1ms);
-  }
-}
-
 std::uint64_t FileSystem::known_generation(InodeNumber inode) const {
   const auto file = core_.files.find(inode);
   if (file != core_.files.end() && file->second->generation != 0) return file->second->generation;

@@ -60,6 +60,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   bool keeps_write(fs::InodeNumber inode) const override;
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
+  void forget_pages(fs::InodeNumber inode) override;
   void attributes_changed(fs::InodeNumber inode) override;
   void renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) override;
   void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
@@ -109,9 +110,6 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void written(fs::InodeNumber inode, const DataRequest& request);
   // What the kernel has of the range, if it may have any, is written and forgotten.
   Task<void> flush_pages(fs::InodeNumber inode, Range range);
-  // All pages of a file, in the background and while others may be writing to it: they have bytes
-  // that the file has not.
-  void forget_pages(fs::InodeNumber inode);
   // Before the reply to a hole in a part of a page, which its thread clears in the kernel's copy:
   // if a mapping's page is written back before that, the pages are forgotten afterwards.
   void hole_sent(fs::InodeNumber inode);
