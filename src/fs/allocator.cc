@@ -443,7 +443,10 @@ void Allocator::free(Transaction& transaction, const PinnedPiece& piece, Unit un
   format::PieceEditor editor(edit(transaction, piece));
   editor.set_used(unit, number, false);
   editor.raise_floor(version);
-  if (unit == Unit::inode) seeks_placed_at_ = {};
+  if (unit == Unit::inode) {
+    seeks_placed_at_ = {};
+    ++inodes_freed_;
+  }
   search_from(unit) = std::min(search_from(unit), piece.number);
 }
 
@@ -631,11 +634,15 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
       format::units_per_piece(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
+  const std::uint64_t freed_before = inodes_freed_;
   for (std::uint64_t number = 0;; ++number) {
     number = co_await skip_full_pieces(number, needs);
     CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
     if (!extent) {
-      seeks_placed_at_ = core_.world.clock.now() + placed_search_pause;
+      // What was freed meanwhile may lie where the search had been.
+      if (inodes_freed_ == freed_before) {
+        seeks_placed_at_ = core_.world.clock.now() + placed_search_pause;
+      }
       co_return fail(Errc::no_space);
     }
     number = std::max(number, extent->offset / bytes);

@@ -163,6 +163,7 @@ class Allocator {
       discarded_at_;  // by piece: its version when all free ones were
   TimePoint sweeps_at_{};
   TimePoint seeks_placed_at_{};
+  std::uint64_t inodes_freed_ = 0;
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;            // in a row, of refill()
