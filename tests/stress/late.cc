@@ -17,7 +17,8 @@ constexpr std::uint64_t kept_waiting_ms = 5;
 
 // The number of the last file that has come so far.
 struct Late {
-  std::atomic<std::uint64_t> made, asked_for, changed, checked;
+  std::atomic<std::uint64_t> made, asked_for, let_go, changed, checked;
+  std::atomic<pid_t> looker;
 };
 
 std::string late_path(int mount, std::uint64_t number) {
@@ -37,15 +38,20 @@ void stay_on(int processor) {
   must(sched_setaffinity(0, sizeof set, &set) == 0, "sched_setaffinity");
 }
 
+void schedule_as(pid_t process, int policy) {
+  const sched_param none{};
+  must(sched_setscheduler(process, policy, &none) == 0 || stopping(), "sched_setscheduler");
+}
+
 void late_look(Late* late, int processor) {
   stay_on(processor);
-  const sched_param none{};
-  must(sched_setscheduler(0, SCHED_IDLE, &none) == 0, "sched_setscheduler");
+  late->looker = getpid();
   for (std::uint64_t number = 1; late_wait(late->made, number); ++number) {
     const std::string path = late_path(1, number);
+    schedule_as(0, SCHED_IDLE);
     late->asked_for = number;
     const int fd = open_file(path, O_PATH);
-    if (!late_wait(late->changed, number)) return;
+    if (!late_wait(late->changed, number) || !late_wait(late->let_go, number)) return;
     // Not by its name: a lookup would bring new attributes.
     Call call("late fstat");
     struct stat status;
@@ -64,6 +70,8 @@ void late_occupy(Late* late, int processor) {
   for (std::uint64_t number = 1; late_wait(late->asked_for, number); ++number) {
     for (const std::uint64_t end = now_ms() + kept_waiting_ms; now_ms() < end;) {
     }
+    schedule_as(late->looker, SCHED_OTHER);  // Others could keep him waiting for seconds.
+    late->let_go = number;
   }
 }
 
