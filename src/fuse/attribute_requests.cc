@@ -12,9 +12,9 @@ namespace {
 constexpr std::uint32_t looks_at_caller_max = 64;  // about 100 ms
 constexpr std::uint32_t moves_max = 3;             // of a directory that moves on meanwhile
 
-std::optional<bool> may_walk(std::uint32_t thread) {
+std::optional<bool> is_past_his_path(std::uint32_t thread) {
   const std::optional<Walk> walk = walk_of(thread);
-  return walk ? std::optional(*walk != Walk::over) : std::nullopt;
+  return walk ? std::optional(*walk == Walk::over) : std::nullopt;
 }
 
 }  // namespace
@@ -156,7 +156,7 @@ Task<void> DataRequests::getattr(Request request) {
     if (found && moves_left > 0 && moved.is_misplaced(found->value)) {
       found->pins.clear();
       cache_.replying(request.inode, data, access);
-      const bool walks = co_await caller_is(may_walk, request.thread);
+      const bool walks = !co_await caller_is(is_past_his_path, request.thread);
       moves_left = walks ? moves_left - 1 : 0;
       if (walks) co_await moved.put_in_place(&operations_, found->value);
       access = co_await admitted(request.inode, data);
