@@ -105,10 +105,11 @@ TEST_F(LimitsTest, TimesThatAreAheadOfTheClockMoveWithEachChange) {
   expect_later(inode, false, operations.setxattr(inode, "user.a", {}, 0, false, {}));
   expect_later(inode, false, kernel().link("file", "link"));
   expect_later(inode, false, kernel().unlink("link"));
-  expect_later(inode, false, operations.rename(fs::root_inode, "file", fs::root_inode, "a", 0, {}));
+  expect_later(inode, false,
+               operations.rename(fs::root_inode, "file", fs::root_inode, "a", 0, {}, {}));
   expect_later(fs::root_inode, true, kernel().mkdir("folder", 0755));
   expect_later(fs::root_inode, true,
-               operations.rename(fs::root_inode, "a", fs::root_inode, "b", 0, {}));
+               operations.rename(fs::root_inode, "a", fs::root_inode, "b", 0, {}, {}));
 }
 
 TEST(OlderStoreTest, GetsNothingThatItsProgramCouldNotRead) {

@@ -307,7 +307,7 @@ Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& nam
 
 Task<Status> ReferenceFileSystem::rename(InodeNumber parent, std::string name,
                                          InodeNumber new_parent, std::string new_name,
-                                         std::uint32_t flags, fs::ActsAs) {
+                                         std::uint32_t flags, fs::ActsAs, fs::IsMeant) {
   co_return do_rename(parent, name, new_parent, new_name, flags);
 }
 

@@ -88,7 +88,8 @@ class FileSystem : public Operations {
   Task<Status> unlink(InodeNumber parent, std::string name, ActsAs acts_as) override;
   Task<Status> rmdir(InodeNumber parent, std::string name, ActsAs acts_as) override;
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                      std::string new_name, std::uint32_t flags, ActsAs acts_as) override;
+                      std::string new_name, std::uint32_t flags, ActsAs acts_as,
+                      IsMeant is_meant) override;
   Task<Result<CreateReply>> create(InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, Caller caller) override;
   Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) override;
@@ -232,6 +233,7 @@ class FileSystem : public Operations {
     std::string name, new_name;
     std::uint32_t flags = 0;
     ActsAs acts_as;
+    IsMeant is_meant;
   };
   struct RenamePeek;
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);

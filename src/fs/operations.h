@@ -113,6 +113,10 @@ struct Dentry {
   std::string_view name;
 };
 
+// Whether this is the file that a caller has found under the name; he may be moving it in a cache
+// of his own. Asked under the locks of the change, and does not wait. Empty: any is.
+using IsMeant = std::function<bool(const Attributes& file, Dentry dentry)>;
+
 struct DirectoryEntry {
   std::string name;
   InodeNumber inode{};
@@ -185,9 +189,10 @@ class Operations {
   virtual Task<Status> unlink(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
   virtual Task<Status> rmdir(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
   // flags: RENAME_NOREPLACE, RENAME_EXCHANGE, RENAME_WHITEOUT of <linux/fs.h>; others
-  // Errc::invalid.
+  // Errc::invalid. Errc::stale, and nothing is done: what would be moved is not what is meant.
   virtual Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                              std::string new_name, std::uint32_t flags, ActsAs acts_as) = 0;
+                              std::string new_name, std::uint32_t flags, ActsAs acts_as,
+                              IsMeant is_meant) = 0;
 
   // flags: open(2)'s; O_CREAT is the caller's business, O_TRUNC comes as a setattr. `writable`
   // opens hold the inode exclusively before they return (docs/kernel.md).

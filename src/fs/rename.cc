@@ -9,6 +9,7 @@
 #include "base/rare.h"
 #include "fs/data.h"
 #include "fs/file_system.h"
+#include "fs/space.h"
 
 namespace plumeria::fs {
 namespace {
@@ -32,7 +33,8 @@ struct FileSystem::RenamePeek {
 };
 
 Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                                std::string new_name, std::uint32_t flags, ActsAs acts_as) {
+                                std::string new_name, std::uint32_t flags, ActsAs acts_as,
+                                IsMeant is_meant) {
   if ((flags & ~(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) != 0 ||
       ((flags & RENAME_EXCHANGE) != 0 && flags != RENAME_EXCHANGE)) {
     co_return fail(Errc::invalid);
@@ -51,6 +53,7 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
   request.new_name = std::move(new_name);
   request.flags = flags;
   request.acts_as = std::move(acts_as);
+  request.is_meant = std::move(is_meant);
   CO_TRY(Change change, co_await begin_change());
   for (;;) {
     auto peek = co_await peek_rename(request);
@@ -205,6 +208,14 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
       core_.forget_if_idle(source_number);
     }
   }
+  const Dentry old_name{request.parent, request.name},
+      new_name{request.new_parent, request.new_name};
+  const auto is_other = [&](const BlockRef& inode, Dentry dentry) {
+    return request.is_meant && !request.is_meant(attributes_of(inode.bytes(), nullptr), dentry);
+  };
+  if (is_other(*source, old_name) || (exchange && is_other(target, new_name))) {
+    co_return fail(Errc::stale);
+  }
   const bool leaves_whiteout = (request.flags & RENAME_WHITEOUT) != 0;
   std::optional<PinnedPiece> piece;
   if (!peek.target || leaves_whiteout) {
@@ -279,8 +290,6 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   auto position = transaction.commit(room);
   if (!position) co_return fail(std::move(position).error());
   if (target && !exchange) after_link_drop(drop, *position);
-  const Dentry old_name{request.parent, request.name},
-      new_name{request.new_parent, request.new_name};
   if (options_.renamed) options_.renamed(source_number, old_name, new_name);
   if (options_.renamed && exchange) options_.renamed(peek.target->inode, new_name, old_name);
   co_return true;

@@ -95,14 +95,12 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     co_await wait_for_old_parent(request, *found->attributes);
     found = co_await find(request.inode, name);
   }
-  const auto was_renamed = [&] {
-    return found && found->attributes &&
-           cache_.was_renamed_elsewhere(*found->attributes, {request.inode, name});
-  };
-  bool stands_in = false;
-  if (was_renamed()) {
+  LookupPurpose purpose;
+  if (found && found->attributes &&
+      (cache_.was_renamed_elsewhere(*found->attributes, {request.inode, name}) ||
+       cache_.second_lookup().wants(request.thread))) {
     found->pins.clear();
-    stands_in = co_await wants_stand_in(request, *found->attributes);
+    purpose = co_await purpose_of(request);
     found = co_await find(request.inode, name);
   }
   if (unanswered_lookups_.erase(request.unique) == 0) co_return;
@@ -114,7 +112,9 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.with(request, encode_absence(grant_name(found->pins, request.inode, name)));
     co_return;
   }
-  if (stands_in && was_renamed()) co_return reply_stand_in(request, *found->attributes);
+  if (wants_stand_in(request, name, purpose, *found->attributes)) {
+    co_return reply_stand_in(request, *found->attributes);
+  }
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
     auto pin = co_await operations_.keep(found->attributes->inode);
@@ -157,24 +157,41 @@ Task<void> NameRequests::wait_for_old_parent(const Request& request,
   };
   Task<bool> waiting = data_.caller_is(look, request.thread);
   (void)co_await waiting;
+  if (unanswered_lookups_.contains(request.unique) &&
+      cache_.moved_directories().is_held_back(directory) &&
+      walk_of(request.thread) == Walk::goes_on) {
+    cache_.names().raise_epoch();  // which ends the expiry
+  }
 }
 
-// Of a file that was renamed elsewhere. Who only checks an old name has no lock of the kernel's, so
-// a rename(2) may be under way beside him: a stand-in makes him come again, behind that one.
-Task<bool> NameRequests::wants_stand_in(const Request& request, const fs::Attributes& file) {
+// None, if that cannot be seen.
+Task<LookupPurpose> NameRequests::purpose_of(const Request& request) {
+  LookupPurpose purpose;
+  const auto look = [&](std::uint32_t thread) -> std::optional<bool> {
+    if (!unanswered_lookups_.contains(request.unique)) return false;  // To look could wait now.
+    const std::optional<LookupPurpose> seen = purpose_of_lookup(thread);
+    if (!seen) return {};
+    purpose = *seen;
+    return true;
+  };
+  Task<bool> looking = data_.caller_is(look, request.thread);
+  (void)co_await looking;
+  co_return purpose;
+}
+
+// Who only checks an old name has no lock of the kernel's, so a rename(2) may be under way beside
+// him: a stand-in makes him come again, behind that one.
+bool NameRequests::wants_stand_in(const Request& request, std::string_view name,
+                                  const LookupPurpose& he, const fs::Attributes& file) const {
+  if (he.renames && cache_.second_lookup().wants(request.thread)) return true;  // has no third try
+  if (!he.renames && !he.makes_or_removes && !he.checks) return false;
+  if (!cache_.was_renamed_elsewhere(file, {request.inode, name})) return false;
   const bool is_directory = S_ISDIR(file.mode);
   const bool is_to_move =
       is_directory && !cache_.moved_directories().is_in(file.inode, request.inode);
   const bool has_one_name =
       (is_directory || file.links == 1) && !cache_.lookups().is_named_twice(file.inode);
-  const auto look = [=, this,
-                     unique = request.unique](std::uint32_t thread) -> std::optional<bool> {
-    if (!unanswered_lookups_.contains(unique)) return false;  // To look at him could wait now.
-    const std::optional<LookupPurpose> he = purpose_of_lookup(thread);
-    if (!he) return {};
-    return he->renames || (he->makes_or_removes && is_to_move) || (he->checks && has_one_name);
-  };
-  return data_.caller_is(look, request.thread);
+  return he.renames || (he.makes_or_removes && is_to_move) || (he.checks && has_one_name);
 }
 
 // The kernel's FORGET of it finds nothing here.
@@ -254,8 +271,13 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   // For their "..".
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
+  fs::IsMeant is_meant;
+  if (!cache_.is_alone() && request.thread != 0 && !cache_.second_lookup().wants(request.thread)) {
+    is_meant = std::bind_front(&NameRequests::is_what_kernel_moves, this, request.thread,
+                               target != request.inode);
+  }
   auto done = co_await operations_.rename(request.inode, name, target, new_name, flags,
-                                          request.caller.acts_as);
+                                          request.caller.acts_as, std::move(is_meant));
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
   for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
@@ -269,6 +291,21 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   }
   cache_.removal_sent(request.thread, target, new_name);
   replies_.status(request, done);
+}
+
+// Or it does no harm that it moves another file: a name that is not cached is checked at its next
+// use. A directory's ".." is not. Of a file with several names the kernel's is not known.
+bool NameRequests::is_what_kernel_moves(std::uint32_t thread, bool changes_parent,
+                                        const fs::Attributes& file, fs::Dentry dentry) const {
+  const bool is_directory = S_ISDIR(file.mode);
+  const bool matters =
+      cache_.names().are_expiring(dentry.parent) || (is_directory && changes_parent);
+  if (!matters || (!is_directory && file.links > 1) || stand_ins_.has(thread, file.inode)) {
+    return true;
+  }
+  const Lookups& known = cache_.lookups();
+  return known.generation(file.inode) == file.generation &&
+         !known.has_other_name(file.inode, dentry);
 }
 
 Task<std::optional<fs::InodeNumber>> NameRequests::directory_at(fs::InodeNumber parent,

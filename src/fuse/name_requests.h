@@ -13,6 +13,7 @@
 #include "fuse/encode.h"
 #include "fuse/replies.h"
 #include "fuse/stand_ins.h"
+#include "fuse/thread_state.h"
 
 namespace plumeria::fuse {
 
@@ -39,7 +40,11 @@ class NameRequests {
   int reply_found(const Request& request, const std::string& name, const fs::Attributes& attributes,
                   Validity validity);
   Task<void> wait_for_old_parent(const Request& request, const fs::Attributes& directory);
-  Task<bool> wants_stand_in(const Request& request, const fs::Attributes& file);
+  Task<LookupPurpose> purpose_of(const Request& request);
+  bool wants_stand_in(const Request& request, std::string_view name, const LookupPurpose& he,
+                      const fs::Attributes& file) const;
+  bool is_what_kernel_moves(std::uint32_t thread, bool changes_parent, const fs::Attributes& file,
+                            fs::Dentry dentry) const;
   void reply_stand_in(const Request& request, const fs::Attributes& attributes);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
   // Whether so many names that are about to be told are to be cached. Nothing is awaited between

@@ -12,6 +12,7 @@
 // Threads  The executor's.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <vector>
@@ -29,6 +30,10 @@ class StandIns {
     if (given_.size() >= given_max) given_.clear();
     given_.emplace(thread, inode);
     return mark | (++count_ << inode_bits) | raw(inode);
+  }
+  bool has(std::uint32_t thread, fs::InodeNumber inode) const {
+    const auto [first, end] = given_.equal_range(thread);
+    return std::any_of(first, end, [inode](const auto& given) { return given.second == inode; });
   }
   // At its RENAME or RMDIR: the files that the kernel will not know to have changed.
   std::vector<fs::InodeNumber> take(std::uint32_t thread) {

@@ -175,9 +175,11 @@ Task<Status> Front::rmdir(InodeNumber parent, std::string name, fs::ActsAs acts_
   return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, acts_as); });
 }
 Task<Status> Front::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                           std::string new_name, std::uint32_t flags, fs::ActsAs acts_as) {
-  return run<Status>(
-      [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags, acts_as); });
+                           std::string new_name, std::uint32_t flags, fs::ActsAs acts_as,
+                           fs::IsMeant is_meant) {
+  return run<Status>([=](FileSystem& f) {
+    return f.rename(parent, name, new_parent, new_name, flags, acts_as, is_meant);
+  });
 }
 Task<Result<Front::CreateReply>> Front::create(InodeNumber parent, std::string name,
                                                std::uint32_t mode, std::uint32_t flags,

@@ -69,7 +69,8 @@ class Front : public fs::Operations {
   Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
   Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
-                      std::string new_name, std::uint32_t flags, fs::ActsAs acts_as) override;
+                      std::string new_name, std::uint32_t flags, fs::ActsAs acts_as,
+                      fs::IsMeant is_meant) override;
   Task<Result<CreateReply>> create(fs::InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, fs::Caller caller) override;
   Task<Result<fs::HandleId>> open(fs::InodeNumber inode, std::uint32_t flags) override;

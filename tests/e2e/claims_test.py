@@ -25,6 +25,20 @@ def is_renamed(old, new):
         return False
 
 
+def exchange_soon(one, other):
+    """Unless one of them is gone."""
+    time.sleep(random.random() / 1000)
+    if libc.renameat2(AT_FDCWD, one.encode(), AT_FDCWD, other.encode(), EXCHANGE) != 0:
+        assert ctypes.get_errno() == errno.ENOENT, os.strerror(ctypes.get_errno())
+
+
+def mode_of_what_opens(name):
+    fd = os.open(name, os.O_CREAT)
+    mode = os.fstat(fd).st_mode & 0o777
+    os.close(fd)
+    return mode
+
+
 def keep_renaming(path):
     while True:
         os.rename(path, f"{path}.other")
@@ -83,8 +97,7 @@ class Claims(harness.SharedCase):
         def step(_side, _i, wait):
             before = os.stat("x").st_ino
             wait()
-            time.sleep(random.random() / 1000)
-            assert libc.renameat2(AT_FDCWD, b"x", AT_FDCWD, b"y", EXCHANGE) == 0
+            exchange_soon("x", "y")
             wait()
             return os.stat("x").st_ino != before
 
@@ -95,7 +108,7 @@ class Claims(harness.SharedCase):
     def test_exchanges_that_queue_in_each_kernel_undo_each_other(self):
         """Those who wait for the directory go on by names that have not expired yet."""
         def step(who, i, wait):
-            x, y = (f"{i}/{name}".encode() for name in random.sample("xy", 2))
+            x, y = (f"{i}/{name}" for name in random.sample("xy", 2))
             if who == 0:
                 os.mkdir(str(i))
                 os.mknod(x)
@@ -103,12 +116,56 @@ class Claims(harness.SharedCase):
             wait()
             before = os.stat(x).st_ino, os.stat(y).st_ino
             wait()
-            time.sleep(random.random() / 1000)
-            assert libc.renameat2(AT_FDCWD, x, AT_FDCWD, y, EXCHANGE) == 0
+            exchange_soon(x, y)
             wait()
             return (os.stat(x).st_ino, os.stat(y).st_ino) != before
 
         self.assertEqual(self.in_rounds(step, count=6), 0)
+
+    def test_nobody_opens_the_file_that_a_kernel_took_for_the_one_it_moves(self):
+        """Each mount exchanges a name of its own with one that both use."""
+        def step(who, i, wait):
+            mode, own, both = 0o100 << who % 2, f"{i}/{who % 2}", f"{i}/both"
+            if who == 0:
+                os.mkdir(str(i))
+                for name, its_mode in (("0", 0o100), ("1", 0o200), ("both", 0o400)):
+                    os.mknod(f"{i}/{name}", its_mode)
+            wait()
+            os.stat(both)
+            wait()
+            seen = mode
+            if who < 2:
+                exchange_soon(own, both)
+            else:
+                time.sleep(random.random() / 500)
+                seen = mode_of_what_opens(own)
+            wait()
+            return seen not in (mode, mode_of_what_opens(own))
+
+        self.assertEqual(self.in_rounds(step, count=8), 0)
+
+    def test_a_directory_keeps_its_parent_if_another_was_moved_by_its_name(self):
+        def step(side, i, wait):
+            if side == 0:
+                for name in ("from/x", "from/y", "to"):
+                    os.makedirs(f"{i}/{name}")
+            wait()
+            folders = [os.open(f"{i}/from/{name}", os.O_PATH) for name in "xy"]
+            wait()
+            if side == i % 2:
+                exchange_soon(f"{i}/from/x", f"{i}/from/y")
+            else:
+                is_renamed(f"{i}/from/x", f"{i}/to/z")
+            wait()
+            parents = [os.stat("..", dir_fd=folder).st_ino for folder in folders]
+            moved, to = (os.stat(f"{i}/{name}").st_ino for name in ("to/z", "to"))
+            is_wrong = any((parent == to) != (os.fstat(folder).st_ino == moved)
+                           for folder, parent in zip(folders, parents))
+            for folder in folders:
+                os.close(folder)
+            return is_wrong
+
+        self.assertEqual(self.in_rounds(step), 0)
 
     def test_the_new_name_of_a_directory_in_use_is_taken_while_its_old_parent_is_busy(self):
         os.makedirs(self.a / "d/0")

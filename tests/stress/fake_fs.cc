@@ -319,7 +319,7 @@ Task<Status> FakeFs::rmdir(InodeNumber parent, std::string name, fs::ActsAs) {
 }
 
 Task<Status> FakeFs::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                            std::string new_name, std::uint32_t flags, fs::ActsAs) {
+                            std::string new_name, std::uint32_t flags, fs::ActsAs, fs::IsMeant) {
   std::uint64_t moved = 0, replaced = 0;
   for (;;) {
     std::vector<std::uint64_t> wanted{raw(parent), raw(new_parent)};
