@@ -315,7 +315,7 @@ Task<void> Kernel::drop_pages(InodeNumber number) {
   ++inode.pages_dropped;
 }
 
-void Kernel::forget_pages(InodeNumber number) {
+void Kernel::lost_data(InodeNumber number) {
   tasks_.spawn(forget_pages(number, std::make_shared<std::uint64_t>(1)));
 }
 

@@ -147,7 +147,7 @@ class Kernel final : public mount::KernelCache {
   void release(InodeNumber inode) override;
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
-  void forget_pages(InodeNumber inode) override;
+  void lost_data(InodeNumber inode) override;
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
   std::uint64_t generation_told(InodeNumber inode) const override;
 

@@ -93,6 +93,16 @@ void KernelCache::release(fs::InodeNumber inode) {
   new_files_.forget(inode);
   answer(gates_[inode].release(), fs::Access::normal);
   forget_gate_if_idle(inode);
+  if (lost_while_held_.erase(inode) > 0) lost_data(inode);
+}
+
+// Not beside a revoke, which on a full disk may have no end: close(2) waits for pages that go.
+void KernelCache::lost_data(fs::InodeNumber inode) {
+  if (const PageGate* pages = gate(inode); pages != nullptr && pages->holding()) {
+    lost_while_held_.insert(inode);
+  } else if (lookups_.contains(inode) && !stopped_) {
+    forget_pages(inode);
+  }
 }
 
 bool KernelCache::keeps_write(fs::InodeNumber inode) const {

@@ -13,6 +13,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -60,7 +61,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   bool keeps_write(fs::InodeNumber inode) const override;
   Task<bool> drop_everything(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
-  void forget_pages(fs::InodeNumber inode) override;
+  void lost_data(fs::InodeNumber inode) override;
   void attributes_changed(fs::InodeNumber inode) override;
   void renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) override;
   void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
@@ -110,6 +111,9 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void written(fs::InodeNumber inode, const DataRequest& request);
   // What the kernel has of the range, if it may have any, is written and forgotten.
   Task<void> flush_pages(fs::InodeNumber inode, Range range);
+  // All pages of a file, in the background and while others may be writing to it: they have bytes
+  // that the file has not.
+  void forget_pages(fs::InodeNumber inode);
   // Before the reply to a hole in a part of a page, which its thread clears in the kernel's copy:
   // if a mapping's page is written back before that, the pages are forgotten afterwards.
   void hole_sent(fs::InodeNumber inode);
@@ -288,6 +292,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   Event settled_;
   std::map<fs::InodeNumber, bool> to_forget_;  // see forget_pages(); true: (once more) to begin
   Event forgot_{executor_};
+  std::set<fs::InodeNumber> lost_while_held_;                    // see lost_data()
   absl::flat_hash_map<fs::InodeNumber, std::uint32_t> handles_;  // never iterated
   NumberSet<fs::InodeNumber> with_old_pages_;
   std::multimap<fs::InodeNumber, std::shared_ptr<Watch>> stuck_listings_;  // see drop_listing()

@@ -61,7 +61,6 @@ Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
 }
 
 void KernelCache::forget_pages(fs::InodeNumber inode) {
-  if (!lookups_.contains(inode)) return;
   if (to_forget_.insert_or_assign(inode, true).second) tasks_.spawn(drop_while_wanted(inode));
 }
 

@@ -44,9 +44,9 @@ class KernelCache {
   // `handler` is told each file whose pages have not gone after half of that time.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
   virtual void on_held_up(HeldUp handler) = 0;
-  // All pages of a file and its attributes, in the background and while others may be writing to
-  // it: they have bytes that the file has not. Its lock need not go, which a full disk may prevent.
-  virtual void forget_pages(fs::InodeNumber inode) = 0;
+  // The disk has refused what was written to it: its pages and attributes are forgotten in the
+  // background. Its lock need not go for that, which a full disk may prevent.
+  virtual void lost_data(fs::InodeNumber inode) = 0;
   // Of a file that is open, by something that the kernel was answered for earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
   // By a request that is about to be answered, and for which the kernel holds the inode: it

@@ -136,7 +136,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   };
   fs_options.renamed = std::bind_front(&KernelCache::renamed, &kernel);
   fs_options.lost_link = [this](fs::InodeNumber inode) { kernel.lost_link(inode); };
-  fs_options.lost_data = std::bind_front(&KernelCache::forget_pages, &kernel);
+  fs_options.lost_data = std::bind_front(&KernelCache::lost_data, &kernel);
   fresh->file_system = std::make_unique<fs::FileSystem>(world, disk, *fresh->log, *fresh->cache,
                                                         *fresh->clerk, superblock, fs_options);
   co_return fresh;

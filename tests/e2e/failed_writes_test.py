@@ -62,7 +62,8 @@ class FailedWrites(harness.Case):
     def fill_host(self, leave):
         """Behind the back of the mounts, which believe for a second what they were told."""
         free = os.statvfs(self.host)
-        run("fallocate", "--length", free.f_bavail * free.f_frsize - leave, self.host / "other")
+        with open(self.host / "other", "ab") as other:
+            os.posix_fallocate(other.fileno(), 0, free.f_bavail * free.f_frsize - leave)
 
     def fill_for_files(self):
         """Only the reserve is left, of which the mounts know."""
@@ -107,6 +108,32 @@ class FailedWrites(harness.Case):
         os.unlink(self.host / "other")
         os.fsync(fd)
         self.assertEqual(os.stat(self.b / "f").st_size, taken * len(record))
+
+    def write_what_will_be_refused(self):
+        """Returns its descriptor."""
+        self.pair("64M")
+        fd = os.open(self.a / "f", os.O_CREAT | os.O_RDWR)
+        os.path.exists(self.b / "none")  # The directory is in its place, the inode is not.
+        os.write(fd, b"n" * 12 * KIB)
+        self.a.signal(signal.SIGSTOP)
+        self.fill_host(leave=0)
+        self.a.signal(signal.SIGCONT)
+        return fd
+
+    def test_a_new_file_that_loses_its_data_on_a_full_disk_is_empty_and_can_be_removed(self):
+        os.close(self.write_what_will_be_refused())
+        self.eventually(lambda: os.stat(self.a / "f").st_size == 0, 20, "its size goes")
+        self.assertEqual((self.a / "f").read_bytes(), b"")
+        os.unlink(self.a / "f")
+
+    def test_it_can_be_closed_while_another_mount_waits_for_it(self):
+        reader = self.hands()
+        fd = self.write_what_will_be_refused()
+        reader.begin(os.stat, self.b / "f")
+        self.eventually(lambda: "are lost" in self.a.messages(), 20, "the data are refused")
+        os.close(fd)
+        os.unlink(self.host / "other")
+        self.assertEqual(reader.result().st_size, 0)
 
     def test_stores_into_a_mapping_that_cannot_be_written_go(self):
         self.pair("64M")
