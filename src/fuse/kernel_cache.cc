@@ -368,23 +368,18 @@ void KernelCache::entry_sent(fs::InodeNumber inode, std::uint32_t thread) {
 }
 
 bool KernelCache::named(const fs::Attributes& attributes, fs::Dentry dentry) {
-  const bool has_old_name = may_have_old_name(attributes, dentry);
+  if (may_have_old_name(attributes, dentry)) names_.named_twice(attributes.inode);
   const bool is_new = lookups_.add(attributes);
-  if (has_old_name) {
-    lookups_.named_twice(attributes.inode);
-  } else if (!is_dot(dentry.name)) {
-    lookups_.named(attributes.inode, dentry);
-  }
+  if (!is_dot(dentry.name)) lookups_.named(attributes.inode, dentry);
   return is_new;
 }
 
 // The kernel moves what it has found, which is another file if those names were old.
 void KernelCache::renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) {
   if (names_.are_any_expiring() && lookups_.has_other_name(inode, from)) {
-    lookups_.named_twice(inode);
-  } else {
-    lookups_.named(inode, to);
+    names_.named_twice(inode);
   }
+  lookups_.named(inode, to);
   changed(inode);
 }
 
@@ -393,7 +388,8 @@ bool KernelCache::was_renamed_elsewhere(const fs::Attributes& attributes, fs::De
   // One with many names is looked up by any of them; but to be renamed its lock must have gone.
   const bool has_many = attributes.links > 1 && !S_ISDIR(attributes.mode);
   if (has_many && told_.contains(attributes.inode)) return false;
-  return lookups_.has_other_name(attributes.inode, dentry) &&
+  return (lookups_.has_other_name(attributes.inode, dentry) ||
+          names_.is_named_twice(attributes.inode)) &&
          lookups_.generation(attributes.inode) == attributes.generation;
 }
 

@@ -87,6 +87,11 @@ void KernelNames::heard_from(std::uint32_t thread) {
   untaken_in_.heard_from(thread);
 }
 
+void KernelNames::forgotten(fs::InodeNumber inode) {
+  cached_.forgotten(inode);
+  named_twice_.erase(inode);
+}
+
 void KernelNames::lock_goes(fs::InodeNumber directory, bool is_occupied) {
   if (!cached_.lock_goes(executor_.now(), directory)) return;
   // Who has not taken his listing has the directory locked, and its names are yet to come.
@@ -133,6 +138,7 @@ void KernelNames::expired(fs::InodeNumber directory, const std::shared_ptr<Expir
   if (expiry->has_failed) return raise_epoch();
   const auto [first, end] = expiring_.equal_range(directory);
   expiring_.erase(std::find_if(first, end, [&](const auto& one) { return one.second == expiry; }));
+  if (expiring_.empty()) named_twice_.clear();
   expiry->watch->changed.notify_all();
 }
 

@@ -15,6 +15,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -50,13 +51,16 @@ class KernelNames {
   // Before the reply to RENAME: the kernel moves a name, which stays as valid as it was.
   void moved(fs::InodeNumber from, fs::InodeNumber to, std::string_view new_name);
   void heard_from(std::uint32_t thread);
-  void forgotten(fs::InodeNumber directory) { cached_.forgotten(directory); }
+  void forgotten(fs::InodeNumber inode);
 
   // The caller invalidates the directory's attributes before its lock goes. `is_occupied`: somebody
   // may keep it locked in the kernel for long.
   void lock_goes(fs::InodeNumber directory, bool is_occupied);
   bool are_expiring(fs::InodeNumber directory) const { return expiring_.contains(directory); }
   bool are_any_expiring() const { return !expiring_.empty(); }
+  // The kernel may have this file under a name that is yet to expire, beside the one it was told.
+  void named_twice(fs::InodeNumber inode) { named_twice_.insert(inode); }
+  bool is_named_twice(fs::InodeNumber inode) const { return named_twice_.contains(inode); }
   // Until this thread, which has sent a request, can get at no old name of the directory.
   // Requires: nothing is pinned.
   Task<void> wait(fs::InodeNumber directory, std::uint32_t thread);
@@ -89,6 +93,8 @@ class KernelNames {
   // Replies to LOOKUP that have a name cached, by its inode and by its directory.
   UntakenReplies untaken_of_{has_taken_name}, untaken_in_{has_left_lookup, time_run};
   std::multimap<fs::InodeNumber, std::shared_ptr<Expiry>> expiring_;
+  // Until no name is left to expire. An epoch does not reach a call that has found one already.
+  std::set<fs::InodeNumber> named_twice_;
   std::uint64_t epochs_ = 0;
   bool is_stopped_ = false;
   Notifier notifier_;  // last, so that its threads end first

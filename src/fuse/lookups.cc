@@ -3,8 +3,6 @@
 #include <absl/hash/hash.h>
 #include <sys/stat.h>
 
-#include <algorithm>
-
 #include "base/checksum.h"
 #include "base/number.h"
 
@@ -14,11 +12,8 @@ static std::uint32_t rights_of(const fs::Attributes& attributes) {
   return static_cast<std::uint32_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
 }
 
-constexpr std::uint32_t no_name = 0, two_names = 1;
-
 static std::uint32_t hash_of(fs::Dentry dentry) {
-  const auto hash = static_cast<std::uint32_t>(checksum(as_bytes(dentry.name), raw(dentry.parent)));
-  return std::max(hash, two_names + 1);
+  return static_cast<std::uint32_t>(checksum(as_bytes(dentry.name), raw(dentry.parent)));
 }
 
 std::optional<Lookups::Packed> Lookups::Packed::of(fs::InodeNumber inode, const Known& known) {
@@ -71,21 +66,12 @@ void Lookups::named(fs::InodeNumber inode, fs::Dentry dentry) {
 
 void Lookups::unnamed(fs::InodeNumber inode, fs::Dentry dentry) {
   Known* known = inodes_.find(inode);
-  if (known != nullptr && known->name == hash_of(dentry)) known->name = no_name;
-}
-
-void Lookups::named_twice(fs::InodeNumber inode) {
-  if (Known* known = inodes_.find(inode)) known->name = two_names;
-}
-
-bool Lookups::is_named_twice(fs::InodeNumber inode) const {
-  const Known* known = inodes_.find(inode);
-  return known != nullptr && known->name == two_names;
+  if (known != nullptr && known->name == hash_of(dentry)) known->name = 0;
 }
 
 bool Lookups::has_other_name(fs::InodeNumber inode, fs::Dentry dentry) const {
   const Known* known = inodes_.find(inode);
-  return known != nullptr && known->name != no_name && known->name != hash_of(dentry);
+  return known != nullptr && known->name != 0 && known->name != hash_of(dentry);
 }
 
 std::vector<fs::InodeNumber> Lookups::all() const {

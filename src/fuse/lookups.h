@@ -31,9 +31,6 @@ class Lookups {
   // The kernel has a known inode under this name now; or no more, and under others.
   void named(fs::InodeNumber inode, fs::Dentry dentry);
   void unnamed(fs::InodeNumber inode, fs::Dentry dentry);
-  // It may use one that the file has lost, too: until named(), any name is another.
-  void named_twice(fs::InodeNumber inode);
-  bool is_named_twice(fs::InodeNumber inode) const;
   // Whether it knows the inode, and last had it under another name.
   bool has_other_name(fs::InodeNumber inode, fs::Dentry dentry) const;
 
@@ -58,7 +55,7 @@ class Lookups {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t rights = 0, name = 0;         // hashes; see hash_of()
+    std::uint32_t rights = 0, name = 0;         // hashes; name 0: not known
     std::unique_ptr<fs::Attributes> directory;  // of one: as told last
     bool is_reused = false;                     // Some of `count` are of another file.
   };

@@ -52,16 +52,6 @@ TEST(LookupsTest, TheLastNameCountsUntilItIsRemoved) {
   EXPECT_FALSE(lookups.has_other_name(inode, {fs::root_inode, "a"}));
 }
 
-TEST(LookupsTest, WithTwoNamesEachIsAnotherUntilThereIsOneAgain) {
-  Lookups lookups;
-  lookups.add(attributes_of(S_IFREG));
-  lookups.named(inode, {fs::root_inode, "b"});
-  lookups.named_twice(inode);
-  EXPECT_TRUE(lookups.has_other_name(inode, {fs::root_inode, "b"}));
-  lookups.named(inode, {fs::root_inode, "b"});
-  EXPECT_FALSE(lookups.is_named_twice(inode));
-}
-
 TEST(LookupsTest, ARemovedDirectoryIsAsItWasToldLastButWithoutLinks) {
   Lookups lookups;
   lookups.add(attributes_of(S_IFDIR));

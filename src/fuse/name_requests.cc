@@ -96,9 +96,10 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     found = co_await find(request.inode, name);
   }
   LookupPurpose purpose;
+  const fs::Dentry dentry{request.inode, name};
   if (found && found->attributes &&
-      (cache_.was_renamed_elsewhere(*found->attributes, {request.inode, name}) ||
-       cache_.second_lookup().wants(request.thread))) {
+      (cache_.was_renamed_elsewhere(*found->attributes, dentry) ||
+       is_second_try(request, dentry))) {
     found->pins.clear();
     purpose = co_await purpose_of(request);
     found = co_await find(request.inode, name);
@@ -112,8 +113,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     replies_.with(request, encode_absence(grant_name(found->pins, request.inode, name)));
     co_return;
   }
-  if (wants_stand_in(request, name, purpose, *found->attributes)) {
-    co_return reply_stand_in(request, *found->attributes);
+  if (wants_stand_in(request, dentry, purpose, *found->attributes)) {
+    co_return reply_stand_in(request, dentry, *found->attributes);
   }
   clerk::Pin kept;
   if (cache_.second_lookup().wants(request.thread)) {
@@ -121,7 +122,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     if (pin) kept = std::move(*pin);
   }
   Validity validity;
-  validity.name = !cache_.may_have_old_name(*found->attributes, {request.inode, name}) &&
+  validity.name = !cache_.may_have_old_name(*found->attributes, dentry) &&
                   grant_name(found->pins, request.inode, name);
   validity.attributes =
       covers(found->pins, found->attributes->inode) || planted(Fault::fuse_attributes_uncovered);
@@ -179,25 +180,31 @@ Task<LookupPurpose> NameRequests::purpose_of(const Request& request) {
   co_return purpose;
 }
 
+bool NameRequests::is_second_try(const Request& request, fs::Dentry dentry) const {
+  return cache_.second_lookup().wants(request.thread) &&
+         stand_ins_.was_refused(request.thread, dentry);
+}
+
 // Who only checks an old name has no lock of the kernel's, so a rename(2) may be under way beside
 // him: a stand-in makes him come again, behind that one.
-bool NameRequests::wants_stand_in(const Request& request, std::string_view name,
+bool NameRequests::wants_stand_in(const Request& request, fs::Dentry dentry,
                                   const LookupPurpose& he, const fs::Attributes& file) const {
-  if (he.renames && cache_.second_lookup().wants(request.thread)) return true;  // has no third try
+  if (he.renames && is_second_try(request, dentry)) return true;
   if (!he.renames && !he.makes_or_removes && !he.checks) return false;
-  if (!cache_.was_renamed_elsewhere(file, {request.inode, name})) return false;
+  if (!cache_.was_renamed_elsewhere(file, dentry)) return false;
   const bool is_directory = S_ISDIR(file.mode);
   const bool is_to_move =
       is_directory && !cache_.moved_directories().is_in(file.inode, request.inode);
-  const bool has_one_name =
-      (is_directory || file.links == 1) && !cache_.lookups().is_named_twice(file.inode);
-  return he.renames || (he.makes_or_removes && is_to_move) || (he.checks && has_one_name);
+  const bool is_news =
+      (is_directory || file.links == 1) && cache_.lookups().has_other_name(file.inode, dentry);
+  return he.renames || (he.makes_or_removes && is_to_move) || (he.checks && is_news);
 }
 
 // The kernel's FORGET of it finds nothing here.
-void NameRequests::reply_stand_in(const Request& request, const fs::Attributes& attributes) {
+void NameRequests::reply_stand_in(const Request& request, fs::Dentry dentry,
+                                  const fs::Attributes& attributes) {
   fuse_entry_out entry = encode_entry(attributes, {.attributes = true});
-  entry.nodeid = stand_ins_.make(request.thread, attributes.inode);
+  entry.nodeid = stand_ins_.make(request.thread, dentry, attributes.inode);
   replies_.with(request, entry);
 }
 
@@ -272,7 +279,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
   fs::IsMeant is_meant;
-  if (!cache_.is_alone() && request.thread != 0 && !cache_.second_lookup().wants(request.thread)) {
+  if (!cache_.is_alone() && request.thread != 0) {
     is_meant = std::bind_front(&NameRequests::is_what_kernel_moves, this, request.thread,
                                target != request.inode);
   }
@@ -283,6 +290,9 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
     cache_.make_ignored(unaware);
     cache_.moved_directories().doubt(unaware);
+  }
+  if (!done && done.error().code == Errc::stale) {
+    stand_ins_.refused(request.thread, {request.inode, name}, {target, new_name});
   }
   if (done) {
     cache_.names().moved(request.inode, target, new_name);
@@ -300,7 +310,7 @@ bool NameRequests::is_what_kernel_moves(std::uint32_t thread, bool changes_paren
   const bool is_directory = S_ISDIR(file.mode);
   const bool matters =
       cache_.names().are_expiring(dentry.parent) || (is_directory && changes_parent);
-  if (!matters || (!is_directory && file.links > 1) || stand_ins_.has(thread, file.inode)) {
+  if (!matters || (!is_directory && file.links > 1) || stand_ins_.was_given(thread, dentry)) {
     return true;
   }
   const Lookups& known = cache_.lookups();

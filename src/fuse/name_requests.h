@@ -41,11 +41,12 @@ class NameRequests {
                   Validity validity);
   Task<void> wait_for_old_parent(const Request& request, const fs::Attributes& directory);
   Task<LookupPurpose> purpose_of(const Request& request);
-  bool wants_stand_in(const Request& request, std::string_view name, const LookupPurpose& he,
+  bool is_second_try(const Request& request, fs::Dentry dentry) const;  // of a refused RENAME
+  bool wants_stand_in(const Request& request, fs::Dentry dentry, const LookupPurpose& he,
                       const fs::Attributes& file) const;
   bool is_what_kernel_moves(std::uint32_t thread, bool changes_parent, const fs::Attributes& file,
                             fs::Dentry dentry) const;
-  void reply_stand_in(const Request& request, const fs::Attributes& attributes);
+  void reply_stand_in(const Request& request, fs::Dentry dentry, const fs::Attributes& attributes);
   void answer_lookups_from(fs::InodeNumber directory, const UntakenListings::Entries& entries);
   // Whether so many names that are about to be told are to be cached. Nothing is awaited between
   // this and the reply.

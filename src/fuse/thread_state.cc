@@ -121,8 +121,9 @@ std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread) {
   const auto stack = stack_of_sleeper(thread);
   if (!stack) return {};
   const auto has = [&stack](std::string_view function) { return is_in(*stack, function); };
-  // Below vfs_rename() and its like it is a file system on top of ours, which keeps what it gets.
-  const bool is_last = (has("lookup_one_qstr") || has("__lookup_hash")) && !has("vfs_");
+  // A file system on top of ours keeps what it gets.
+  const bool is_on_top = has("vfs_") || has("ovl_");
+  const bool is_last = (has("lookup_one_qstr") || has("__lookup_hash")) && !is_on_top;
   const bool changes = has("mknodat") || has("mkdirat") || has("linkat") || has("rmdir");
   return LookupPurpose{.renames = is_last && has("renameat2"),
                        .makes_or_removes = is_last && changes,

@@ -16,6 +16,14 @@ KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 EXPIRES = not (6, 19) <= KERNEL < (7, 3)  # single names
 
 
+def is_stale(fd):
+    try:
+        os.fstat(fd)
+        return False
+    except OSError as error:
+        return error.errno == errno.ESTALE
+
+
 class NameCache(harness.Case):
     def pair(self, *options):
         server = self.server = self.world.serve(self.world.mkfs())
@@ -192,6 +200,16 @@ class NameCache(harness.Case):
 
     def test_and_in_the_only_mount_of_a_server(self):
         self.change_what_was_only_read(self.world.serve(self.world.mkfs()))
+
+    def test_who_was_told_estale_cannot_rename_onto_what_is_mounted(self):
+        self.pair()
+        run("mount", "--bind", "-o", "ro", self.a / "own", self.a / "own")
+        os.mknod(self.a / "gone")
+        gone = self.open(self.a / "gone", os.O_PATH)
+        os.unlink(self.b / "gone")
+        self.eventually(lambda: is_stale(gone), 30, "it is freed")
+        self.assertErrno(errno.EBUSY, os.rename, self.a / "shared", self.a / "own")
+        self.assertErrno(errno.EROFS, os.mkdir, self.a / "own/d")
 
     def test_else_the_log_says_what_to_do(self):
         self.pair()
