@@ -4,7 +4,8 @@
 // success without a request. So it would if another mount makes the same rename between the two:
 // both callers believe that the file is theirs. With a stand-in it sends the RENAME, and the file
 // system decides (docs/kernel.md, "Two renames"). Who makes or removes a name gets one for a
-// directory that was moved there, which the kernel may be unable to move at that moment.
+// directory that was moved there, which the kernel may be unable to move at that moment. And so
+// does the second try of a rename(2) that would have had the kernel move the wrong file.
 //
 // A stand-in's name is not cached, so nobody else gets at it, and no number is given twice in a
 // row.
