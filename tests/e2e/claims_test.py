@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Two mounts make the same rename at once, as workers do that claim a job: one of them succeeds
 (docs/kernel.md, "Two renames")."""
+import contextlib
 import ctypes
 import errno
 import os
@@ -26,10 +27,9 @@ def is_renamed(old, new):
 
 
 def exchange_soon(one, other):
-    """Unless one of them is gone."""
     time.sleep(random.random() / 1000)
     if libc.renameat2(AT_FDCWD, one.encode(), AT_FDCWD, other.encode(), EXCHANGE) != 0:
-        assert ctypes.get_errno() == errno.ENOENT, os.strerror(ctypes.get_errno())
+        raise OSError(ctypes.get_errno(), "exchange")
 
 
 def mode_of_what_opens(name):
@@ -153,7 +153,8 @@ class Claims(harness.SharedCase):
             folders = [os.open(f"{i}/from/{name}", os.O_PATH) for name in "xy"]
             wait()
             if side == i % 2:
-                exchange_soon(f"{i}/from/x", f"{i}/from/y")
+                with contextlib.suppress(FileNotFoundError):  # The other came first.
+                    exchange_soon(f"{i}/from/x", f"{i}/from/y")
             else:
                 is_renamed(f"{i}/from/x", f"{i}/to/z")
             wait()
