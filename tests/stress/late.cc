@@ -31,20 +31,13 @@ bool late_wait(const std::atomic<std::uint64_t>& step, std::uint64_t number) {
   return !stopping();
 }
 
-void stay_on(int processor) {
-  cpu_set_t set;
-  CPU_ZERO(&set);
-  CPU_SET(static_cast<unsigned>(processor), &set);
-  must(sched_setaffinity(0, sizeof set, &set) == 0, "sched_setaffinity");
-}
-
 void schedule_as(pid_t process, int policy) {
   const sched_param none{};
   must(sched_setscheduler(process, policy, &none) == 0 || stopping(), "sched_setscheduler");
 }
 
 void late_look(Late* late, int processor) {
-  stay_on(processor);
+  must(stay_on(processor), "sched_setaffinity");
   late->looker = getpid();
   for (std::uint64_t number = 1; late_wait(late->made, number); ++number) {
     const std::string path = late_path(1, number);
@@ -66,7 +59,7 @@ void late_look(Late* late, int processor) {
 }
 
 void late_occupy(Late* late, int processor) {
-  stay_on(processor);
+  must(stay_on(processor), "sched_setaffinity");
   for (std::uint64_t number = 1; late_wait(late->asked_for, number); ++number) {
     for (const std::uint64_t end = now_ms() + kept_waiting_ms; now_ms() < end;) {
     }

@@ -68,10 +68,7 @@ bool go_first() {
 void watch_processor(int processor) {
   if (!go_first()) _exit(0);
   constexpr std::uint64_t nap_ms = 5, usual_ms = 20;
-  cpu_set_t set;
-  CPU_ZERO(&set);
-  CPU_SET(static_cast<unsigned>(processor), &set);
-  sched_setaffinity(0, sizeof set, &set);
+  stay_on(processor);
   for (;;) {
     const std::uint64_t before = now_ms();
     usleep(nap_ms * 1000);

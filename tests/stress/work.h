@@ -55,6 +55,7 @@ extern Heartbeat* heartbeat;    // of this process
 extern std::string folders[2];  // on the two mounts, the same one
 
 std::uint64_t now_ms();
+bool stay_on(int processor);  // False: this process may not run there.
 
 // Memory that this process and its children share.
 void* share_bytes(std::size_t size);
