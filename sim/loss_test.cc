@@ -135,6 +135,12 @@ TEST(LossTest, CallsThatWaitedForARefusedWriteBackAreTold) {
     return files.write(inode, 0, SharedBytes(filled(1, 'c')), true, nullptr, false,
                        fs::Access::normal);
   }));
+  EXPECT_FALSE(succeeds_behind_refusal([](fs::Operations& files, InodeNumber inode) {
+    return files.setattr(inode, {.mtime = WallTime{1}}, {}, fs::Access::normal);
+  }));
+  EXPECT_FALSE(succeeds_behind_refusal([](fs::Operations& files, InodeNumber inode) {
+    return files.setxattr(inode, "user.whole", {}, 0, false, {});
+  }));
   EXPECT_FALSE(succeeds_behind_refusal(
       [](fs::Operations& files, InodeNumber) { return files.sync_everything(); }));
 }

@@ -155,6 +155,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {
     CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes));
+    CO_TRY_STATUS(check_lost_if_meant(inode));
     change = std::move(held.change);
     owners = std::move(held.owners);
     hold.pin = std::move(held.inode);

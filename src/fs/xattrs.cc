@@ -105,6 +105,7 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
                                                           std::uint32_t blocks_promised) {
   CO_TRY(Change reservation, co_await begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY_STATUS(check_lost_if_meant(inode));
   CO_TRY(const BlockRef block, co_await load_named(inode));
   CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
