@@ -72,6 +72,31 @@ TEST(FullDiskTest, FreeSmallBlocksAreGivenBackWhenSpaceBecomesScarceLater) {
   EXPECT_TRUE(cluster.disk().blocks(small).empty());
 }
 
+TEST(FullDiskTest, SoAreThoseOfAWriteBackThatFailedHalfWay) {
+  Cluster cluster({.mounts = 1});
+  cluster.start();
+  Kernel& kernel = cluster.kernel(0);
+  const Bytes content(20'000, std::byte{7});
+  for (const char* name : {"gap", "between", "wide gap"}) {
+    ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, content)));
+  }
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(1))));
+  cluster.simulation().run_for(3s);
+  for (const char* name : {"gap", "wide gap"}) ASSERT_TRUE(cluster.run(0, kernel.unlink(name)));
+  const auto small_blocks_after_a_search = [&] {
+    cluster.simulation().run_for(10s);
+    cluster.disk().set_capacity(cluster.disk().used_bytes() + (8u << 20));
+    EXPECT_FALSE(cluster.run(0, write_file(&kernel, "between", content, 1u << 20)));
+    cluster.disk().set_capacity(1u << 30);
+    return cluster.disk().blocks(Segment{format::small_segment}).size();
+  };
+  const std::size_t before = small_blocks_after_a_search();
+  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(60'000, std::byte{7}))));
+  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  EXPECT_EQ(small_blocks_after_a_search(), before);
+  EXPECT_EQ(cluster.run(0, kernel.stat("grows")).value().size, 1u);
+}
+
 TEST(FullDiskTest, ANewFileThatLostItsDataCanBeRemovedThoughItsInodeHasNoPlace) {
   Cluster cluster({.mounts = 1});
   cluster.start();

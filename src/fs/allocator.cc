@@ -461,6 +461,7 @@ std::uint64_t Allocator::take_segment(Transaction& transaction, const PinnedPiec
 // Hundreds of files are written back side by side: none goes through what the others have chosen.
 std::vector<std::uint64_t> Allocator::reserve_small(const PinnedPiece& piece, std::size_t count) {
   BusyBlocks& busy = busy_small_[piece.number];
+  discarded_at_.erase(piece.number);  // They may be written, and no record follow.
   std::vector<std::uint64_t> numbers;
   if (!busy.reserved.empty()) numbers = find_small(piece, count, busy.after_reserved);
   if (numbers.empty()) numbers = find_small(piece, count, 0);
