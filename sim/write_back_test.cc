@@ -194,20 +194,26 @@ TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
   EXPECT_TRUE(cluster.simulation().run_until([&] { return changed == 20; }, 5s));
 }
 
-// To take it apart needs more of the log than there is.
-TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable) {
-  Cluster cluster({.mounts = 2, .lease = 20s});
+void expect_others_durable_while_files_wait_for_a_dead_mount(int waiting) {
+  Cluster cluster({.mounts = 2, .lease = 20s, .cache_size = 256u << 20});
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
-  for (const char* name : {"grows", "first", "second", "small"}) {
+  const auto write_those = [&](std::size_t size) {
+    for (int i = 0; i < waiting; ++i) {
+      ASSERT_TRUE(cluster.run(0, write_file(&kernel, absl::StrCat("grows", i), Bytes(size))));
+    }
+  };
+  write_those(1);
+  for (const char* name : {"first", "second", "small"}) {
     ASSERT_TRUE(cluster.run(0, write_file(&kernel, name, Bytes(1))));
   }
   ASSERT_TRUE(cluster.run(0, kernel.link("second", "third")));
+  cluster.simulation().run_for(2s);
   ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("first")));  // That takes their piece.
   cluster.simulation().run_for(100ms);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("third")));  // The directory comes back.
   cluster.crash_mount(1);
-  ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(10'000))));
+  write_those(10'000);
   cluster.simulation().run_for(2s);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("second")));
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "small", Bytes(2))));
@@ -217,6 +223,14 @@ TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable)
   cluster.wait_until_all_up(100s);
   EXPECT_FALSE(cluster.run(0, cluster.kernel(0).stat("second")));
   EXPECT_EQ(cluster.run(0, cluster.kernel(0).stat("small")).value().size, 2u);
+}
+
+TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable) {
+  expect_others_durable_while_files_wait_for_a_dead_mount(1);
+}
+
+TEST(WriteBackTest, NorDoMoreFilesThanAreWrittenBackAtOnce) {
+  expect_others_durable_while_files_wait_for_a_dead_mount(600);
 }
 
 // Else each stat(2) and lseek(2) goes through tens of thousands of runs.
@@ -250,6 +264,7 @@ TEST(WriteBackTest, FilesThatAreDirtyWhenTheirMountEndsShareFlushes) {
   EXPECT_LT(cluster.disk().flushes() - before, count / 4);
 }
 
+// To take it apart needs more of the log than there is.
 TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
   const auto come_and_go = [](Kernel* kernel) -> Task<Status> {
     const auto name = [](int i) { return absl::StrCat("large/", std::string(245, 'n'), i); };

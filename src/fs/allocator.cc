@@ -153,6 +153,11 @@ Task<Result<PinnedPiece>> Allocator::pin(Needs needs) {
   co_return co_await find_piece(needs);
 }
 
+bool Allocator::is_piece_away() const {
+  return current_ && (core_.clerk.held(piece_lock(*current_)) != Mode::exclusive ||
+                      core_.clerk.revoking(piece_lock(*current_)));
+}
+
 // Nothing: there is none, or it lacks room or is damaged.
 Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
   if (!current_) co_return std::nullopt;

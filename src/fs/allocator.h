@@ -60,6 +60,8 @@ class Allocator {
   // A piece with room for `needs`. Waits for no inode lock, so it may be called with any of them
   // held.
   Task<Result<PinnedPiece>> pin(Needs needs);
+  // Whether that would have to wait for another mount, which may be dead.
+  bool is_piece_away() const;
   // A certain piece, to free in it; waits for its owner if that is another mount. Errc::corrupt if
   // it says that nothing of it is in use.
   Task<Result<PinnedPiece>> pin_number(std::uint64_t piece);

@@ -513,6 +513,15 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
   co_return true;
 }
 
+bool commit_needs_piece(Core& core, const FileState& file) {
+  const BlockRef block = core.find_inode(file.inode);
+  if (!block) return true;
+  const InodeView view(block.bytes());
+  if (fits_inline(view, file) || Map(block.bytes(), &file).segment() != 0) return false;
+  return view.inline_length() > 0 || file.dirty.end() > small_limit ||
+         !unplaced_pages(view, file).empty();
+}
+
 Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small) {
   FileState* file = core.find_file(inode);
   if (file == nullptr || !file->is_dirty()) co_return Status();

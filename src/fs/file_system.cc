@@ -189,10 +189,17 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
     order.pop_front();
     const FileState* file = core_.find_file(entry.inode);
     if (file == nullptr || !file->is_dirty() || file->dirty_since != entry.since) continue;
-    commits.push_back(commit_one(entry.inode));
+    if (allocator_.is_piece_away() && commit_needs_piece(core_, *file)) {
+      without_piece_.insert(entry.inode);
+    } else {
+      commits.push_back(commit_one(entry.inode));
+    }
+  }
+  if (!without_piece_.empty() && !std::exchange(awaits_piece_, true)) {
+    tasks_.spawn(commit_when_piece_is_back());
   }
   if (commits.empty()) co_return false;
-  // One may wait for a piece that a dead mount has, which the next ones do not need.
+  // One may still come to wait for a piece that a dead mount has, which the next ones do not need.
   const auto left = std::make_shared<std::size_t>(commits.size());
   for (Task<Status>& commit : commits) tasks_.spawn(count_commit(std::move(commit), left));
   const TimePoint end = core_.world.clock.now() + options_.write_back_interval / 2;
@@ -202,6 +209,21 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
   }
   core_.world.executor.cancel(timer);
   co_return true;
+}
+
+// A commit that waited for it would keep its room in the log, and its place among those in flight.
+Task<void> FileSystem::commit_when_piece_is_back() {
+  rarely<"fs: write-back waits for its piece">();
+  while (!without_piece_.empty() && !stopping_) {
+    (void)co_await allocator_.pin({});  // The commits meet an error again.
+    std::vector<Task<Status>> commits;
+    while (!without_piece_.empty() && !stopping_ && commits.size() < commits_in_flight) {
+      commits.push_back(commit_one(without_piece_.extract(without_piece_.begin()).value()));
+    }
+    (void)co_await run_all(core_.world.executor, std::move(commits));
+    if (core_.dirty_bytes <= dirty_data_max()) clean_.notify_all();
+  }
+  awaits_piece_ = false;
 }
 
 Task<void> FileSystem::count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left) {

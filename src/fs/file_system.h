@@ -289,6 +289,7 @@ class FileSystem : public Operations {
   Task<void> log_syncer();
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
+  Task<void> commit_when_piece_is_back();
   Task<void> count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left);
   Task<void> commit_overdue(InodeNumber inode);
   // The inode that a request names; `if_gone` if that is gone. Requires: its lock is held.
@@ -378,6 +379,8 @@ class FileSystem : public Operations {
   Event wake_;                  // work for the background task
   std::size_t committing_ = 0;  // files, for the background task
   Event committed_{core_.world.executor};
+  std::set<InodeNumber> without_piece_;  // due, and left to commit_when_piece_is_back()
+  bool awaits_piece_ = false;            // That runs.
   Event wake_trimmer_;
   Event wake_syncer_{core_.world.executor};
   Event locks_changed_;
