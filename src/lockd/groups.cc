@@ -238,8 +238,7 @@ void Groups::carry_out(const Decisions& decisions) {
       case Decision::Kind::expire:
         condemn_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
                                               " within the revoke deadline"));
-        if (decision.name.lock_class == lock::LockClass::program) break;
-        [[fallthrough]];  // A mount may be excused, and may not have heard.
+        break;
       case Decision::Kind::revoke:
         ++revokes_;
         send(decision.lease, lock::Revoke{decision.name, decision.sequence, decision.mode,
@@ -268,11 +267,21 @@ void Groups::tick() {
   Decisions decisions;
   locks_.tick(now, decisions);
   // Repetitions must not keep up a backlog that keeps their answers from being read.
-  std::erase_if(decisions, [this](const Decision& decision) {
-    return decision.kind == Decision::Kind::revoke &&
-           transport_.queued(peer_of(decision.lease)) > queued_max_to_repeat;
-  });
-  carry_out(decisions);
+  const auto is_clogged = [this](const Decision& decision) {
+    return transport_.queued(peer_of(decision.lease)) > queued_max_to_repeat;
+  };
+  Decisions to_carry_out;
+  for (Decision& decision : decisions) {
+    if (decision.kind == Decision::Kind::expire) {
+      to_carry_out.push_back(decision);
+      if (decision.name.lock_class == lock::LockClass::program) continue;
+      decision.kind = Decision::Kind::revoke;  // A mount may be excused, and may not have heard.
+    }
+    if (decision.kind != Decision::Kind::revoke || !is_clogged(decision)) {
+      to_carry_out.push_back(decision);
+    }
+  }
+  carry_out(to_carry_out);
 }
 
 }  // namespace plumeria::lockd

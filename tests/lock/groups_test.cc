@@ -13,8 +13,9 @@ class LoneGroupsTest : public ::testing::Test {
  protected:
   LoneGroupsTest() { groups_.install(epoch, lock::layout_of_one(epoch), 0); }
 
-  void request(std::uint64_t from, std::uint64_t number, Mode mode) {
-    const LockName name{lock::LockClass::program, number};
+  void request(std::uint64_t from, std::uint64_t number, Mode mode,
+               lock::LockClass lock_class = lock::LockClass::program) {
+    const LockName name{lock_class, number};
     groups_.receive(LeaseNumber{from}, epoch, lock::Request{name, Sequence{1}, mode});
   }
 
@@ -35,7 +36,9 @@ class LoneGroupsTest : public ::testing::Test {
   static constexpr net::PeerId slow{9};
   sim::Simulation simulation_{1};
   Clogged transport_;
-  Groups groups_{simulation_.add_node("lockd").world(), transport_, 60s, {}};
+  int condemned_ = 0;
+  Groups groups_{simulation_.add_node("lockd").world(), transport_, 60s,
+                 [this](LeaseNumber, const auto&) { ++condemned_; }};
 };
 
 TEST_F(LoneGroupsTest, RevokesAreNotRepeatedToWhoHasMuchToRead) {
@@ -52,6 +55,21 @@ TEST_F(LoneGroupsTest, RevokesAreNotRepeatedToWhoHasMuchToRead) {
   simulation_.run_for(3s);
   groups_.tick();
   EXPECT_EQ(groups_.revokes(), 5u);
+}
+
+TEST_F(LoneGroupsTest, NorBeyondTheDeadlineWhichHoldsAllTheSame) {
+  groups_.reached_at(LeaseNumber{1}, slow);
+  transport_.bytes = 1u << 20;
+  request(1, 7, Mode::shared, lock::LockClass::inode);
+  request(2, 7, Mode::exclusive, lock::LockClass::inode);
+  simulation_.run_for(61s);
+  groups_.tick();
+  EXPECT_EQ(condemned_, 1);
+  EXPECT_EQ(groups_.revokes(), 1u);
+  transport_.bytes = 0;
+  simulation_.run_for(3s);
+  groups_.tick();
+  EXPECT_EQ(groups_.revokes(), 2u);
 }
 
 TEST_F(LoneGroupsTest, ALockThatFitsOnAPageIsNotSplit) {
