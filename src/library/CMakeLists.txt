@@ -2,7 +2,7 @@
 # more, for a shared library whose symbols are its own: the product itself does not pay for that.
 set(own_sources c_api.cc client.cc)
 set(sources ${own_sources} ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
-  ../os/guest_threads.cc ../os/host_file.cc ../os/monitor.cc ../os/peer_user.cc
+  ../os/guest_threads.cc ../os/host_file.cc ../os/host_path.cc ../os/monitor.cc ../os/peer_user.cc
   ../os/real_world.cc ../os/this_process.cc ../os/tls.cc)
 foreach(layer base clerk lock net)
   get_target_property(layer_sources ${layer} SOURCES)

@@ -20,5 +20,5 @@ add_unit_tests(os SOURCES asio_transport_test.cc daemon_test.cc tls_test.cc host
   LINKS daemon)
 # Apart from `os`, because nothing else needs spdlog.
 find_package(spdlog REQUIRED)
-add_layer(daemon SOURCES daemon.cc LINKS base absl::strings spdlog::spdlog)
+add_layer(daemon SOURCES daemon.cc LINKS base os absl::strings spdlog::spdlog)
 add_subdirectory(bench)

@@ -78,9 +78,14 @@ int open_log_file(const std::string& path) {
 }
 
 // If that fails the old one stays.
-void reopen_log_file(const std::string& path) {
-  const int file = open_log_file(path);
-  if (file < 0) return log_warning(absl::StrCat("log file ", path, ": ", std::strerror(errno)));
+void reopen_log_file(const PathToReopen& path) {
+  if (const Status safe = path.check(); !safe) {
+    return log_warning("the log file is not opened again: " + safe.error().what);
+  }
+  const int file = open_log_file(path.name());
+  if (file < 0) {
+    return log_warning(absl::StrCat("log file ", path.name(), ": ", std::strerror(errno)));
+  }
   ::dup2(file, STDERR_FILENO);
   ::close(file);
 }
@@ -224,6 +229,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     : options_(std::move(options)), started_in_(absolute(".")), attempts_(count_attempts()) {
   options_.log = absolute(options_.log);
   options_.pid_file = absolute(options_.pid_file);
+  if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
   std::string wrong;
   if (is_again()) {
     wait_for_better_times(attempts_, options_.foreground);
@@ -300,7 +306,7 @@ bool Daemon::is_next_life() { return std::getenv(attempts_variable) != nullptr; 
 
 bool Daemon::take_signal(int signal) {
   const bool asks_for_end = signal != SIGHUP || options_.foreground;
-  if (!asks_for_end && options_.log != "syslog") reopen_log_file(options_.log);
+  if (!asks_for_end && log_file_) reopen_log_file(*log_file_);
   log_info(absl::StrCat("signal ", signal));
   return asks_for_end;
 }

@@ -15,6 +15,7 @@
 #include <string_view>
 
 #include "base/result.h"
+#include "os/host_path.h"
 
 namespace plumeria::os {
 
@@ -64,6 +65,7 @@ class Daemon {
   void tell(int exit_code, std::string_view message);
 
   DaemonOptions options_;
+  std::optional<PathToReopen> log_file_;  // none in the foreground, and with syslog
   std::string started_in_;
   int attempts_ = 0;  // since a life that was ready
   bool is_ready_ = false;

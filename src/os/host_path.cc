@@ -1,7 +1,10 @@
 #include "os/host_path.h"
 
+#include <limits.h>
+#include <mntent.h>
 #include <sys/stat.h>
 
+#include <array>
 #include <cstdlib>
 #include <filesystem>
 
@@ -29,6 +32,27 @@ Result<std::string> real_directory(const std::string& path) {
 bool has_entries(const std::string& directory) {
   std::error_code error;
   return !std::filesystem::is_empty(directory, error) && !error;
+}
+
+PathToReopen::PathToReopen(const std::string& path) {
+  std::error_code ignored;
+  name_ = std::filesystem::absolute(path, ignored);
+  real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);
+}
+
+Status PathToReopen::check() const {
+  std::FILE* const table = ::setmntent("/proc/self/mounts", "re");
+  if (table == nullptr) return {};
+  bool is_covered = false;
+  std::array<char, 2 * PATH_MAX> line;
+  for (mntent mount{}; ::getmntent_r(table, &mount, line.data(), line.size()) != nullptr;) {
+    if (std::string_view(mount.mnt_type) != "fuse.plumeria") continue;
+    const std::string point = std::filesystem::path(mount.mnt_dir) / "";
+    is_covered |= (name_ + '/').starts_with(point) || (real_at_first_ + '/').starts_with(point);
+  }
+  ::endmntent(table);
+  if (!is_covered) return {};
+  return fail(Errc::not_permitted, name_ + " lies on a Plumeria mount");
 }
 
 }  // namespace plumeria::os

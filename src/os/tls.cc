@@ -12,10 +12,12 @@
 #include <cerrno>
 #include <cstring>
 #include <ctime>
-#include <filesystem>
 #include <mutex>
+#include <utility>
 
 #include "base/check.h"
+#include "base/log.h"
+#include "os/host_path.h"
 
 namespace plumeria::os {
 namespace {
@@ -69,44 +71,67 @@ bool certificate_expires(const TlsContext& context, int within_days) {
          0;
 }
 
+bool is_of_a_server(const TlsContext& context) {
+  X509* const certificate = ::SSL_CTX_get0_certificate(context.get());
+  return ::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
+}
+
 }  // namespace
 
 struct TlsIdentity::State {
-  SSL* new_session() {
+  explicit State(const std::string& path) : folder(path) {}
+
+  SSL* new_session(bool as_server) {
     const std::lock_guard lock(mutex);
+    serves |= as_server;
     const std::time_t now = std::time(nullptr);
     // Not each time, as any stranger can make sessions fail.
     if (now != read_again_at && (has_failed.exchange(false) || certificate_expires(context, 0))) {
       read_again_at = now;
-      auto renewed = read_context(folder, /*may_ask_for_password=*/false);
-      if (renewed) context = *std::move(renewed);  // Sessions keep the one that they began with.
+      const Status renewed = renew();
+      const std::string why_not = renewed ? "" : renewed.error().what;
+      if (std::exchange(told, why_not) != why_not && !renewed) {
+        log_warning("the certificate of before is kept: " + why_not);
+      }
     }
     return ::SSL_new(context.get());
   }
 
-  std::string folder;  // absolute: daemons work in /
+  Status renew() {
+    TRY_STATUS(folder.check());
+    TRY(TlsContext found, read_context(folder.name(), /*may_ask_for_password=*/false));
+    if (serves && !is_of_a_server(found)) {
+      return fail(Errc::invalid, "that in " + folder.name() + " is not one of a server");
+    }
+    if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
+      return fail(Errc::invalid, "that in " + folder.name() + " has expired");
+    }
+    context = std::move(found);  // Sessions keep the one that they began with.
+    return {};
+  }
+
+  const PathToReopen folder;
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
   std::time_t read_again_at = 0;
+  bool serves = false;
+  std::string told;  // why the folder was of no use the last time
 };
 
 TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)) {}
 TlsIdentity::~TlsIdentity() = default;
 
 Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& folder) {
-  auto state = std::make_shared<State>();
+  auto state = std::make_shared<State>(folder);
   TRY(state->context, read_context(folder, /*may_ask_for_password=*/true));
-  std::error_code error;
-  state->folder = std::filesystem::absolute(folder, error);
-  if (error) return fail(Errc::invalid, absl::StrCat("TLS: ", folder, ": ", error.message()));
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 
 bool TlsIdentity::may_serve(const std::string& host) const {
   const std::lock_guard lock(state_->mutex);
   X509* const certificate = ::SSL_CTX_get0_certificate(state_->context.get());
-  if (::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) != 1) return false;
+  if (!is_of_a_server(state_->context)) return false;
   return host.empty() || ::X509_check_ip_asc(certificate, host.c_str(), 0) == 1 ||
          ::X509_check_host(certificate, host.data(), host.size(), 0, nullptr) == 1;
 }
@@ -126,7 +151,7 @@ struct TlsSession::State {
 TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server)
     : state_(std::make_unique<State>()) {
   state_->identity = identity.state_;
-  SSL* const session = state_->identity->new_session();
+  SSL* const session = state_->identity->new_session(/*as_server=*/server.empty());
   state_->session.reset(session);
   state_->incoming = ::BIO_new(::BIO_s_mem());
   state_->outgoing = ::BIO_new(::BIO_s_mem());

@@ -5,8 +5,8 @@
 // also checks that the server's is for the address that it has connected to.
 //
 // Certificates are renewed under running processes: after a session has failed, or when ours has
-// expired, a new session reads the folder again, once a second at most. If that fails, what was
-// read before stays.
+// expired, a new session reads the folder again, once a second at most. If that fails, or finds a
+// certificate that has expired, or a client's for who serves, what was read before stays.
 //
 // A session is pure in this respect: bytes from the network go in, bytes for it come out. It owns
 // no socket and never waits. Threads: any, one at a time.

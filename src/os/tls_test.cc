@@ -156,6 +156,24 @@ TEST_F(TlsTest, AClientKnowsItsServer) {
   EXPECT_THAT(talk(client), HasSubstr("TLS: "));
 }
 
+TEST_F(TlsTest, AServerDoesNotGiveItsCertificateUpForOneThatNobodyWouldTake) {
+  const auto client = issue("client", {});
+  const struct {
+    std::vector<std::string> names;
+    int days;
+    const char* line;
+  } rows[] = {{{}, 10, "is not one of a server"}, {{"127.0.0.1"}, -1, "has expired"}};
+  for (const auto& row : rows) {
+    std::filesystem::remove_all(folder + "/server");
+    server_identity = issue("server", {"127.0.0.1"});
+    std::filesystem::remove_all(folder + "/server");
+    issue("server", row.names, row.days);
+    EXPECT_NE(talk(nullptr), "xxxxx");  // After that the folder is read again.
+    EXPECT_EQ(talk(client), "xxxxx");
+    EXPECT_THAT(warnings, testing::Contains(HasSubstr(row.line)));
+  }
+}
+
 TEST_F(TlsTest, NobodyListensInTheClearByMistake) {
   AsioTransport plain(executor, random, {});
   const auto refused = plain.listen("0.0.0.0:0");

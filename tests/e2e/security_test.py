@@ -29,10 +29,10 @@ class Security(harness.Case):
     def issue(self, authority, name, *names):
         run(PLUMERIA, "cert", "issue", self.folder(authority), self.folder(name), *names)
 
-    def serve(self):
+    def serve(self, **options):
         os.environ["PLUMERIA_TLS"] = str(self.folder("server"))
         self.addCleanup(os.environ.pop, "PLUMERIA_TLS")
-        return self.world.serve(self.world.mkfs())
+        return self.world.serve(self.world.mkfs(), **options)
 
     def lock(self, address, identity, **options):
         environment = {**os.environ, "PLUMERIA_STORE": address}
@@ -109,7 +109,7 @@ class Security(harness.Case):
         self.assertEqual(server.status()["server"]["expired"], 0)
 
     def test_a_mount_that_is_refused_reads_its_certificate_again(self):
-        server, point = self.serve(), self.folder("m")
+        server, point = self.serve(lease=60), self.folder("m")
         point.mkdir()
         run(PLUMERIA, "mount", server.address, point, "--tls", "client", "--log", "log",
             cwd=self.world.folder)
@@ -118,10 +118,23 @@ class Security(harness.Case):
         for name in ("server", "client"):
             shutil.rmtree(self.folder(name))
         self.issue("foreign", "server", "127.0.0.1")
-        server = self.world.serve(server.store, port=server.port)
-        self.eventually(lambda: server.messages().count("TLS: ") > 1, 10, "it keeps the old one")
+        server = self.world.serve(server.store, port=server.port, lease=60)
+        self.eventually(lambda: server.messages().count("TLS: ") > 1, 20, "it keeps the old one")
         self.issue("foreign", "client")
-        run(PLUMERIA, "umount", point, "--timeout", "15")
+        run(PLUMERIA, "umount", point, "--timeout", "30")
+
+    def test_a_server_does_not_ask_a_mount_of_its_own_for_its_certificate(self):
+        self.folder("a").mkdir()
+        self.issue("ca", "a/tls", "127.0.0.1")
+        server = self.world.serve(self.world.mkfs(), options=("--tls", self.folder("a/tls")))
+        os.environ["PLUMERIA_TLS"] = str(self.folder("client"))
+        self.addCleanup(os.environ.pop, "PLUMERIA_TLS")
+        mount = self.world.mount(server.address, "a", "-o", "nonempty")
+        (self.world.mount(server.address, "b") / "takes the lock").touch()
+        run(PLUMERIA, "status", server.address, env={}, check=False)
+        server.status()
+        self.assertEqual(os.listdir(mount.path), ["takes the lock"])
+        self.assertIn("lies on a Plumeria mount", server.messages())
 
     def test_a_certificate_near_its_end_is_told(self):
         self.assertNotIn("expire", self.serve().messages())

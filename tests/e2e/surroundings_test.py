@@ -76,6 +76,18 @@ class Surroundings(harness.Case):
         run(PLUMERIA, "umount", point)
         self.assertIn("unmounted", log.read_text())
 
+    def test_a_mount_does_not_ask_itself_for_its_log(self):
+        point, pid = (self.world.folder / name for name in ("point", "pid"))
+        point.mkdir()
+        log = self.open(point / "log", os.O_CREAT)
+        run(PLUMERIA, "mount", self.world.mkfs("covers"), point, "--log", point / "log",
+            "--pid-file", pid, "-o", "nonempty")
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.world.folder / "run"))
+        os.kill(int(pid.read_text()), signal.SIGHUP)
+        self.eventually(lambda: b"info signal" in os.pread(log, 9999, 0), 20, "it goes on")
+        self.assertIn(b"is not opened again", os.pread(log, 9999, 0))
+        run(PLUMERIA, "umount", point)
+
     def test_sighup_beside_sigterm_gives_nothing_up(self):
         server = self.world.serve(self.world.mkfs("served"))
         mount = self.world.mount(server, "a")
