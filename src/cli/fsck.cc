@@ -15,10 +15,8 @@
 #include "cli/snapshot_place.h"
 #include "cli/store.h"
 #include "disk/snapshot_view.h"
-#include "fuse/mount_table.h"
 #include "mount/snapshot.h"
 #include "os/asio_transport.h"
-#include "os/host_file.h"
 #include "os/this_process.h"
 
 namespace plumeria::cli {
@@ -214,7 +212,7 @@ Exit run_fsck(const FsckArguments& arguments) {
   }
   auto path = directory_path(arguments.store);
   if (!path) return complain(path.error());
-  if (fuse::find_mount(*path) && !os::length_of(*path + "/store")) {
+  if (is_mount_for_store(*path)) {
     complain(absl::StrCat(*path, " is a mount, not the directory of a store: name that, after ",
                           "unmounting, or check it as it is used with --snapshot"));
     return Exit::usage;

@@ -22,6 +22,10 @@ struct LogdumpArguments {
 Exit run_logdump(const LogdumpArguments& arguments) {
   auto path = directory_path(arguments.store);
   if (!path) return complain(path.error());
+  if (is_mount_for_store(*path)) {
+    complain(*path + " is a mount, not the directory of a store: name that, after unmounting");
+    return Exit::usage;
+  }
   Runtime runtime;
   auto store = open_store(runtime, *path, /*read_only=*/true);
   if (!store) return complain(store.error());

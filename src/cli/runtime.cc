@@ -5,6 +5,7 @@
 
 #include "fuse/mount_table.h"
 #include "os/asio_transport.h"
+#include "os/host_file.h"
 #include "os/host_path.h"
 #include "os/this_process.h"
 
@@ -36,6 +37,15 @@ Error with_hint(Error error, const Target& target) {
     absl::StrAppend(&error.what, ", and there is no directory of this name");
   }
   return error;
+}
+
+Error no_answer_of_mount(const std::string& point) {
+  const char* why = fuse::is_dead_mount(point) ? "has died (mount it again)" : "does not answer";
+  return {Errc::unavailable, absl::StrCat(point, ": its daemon ", why)};
+}
+
+bool is_mount_for_store(const std::string& path) {
+  return fuse::find_mount(path) && !os::length_of(path + "/store");
 }
 
 Result<Target> resolve(const std::string& text) {

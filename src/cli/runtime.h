@@ -49,5 +49,9 @@ constexpr double lease_seconds_min = 1, lease_seconds_max = 3600;
 Result<std::string> directory_path(const std::string& path);
 // An address that is the name of nothing may have been meant as a directory.
 Error with_hint(Error error, const Target& target);
+// Why the daemon of the mount at this point cannot be asked.
+Error no_answer_of_mount(const std::string& point);
+// Whether somebody has named a mount point for the directory of a store.
+bool is_mount_for_store(const std::string& path);
 
 }  // namespace plumeria::cli

@@ -21,7 +21,10 @@ SnapshotPlace server_at(const std::string& address) {
 // A mount names what it mounts.
 Result<SnapshotPlace> of_mount(const std::string& directory) {
   auto status = ask(admin_address_of_mount(directory), "status", place_patience);
-  if (!status) return fail(std::move(status).error());
+  if (!status) {
+    const bool is_silent = status.error().code == Errc::unavailable;
+    return fail(is_silent ? no_answer_of_mount(directory) : std::move(status).error());
+  }
   // Not from the answer, which cannot carry a path that is no UTF-8.
   const std::string source = fuse::find_mount(directory).value_or(fuse::MountEntry()).source;
   if (status->contains("snapshot") || source.empty()) {

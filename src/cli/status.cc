@@ -47,10 +47,7 @@ Result<nlohmann::json> find_out(const std::string& text) {
                   absl::StrCat(target.text, " is a part of what is mounted at ", above));
     }
   } else {
-    return fail(Errc::unavailable,
-                absl::StrCat(target.text, ": its daemon ",
-                             fuse::is_dead_mount(target.text) ? "has died (mount it again)"
-                                                              : "does not answer"));
+    return fail(no_answer_of_mount(target.text));
   }
   return look_at_store(target.text);
 }

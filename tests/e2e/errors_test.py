@@ -144,8 +144,10 @@ class Errors(harness.Case):
         mount.signal(signal.SIGCONT)
         mount.kill()
         self.fails(5, "full|has died", "status", full)
+        self.fails(5, "full|has died", "snapshot", "list", full)
         mount = self.world.mount(store, "full", "-o", "nonempty")  # over the dead one
         (mount / "works").touch()
+        self.fails(2, "full|is a mount", "logdump", full)
         mount.kill()
         done = run(PLUMERIA, "umount", full, timeout=10)
         self.assertIn("had died", done.stderr)
