@@ -42,6 +42,12 @@ class Checker {
     CO_TRY_STATUS(co_await walk_directories());
     CO_TRY_STATUS(co_await list_data_segments());
     census_.conclude();
+    CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
+    // A log may have their data (docs/format.md, "Data in the log").
+    if (!has_small_blocks && report_.small_blocks > 0 && report_.logs == 0) {
+      findings_.problem(absl::StrCat("the region of small blocks is missing; files have ",
+                                     report_.small_blocks, " of them"));
+    }
     co_return std::move(report_);
   }
 

@@ -2,6 +2,7 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
 
 #include <algorithm>
 #include <utility>
@@ -39,12 +40,28 @@ Task<Status> DirectoryRepair::plan() {
     for (const auto& list : contents.lists) {
       for (const Entry& entry : list.entries) {
         const Node* child = parts_.inventory.find(entry.inode);
-        if (child != nullptr && child->is_directory()) edges.push_back({node.number, entry.inode});
+        if (child == nullptr || !child->is_directory()) continue;
+        edges.push_back({node.number, entry.inode});
+        names_.try_emplace({node.number, entry.inode}, entry.name);
       }
     }
   }
   plan_tree(parts_.inventory.nodes(), edges);
   co_return Status{};
+}
+
+// As it will be. Places form no circle.
+std::string DirectoryRepair::path_of(const Node& directory, const std::string& name) const {
+  std::vector<std::string> upwards{name};
+  const Node* node = &directory;
+  for (; node->number != root_inode; node = parts_.inventory.find(node->place)) {
+    const auto its = names_.find({node->place, node->number});
+    if (its == names_.end()) break;
+    upwards.push_back(its->second);
+  }
+  const std::string top = node->number == root_inode ? "" : absl::StrCat("#", node->number);
+  const std::string below = absl::StrJoin(upwards.rbegin(), upwards.rend(), "/");
+  return absl::StrCat(top, "/", absl::Utf8SafeCEscape(below));
 }
 
 std::optional<std::string> DirectoryRepair::why_dropped(const Node& directory, const Entry& entry,
@@ -85,10 +102,11 @@ void DirectoryRepair::tell_of_index(const Node& node, const DirectoryContents& c
   if (contents.faults.empty()) return;
   const std::uint64_t found = contents.entries();
   if (node.index_is_lost) {
-    parts_.account.lost(absl::StrCat("names of directory ", node.number, "; found are ", found));
+    parts_.account.lost(absl::StrCat("names of directory ", node.number, "; found are ", found,
+                                     " (", path_of(node, ""), ")"));
   } else if (found < node.directory_entries) {
-    parts_.account.lost(
-        absl::StrCat(node.directory_entries - found, " names of directory ", node.number));
+    parts_.account.lost(absl::StrCat(node.directory_entries - found, " names of directory ",
+                                     node.number, " (", path_of(node, ""), ")"));
   }
 }
 
@@ -99,7 +117,8 @@ DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryConte
     for (const Entry& entry : list.entries) {
       Node* child = parts_.inventory.find(entry.inode);
       if (const auto why = why_dropped(node, entry, child)) {
-        parts_.account.lost(absl::StrCat(name_of(node, entry), ": ", *why));
+        parts_.account.lost(
+            absl::StrCat(name_of(node, entry), ": ", *why, " (", path_of(node, entry.name), ")"));
         ++node.entries_gone;
         verdict.dropped[list.block].insert(entry.cookie);
         continue;

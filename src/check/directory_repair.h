@@ -4,6 +4,7 @@
 // Requires: everything is settled when a function is called; it is settled again afterwards.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
@@ -11,6 +12,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "check/directory_contents.h"
@@ -45,6 +47,7 @@ class DirectoryRepair {
 
   Task<Status> repair(Node& node);
   Verdict judge(Node& node, const DirectoryContents& contents);
+  std::string path_of(const Node& directory, const std::string& name) const;
   std::optional<std::string> why_dropped(const Node& directory, const Entry& entry,
                                          const Node* child) const;
   void drop_unsorted(Node& node, const SortedEntries& sorted);
@@ -56,6 +59,8 @@ class DirectoryRepair {
   RepairParts& parts_;
   absl::flat_hash_set<std::uint64_t> blocks_;
   std::map<std::string, std::uint64_t> root_names_;
+  // Of directories, by the one in which the name stands and by their own number.
+  absl::flat_hash_map<std::pair<std::uint64_t, std::uint64_t>, std::string> names_;
 };
 
 }  // namespace plumeria::check

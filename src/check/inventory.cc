@@ -50,6 +50,7 @@ Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
 Task<Status> Inventory::scan() {
   auto piece = [this](BlockId id, ByteView block) { see_piece(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::piece_segment, std::move(piece)));
+  CO_TRY(has_small_blocks_, co_await reader_.has_small_blocks());
   auto inode = [this](BlockId id, ByteView block) { see_inode(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::inode_segment, std::move(inode)));
   find_empty_inodes();
@@ -158,6 +159,10 @@ void Inventory::look_at_data(const InodeView& inode) {
     account_.repaired(absl::StrCat(name, " had its data inline and in blocks: the former stay"));
     change.pages = ~std::uint32_t{0};
     change.segment_goes = true;
+  }
+  if (!has_small_blocks_ && inode.has_small_blocks() && change.pages == 0) {
+    account_.lost(name + ": the region of small blocks is missing; its pages there read as zeros");
+    change.pages = ~std::uint32_t{0};
   }
   if (inode.inline_length() > inode.size()) {
     account_.repaired(absl::StrCat(name, " had ", inode.inline_length(),

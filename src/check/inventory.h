@@ -72,6 +72,7 @@ class Inventory {
   std::vector<Node>& nodes() { return nodes_; }  // ascending
   Node* find(std::uint64_t number);
   bool is_lost(std::uint64_t number) const { return lost_.contains(number); }
+  bool is_any_lost() const { return !lost_.empty(); }
   // Inodes whose block is damaged, and the version that the block tells; ascending.
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
@@ -137,6 +138,7 @@ class Inventory {
   std::map<std::uint64_t, Bytes> pieces_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
+  bool has_small_blocks_ = true;                                       // their region
   std::vector<std::pair<std::uint64_t, std::uint64_t>> xattr_blocks_;  // inode, block
   std::map<std::uint64_t, std::vector<std::uint64_t>> xattr_chains_;   // by their first block
   std::map<std::uint64_t, std::uint64_t> target_ends_;  // symlink, bytes that are not in the inode

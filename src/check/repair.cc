@@ -30,7 +30,7 @@ using format::InodeView;
 using format::Unit;
 
 constexpr const char* lost_and_found_name = "lost+found";
-constexpr std::uint32_t directory_type = 0040000;
+constexpr std::uint32_t directory_type = 0040000, regular_type = 0100000;
 
 std::string name_of(const Node& node) {
   return absl::StrCat(node.is_directory() ? "directory " : "inode ", node.number);
@@ -48,6 +48,7 @@ class TreeRepair {
     CO_TRY_STATUS(co_await make_sure_of_root());
     CO_TRY_STATUS(co_await directories_.plan());
     CO_TRY_STATUS(co_await directories_.repair_all());
+    CO_TRY_STATUS(co_await keep_data_of_lost_files());
     CO_TRY_STATUS(co_await fill_lost_and_found());
     CO_TRY_STATUS(co_await repair_inodes());
     CO_TRY_STATUS(co_await free_inodes());
@@ -59,12 +60,14 @@ class TreeRepair {
 
  private:
   Task<Status> make_sure_of_root();
+  Task<Status> keep_data_of_lost_files();
+  Task<Status> make_file_of(std::uint64_t segment);
   Task<Status> fill_lost_and_found();
   Task<Result<Entry>> lost_and_found();
   void tell_of_inode(const Node& node, std::uint32_t links, std::uint64_t parent);
   Task<Status> repair_inodes();
   Task<Status> free_inodes();
-  Bytes new_directory(std::uint64_t number, std::uint64_t version, std::uint32_t permissions);
+  Bytes new_inode(std::uint64_t number, std::uint64_t version, std::uint32_t mode);
 
   RepairParts& parts_;
   DirectoryRepair directories_;
@@ -74,16 +77,16 @@ class TreeRepair {
 
 // ---- The root ----
 
-Bytes TreeRepair::new_directory(std::uint64_t number, std::uint64_t version,
-                                std::uint32_t permissions) {
+Bytes TreeRepair::new_inode(std::uint64_t number, std::uint64_t version, std::uint32_t mode) {
+  const bool is_directory = (mode & directory_type) != 0;
   Bytes block(format::block_size);
   format::format_block(block, BlockType::inode, number, version);
   InodeEditor inode(block);
   inode.stored_size(parts_.reader.geometry().inode_size);
   inode.generation(version);
-  inode.mode(directory_type | permissions);
-  inode.links(2);
-  inode.parent(root_inode);
+  inode.mode(mode);
+  inode.links(is_directory ? 2 : 1);
+  if (is_directory) inode.parent(root_inode);
   const std::int64_t now = raw(parts_.world.clock.wall());
   inode.atime(now);
   inode.mtime(now);
@@ -109,7 +112,7 @@ Task<Status> TreeRepair::make_sure_of_root() {
   root->is_new = root->index_is_lost = true;
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(root_inode)));
-  Bytes block = new_directory(root_inode, version, 0755);
+  Bytes block = new_inode(root_inode, version, root->mode);
   // An index that is not there: if we end here, the next repair looks for its leaves, too.
   InodeEditor(block).directory_levels(1);
   CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(root_inode), std::move(block)));
@@ -136,7 +139,7 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   CO_TRY_STATUS(co_await parts_.inventory.write_marks(parts_.writer));
   // For the administrator alone: the directories above may have hidden what comes in. Without links
   // until an entry leads to it, so that it is free again if we do not get there.
-  Bytes block = new_directory(node.number, version, 0700);
+  Bytes block = new_inode(node.number, version, directory_type | 0700);
   InodeEditor(block).links(0);
   CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(node.number), std::move(block)));
   CO_TRY_STATUS(co_await parts_.writer.settle());
@@ -149,6 +152,45 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   const Entry entry{0, node.number, directory_type >> 12, name};
   CO_TRY_STATUS(co_await directories_.add_entries(root_inode, std::vector<Entry>(1, entry)));
   co_return entry;
+}
+
+// Where no inode is lost, a segment that nobody has is what a crash has left.
+Task<Status> TreeRepair::keep_data_of_lost_files() {
+  const Inventory& inventory = parts_.inventory;
+  if (!inventory.is_any_lost()) co_return Status{};
+  CO_TRY(const auto segments,
+         co_await parts_.reader.segments(format::data_segment_bit, ~std::uint64_t{0}));
+  for (const std::uint64_t segment : segments) {
+    if (inventory.is_owned_segment(segment) || inventory.orphan_segments().contains(segment)) {
+      continue;
+    }
+    CO_TRY_STATUS(parts_.go_on());
+    CO_TRY_STATUS(co_await make_file_of(segment));
+  }
+  co_return co_await parts_.writer.settle();
+}
+
+// No entry leads to it, so it comes into lost+found, also by the next repair if we end here.
+Task<Status> TreeRepair::make_file_of(std::uint64_t segment) {
+  CO_TRY(const StoreReader::Span data, co_await parts_.reader.span_of(segment));
+  if (data.end == 0) co_return Status{};
+  Node node;
+  CO_TRY(node.number, parts_.inventory.take(Unit::inode));
+  CO_TRY(const std::uint64_t version,
+         co_await parts_.next_version(Unit::inode, format::inode_block(node.number)));
+  CO_TRY_STATUS(co_await parts_.inventory.write_marks(parts_.writer));
+  parts_.account.repaired(absl::StrCat(segment_name(segment), ", which a lost inode may have had, ",
+                                       "is the content of a new inode ", node.number));
+  node.mode = regular_type | 0600;
+  node.links = 1;
+  node.is_new = true;
+  Bytes block = new_inode(node.number, version, node.mode);
+  InodeEditor inode(block);
+  inode.data_segment(segment);
+  inode.size(data.end);
+  inode.segment_bytes(data.bytes);
+  parts_.inventory.add_node(node);
+  co_return co_await parts_.writer.replace(format::inode_block(node.number), std::move(block));
 }
 
 Task<Status> TreeRepair::fill_lost_and_found() {

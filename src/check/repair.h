@@ -7,10 +7,11 @@
 //      damaged inode is lost. Of two that use one block the one that was changed last keeps it;
 //   3. decides where each directory hangs (tree_plan.h), takes away entries that lead nowhere, and
 //      makes damaged indexes anew from the leaves that are left;
-//   4. what no entry leads to any more goes into /lost+found, as #NUMBER;
+//   4. what no entry leads to any more goes into /lost+found, as #NUMBER; so do data segments
+//      that nobody has, as new files, if an inode is lost;
 //   5. link counts, parents and counts of entries follow from the entries; lost inodes become free;
 //   6. orphan lists, then allocation pieces, follow from what is in use;
-//   7. data segments that nobody has are discarded.
+//   7. other data segments that nobody has are discarded.
 //
 // Whatever interrupts it, a repair that is begun again ends as well: each step makes its changes
 // durable before the next one begins, frees what has no use any more only when nothing leads to it,

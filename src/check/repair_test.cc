@@ -105,8 +105,8 @@ TEST_F(RepairTest, ADamagedInodeIsFreedAndItsNamesGo) {
   fill_with_noise(format::inode_block(file));
   repair_all();
   EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 2 (bad")));
-  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"again\": inode 2 is lost"));
-  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"file\": inode 2 is lost"));
+  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"again\": inode 2 is lost (/again)"));
+  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"file\": inode 2 is lost (/file)"));
   EXPECT_TRUE(is_free(file));
   Names left = whole_root;
   left.erase("file");
@@ -121,11 +121,43 @@ TEST_F(RepairTest, AnInodeOfZerosIsLostToo) {
   EXPECT_FALSE(names_in(root).contains("small"));
 }
 
-TEST_F(RepairTest, TheDataOfALostInodeIsDiscarded) {
+TEST_F(RepairTest, TheDataOfALostInodeComeIntoLostAndFound) {
   fill_with_noise(format::inode_block(large_file));
+  repair_all();
+  const Names found = lost_and_found();
+  ASSERT_EQ(found.size(), 1u);
+  const Bytes block = peek(format::inode_block(found.begin()->second));
+  EXPECT_EQ(InodeView(block).data_segment(), segment);
+  EXPECT_EQ(InodeView(block).size(), block_size);
+  EXPECT_EQ(InodeView(block).mode(), 0100600u);
+  EXPECT_TRUE(disk.visible().contains(disk::Segment{segment}));
+}
+
+TEST_F(RepairTest, DataThatNobodyCanMissAreDiscarded) {
+  edit_inode(large_file, [](InodeEditor& inode) { inode.data_segment(0); });
   repair_all();
   EXPECT_THAT(lines, Contains(HasSubstr("holds data that no file has: discarded")));
   EXPECT_FALSE(disk.visible().contains(disk::Segment{segment}));
+}
+
+TEST_F(RepairTest, SmallBlocksAreMissedIfTheirRegionIsGone) {
+  disk.visible().erase(small_segment);
+  EXPECT_THAT(check().problems, Contains(HasSubstr("the region of small blocks is missing")));
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: the region of small blocks is missing")));
+}
+
+TEST_F(RepairTest, ALostNameIsToldWithItsPath) {
+  fill_with_noise(format::inode_block(linked));
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("inode 5 is lost (/directory/")));
+}
+
+TEST_F(RepairTest, OrWithThatInLostAndFound) {
+  fill_with_noise(format::inode_block(linked));
+  fill_with_noise(format::inode_block(root));
+  repair_all();
+  EXPECT_THAT(lines, Contains(HasSubstr("inode 5 is lost (#3/")));
 }
 
 TEST_F(RepairTest, VersionsDoNotFallWhereAnInodeWasLost) {
@@ -142,7 +174,8 @@ TEST_F(RepairTest, VersionsDoNotFallWhereAnInodeWasLost) {
 TEST_F(RepairTest, WhatStoodInALostDirectoryComesIntoLostAndFound) {
   fill_with_noise(format::inode_block(directory));
   repair_all();
-  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"directory\": inode 3 is lost"));
+  EXPECT_THAT(lines,
+              Contains("lost: directory 1, entry \"directory\": inode 3 is lost (/directory)"));
   EXPECT_THAT(lost_and_found(), UnorderedElementsAre(testing::Pair("#5", linked)));
   EXPECT_EQ(links_of(linked), 1u);
 }
@@ -220,7 +253,7 @@ TEST_F(RepairTest, OfADamagedLeafOnlyTheOthersNamesAreLeft) {
   fill_with_noise(left_leaf);
   repair_all();
   EXPECT_THAT(lines, Contains(HasSubstr("repaired: directory block 2 (bad")));
-  EXPECT_THAT(lines, Contains("lost: 10 names of directory 3"));
+  EXPECT_THAT(lines, Contains("lost: 10 names of directory 3 (/directory/)"));
   EXPECT_EQ(names_in(directory).size(), names / 2);
   EXPECT_EQ(links_of(linked), names / 2);
 }
@@ -242,7 +275,7 @@ TEST_F(RepairTest, OfARootWithAnIndexOnlyTheInodeIsLost) {
   fill_with_noise(format::inode_block(root));
   fill_with_noise(format::inode_block(directory));
   repair_all();
-  EXPECT_THAT(lines, Contains("lost: names of directory 1; found are 6"));
+  EXPECT_THAT(lines, Contains("lost: names of directory 1; found are 6 (/)"));
   Names names_left = names_in(root);
   names_left.erase("lost+found");
   Names wanted = whole_root;
@@ -317,7 +350,7 @@ TEST_F(RepairTest, OfTwoEntriesWithOneCookieTheGoodOneStays) {
     inode.directory_entries(7);
   });
   repair_all();
-  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"ghost\": inode 100 is free"));
+  EXPECT_THAT(lines, Contains("lost: directory 1, entry \"ghost\": inode 100 is free (/ghost)"));
   EXPECT_EQ(names_in(root), whole_root);
 }
 

@@ -125,6 +125,20 @@ Task<Result<std::vector<std::uint64_t>>> StoreReader::segments(std::uint64_t fir
   co_return std::vector<std::uint64_t>(found.begin(), found.end());
 }
 
+Task<Result<bool>> StoreReader::has_small_blocks() {
+  CO_TRY(const auto found, co_await segments(format::small_segment, format::small_segment + 1));
+  co_return !found.empty();
+}
+
+Task<Result<StoreReader::Span>> StoreReader::span_of(std::uint64_t segment) {
+  for (Span span;;) {
+    CO_TRY(const auto extent, co_await disk_.next_extent(disk::Segment{segment}, span.end));
+    if (!extent) co_return span;
+    span.end = extent->offset + extent->length;
+    span.bytes += extent->length;
+  }
+}
+
 Task<Result<StoreReader::XattrsRead>> StoreReader::xattrs(std::uint64_t inode, std::uint64_t number,
                                                           Bytes first) {
   format::XattrChain chain(inode, number);

@@ -49,6 +49,15 @@ class StoreReader {
   // All segments in [first, end) that hold something, ascending.
   Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
 
+  // Whether the region of small blocks is there at all. A hole in it may be a copy's of zeros.
+  Task<Result<bool>> has_small_blocks();
+
+  // What a data segment holds, in bytes.
+  struct Span {
+    std::uint64_t end = 0, bytes = 0;
+  };
+  Task<Result<Span>> span_of(std::uint64_t segment);
+
   struct XattrsRead {
     std::vector<std::uint64_t> blocks;  // numbers, as far as they were read
     Result<format::Xattrs> xattrs;      // Errc::corrupt names the block

@@ -31,6 +31,7 @@ inline constexpr format::BlockId inner = format::directory_block(1),
                                  left_leaf = format::directory_block(2),
                                  right_leaf = format::directory_block(3);
 inline constexpr format::BlockId orphan_list = format::orphan_block(0, 0);
+inline constexpr disk::Segment small_segment{format::small_segment};
 inline const std::uint64_t segment = format::make_data_segment(0, 0);
 
 // A store with one of everything, written block by block.
@@ -60,6 +61,8 @@ class TestStore : public wal::TestWorld {
     });
     wal::TestDisk::put(disk.visible(), {disk::Segment{segment}, 0},
                        Bytes(format::block_size, std::byte{1}));
+    wal::TestDisk::put(disk.visible(), {small_segment, format::small_block(10).offset()},
+                       Bytes(format::block_size, std::byte{2}));
   }
 
   // Changes a block and seals it.

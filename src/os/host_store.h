@@ -41,8 +41,8 @@ class HostStore final : public disk::VirtualDisk {
   struct Options {
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
     std::size_t open_files_max = 0;  // 0: a quarter of `ulimit -n`, at most 1024
-    // If set, open() deletes snapshots whose files are damaged instead of failing, and tells this
-    // first: "lost: …" or "repaired: …".
+    // If set, open() deletes snapshots whose files are damaged, and makes missing folders of data
+    // segments, instead of failing, and tells this first: "lost: …" or "repaired: …".
     std::function<void(std::string_view)> salvage = nullptr;
     // It was left because it could not be written, not by a kill. The host's disk may still fail,
     // and a sync of all of its file system could turn that read-only.

@@ -63,7 +63,7 @@ Result<std::unique_ptr<HostStore>> HostStore::open(RealExecutor& executor, Threa
 Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& executor,
                                                                 ThreadPool& pool, std::string path,
                                                                 Options options) {
-  TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only));
+  TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only, options.salvage));
   if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, directory, options));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));

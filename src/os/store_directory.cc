@@ -127,6 +127,14 @@ Status make_files(const std::string& path) {
   return sync_directory(path + "/..");
 }
 
+Status make_anew(const std::string& store, const std::vector<std::string>& folders,
+                 const std::function<void(std::string_view)>& tell) {
+  tell(absl::StrCat("lost: whatever lay in ", folders.front(), " and ", folders.size() - 1,
+                    " more missing folders; unless they were empty, large files read as zeros"));
+  for (const std::string& folder : folders) TRY_STATUS(make_directory(folder));
+  return sync_directory(store + "/segments");
+}
+
 // As earlier versions made it, or a copy. The modes of files in a mount protect nothing then.
 void warn_if_open_to_all(const std::string& path) {
   for (const std::string& folder : {path, path + "/segments"}) {
@@ -164,12 +172,18 @@ void StoreDirectory::unmake(const std::string& path) {
   }
 }
 
-Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
+Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only,
+                                            const std::function<void(std::string_view)>& salvage) {
   StoreDirectory store;
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
-  TRY_STATUS(store.check_parts());
+  TRY(const std::vector<std::string> missing, store.missing_folders());
+  if (!missing.empty() && !salvage) {
+    return fail(Errc::corrupt, absl::StrCat(missing.front(), " (missing; if a copy has left out ",
+                                            "empty folders, `plumeria fsck --repair` makes them)"));
+  }
+  if (!missing.empty()) TRY_STATUS(make_anew(store.path_, missing, salvage));
   if (!read_only) warn_if_open_to_all(store.path_);
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
@@ -177,24 +191,28 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only) {
   return store;
 }
 
-Status StoreDirectory::check_parts() const {
+// Of those that may have been empty.
+Result<std::vector<std::string>> StoreDirectory::missing_folders() const {
   for (const char* name : {"state", "leases", "registers"}) {
     const std::string path = absl::StrCat(path_, "/", name);
     if (::access(path.c_str(), F_OK) != 0 && errno == ENOENT) {
       return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
     }
   }
+  std::vector<std::string> missing;
   for (int folder = 0; folder < segment_folders; ++folder) {
     const std::string path = segment_folder(path_, folder);
     struct stat status {};
     const bool is_there = ::stat(path.c_str(), &status) == 0;
     if (!is_there && errno != ENOENT && errno != ENOTDIR)
       return fail(host_error(errno, "stat", path));
-    if (!is_there || !S_ISDIR(status.st_mode)) {
+    if (!is_there && folder != regions_folder) {
+      missing.push_back(path);
+    } else if (!is_there || !S_ISDIR(status.st_mode)) {
       return fail(Errc::corrupt, absl::StrCat(path, " (no directory)"));
     }
   }
-  return {};
+  return missing;
 }
 
 Status StoreDirectory::read_identity() {

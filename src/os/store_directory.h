@@ -13,9 +13,11 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "disk/admission.h"
 #include "disk/disk.h"
@@ -57,7 +59,9 @@ class StoreDirectory {
   // Removes what make() makes, and what a store has got since: for a new one that is of no use.
   static void unmake(const std::string& path);
   // Checks the identity, takes the lock, reads everything. Errors: see HostStore::open().
-  static Result<StoreDirectory> open(std::string path, bool read_only);
+  // With `salvage`, which is told of it, missing folders of data segments are made anew.
+  static Result<StoreDirectory> open(std::string path, bool read_only,
+                                     const std::function<void(std::string_view)>& salvage = {});
   // Before anything is changed; durable when it returns. The store is not clean from then on.
   Status begin_incarnation();
 
@@ -93,7 +97,7 @@ class StoreDirectory {
   Status read_leases(bool read_only);
   Status read_registers(bool read_only);
   // A missing one would look like segments that were never written.
-  Status check_parts() const;
+  Result<std::vector<std::string>> missing_folders() const;
   // `file` was just opened: a damaged slot is repaired if a power cut can have torn it.
   Status check_slots(SlotFile& file, ByteView value, bool read_only) const;
 

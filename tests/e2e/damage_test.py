@@ -208,6 +208,43 @@ class Damage(harness.Case):
         self.assertIn("spare superblock", run(PLUMERIA, "fsck", store, check=False).stdout)
         self.assertEqual(self.world.mount(store, "m").status()["store"]["label"], "kept")
 
+    def store_left_in_peace(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        mount = self.world.mount(store, "m")
+        self.make_tree(mount)
+        numbers = {name: os.stat(mount / name).st_ino for name in ("small", "large")}
+        mount.umount()
+        return store, numbers
+
+    def repaired(self, store):
+        """What the repair says, and a mount."""
+        done = run(PLUMERIA, "fsck", "--repair", store, check=False)
+        self.assertEqual(done.returncode, 6, done.stdout + done.stderr)
+        return done.stdout, self.world.mount(store, "m")
+
+    def test_a_copy_without_the_empty_folders(self):
+        store, _ = self.store_left_in_peace()
+        run("find", store, "-type", "d", "-empty", "-delete")
+        self.assertIn("fsck --repair", run(PLUMERIA, "fsck", store, check=False).stderr)
+        self.assertEqual(self.look_at(self.repaired(store)[1]), 0)
+
+    def test_the_file_of_the_small_blocks_is_gone(self):
+        store, numbers = self.store_left_in_peace()
+        (store / f"segments/regions/{4:016x}").unlink()
+        self.assertEqual(run(PLUMERIA, "fsck", store, check=False).returncode, 4)
+        said, mount = self.repaired(store)
+        self.assertIn(f"lost: inode {numbers['small']}: ", said)
+        self.assertEqual((mount / "small").read_bytes(), bytes(20_000))
+
+    def test_the_content_of_a_large_file_outlives_its_inode(self):
+        store, numbers = self.store_left_in_peace()
+        with open(store / f"segments/regions/{2:016x}", "r+b") as inodes:
+            os.pwrite(inodes.fileno(), b"xx", numbers["large"] * BLOCK + 3000)
+        said, mount = self.repaired(store)
+        self.assertIn("is lost (/large)", said)
+        found, = (mount / "lost+found").iterdir()
+        self.assertEqual(found.read_bytes().rstrip(b"\0"), b"l" * 300_000)
+
     def test_repair(self):
         chance = harness.seeded()
         for name, store in self.stores():
