@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What makes mounts and servers start with the system: the helpers of mount(8) and umount(8) for
 the type fuse.plumeria (share/mount.fuse.plumeria), and the unit of the server."""
+import contextlib
 import json
 import os
 import pathlib
@@ -40,9 +41,10 @@ class Helper(harness.Case):
         self.world.cleanups.append(self.end_daemons)
 
     def end_daemons(self):
-        """Those of a test that failed."""
+        """Those that a test has left."""
         for pid in harness.processes_of(self.world.folder):
-            os.kill(pid, signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):  # A guardian ends with its daemon.
+                os.kill(pid, signal.SIGKILL)
 
     def helper(self, *arguments, code=0, name="mount.fuse.plumeria", **environment):
         done = run(f"/usr/sbin/{name}", *arguments, check=False,
