@@ -515,7 +515,7 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
 
 bool commit_needs_piece(Core& core, const FileState& file) {
   const BlockRef block = core.find_inode(file.inode);
-  if (!block) return true;
+  if (!block) return false;
   const InodeView view(block.bytes());
   if (fits_inline(view, file) || Map(block.bytes(), &file).segment() != 0) return false;
   return view.inline_length() > 0 || file.dirty.end() > small_limit ||

@@ -190,7 +190,7 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
     const FileState* file = core_.find_file(entry.inode);
     if (file == nullptr || !file->is_dirty() || file->dirty_since != entry.since) continue;
     if (allocator_.is_piece_away() && commit_needs_piece(core_, *file)) {
-      without_piece_.insert(entry.inode);
+      without_piece_.push_back(entry.inode);
     } else {
       commits.push_back(commit_one(entry.inode));
     }
@@ -218,7 +218,8 @@ Task<void> FileSystem::commit_when_piece_is_back() {
     (void)co_await allocator_.pin({});  // The commits meet an error again.
     std::vector<Task<Status>> commits;
     while (!without_piece_.empty() && !stopping_ && commits.size() < commits_in_flight) {
-      commits.push_back(commit_one(without_piece_.extract(without_piece_.begin()).value()));
+      commits.push_back(commit_one(without_piece_.front()));
+      without_piece_.pop_front();
     }
     (void)co_await run_all(core_.world.executor, std::move(commits));
     if (core_.dirty_bytes <= dirty_data_max()) clean_.notify_all();

@@ -8,6 +8,7 @@
 // Threads: the executor's. Ownership: borrows what is in Core; outlives its operations.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -379,8 +380,8 @@ class FileSystem : public Operations {
   Event wake_;                  // work for the background task
   std::size_t committing_ = 0;  // files, for the background task
   Event committed_{core_.world.executor};
-  std::set<InodeNumber> without_piece_;  // due, and left to commit_when_piece_is_back()
-  bool awaits_piece_ = false;            // That runs.
+  std::deque<InodeNumber> without_piece_;  // due, and left to commit_when_piece_is_back()
+  bool awaits_piece_ = false;              // That runs.
   Event wake_trimmer_;
   Event wake_syncer_{core_.world.executor};
   Event locks_changed_;
