@@ -37,7 +37,9 @@ bool has_entries(const std::string& directory) {
 PathToReopen::PathToReopen(const std::string& path) {
   std::error_code ignored;
   name_ = std::filesystem::absolute(path, ignored);
-  real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);
+  // A process that begins anew may find it covered already.
+  real_at_first_ = name_;
+  if (check()) real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);
 }
 
 Status PathToReopen::check() const {
