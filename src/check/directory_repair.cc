@@ -140,7 +140,8 @@ DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryConte
 
 void DirectoryRepair::drop_unsorted(Node& node, const SortedEntries& sorted) {
   for (const Entry& entry : sorted.dropped) {
-    parts_.account.lost(absl::StrCat(name_of(node, entry), ": there is another one of this name"));
+    parts_.account.lost(absl::StrCat(name_of(node, entry), ": there is another one of this name (",
+                                     path_of(node, entry.name), ")"));
     ++node.entries_gone;
     Node* child = parts_.inventory.find(entry.inode);
     if (child->is_directory()) --child->references;

@@ -47,10 +47,12 @@ Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
 
 // ---- Reading ----
 
-Task<Status> Inventory::scan() {
+Task<Status> Inventory::scan(bool had_small_blocks) {
   auto piece = [this](BlockId id, ByteView block) { see_piece(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::piece_segment, std::move(piece)));
-  CO_TRY(has_small_blocks_, co_await reader_.has_small_blocks());
+  if (!had_small_blocks) {
+    CO_TRY(small_blocks_left_, co_await reader_.written_ranges(format::small_segment));
+  }
   auto inode = [this](BlockId id, ByteView block) { see_inode(id, block); };
   CO_TRY_STATUS(co_await reader_.each_block(format::inode_segment, std::move(inode)));
   find_empty_inodes();
@@ -150,6 +152,19 @@ void Inventory::take_place(Places& places, std::uint64_t place, User user) {
   }
 }
 
+// Bit i: small block i is gone with its region.
+std::uint32_t Inventory::pages_gone(const InodeView& inode) const {
+  std::uint32_t gone = 0;
+  for (std::uint32_t page = 0; small_blocks_left_ && page < format::small_count; ++page) {
+    const std::uint64_t number = inode.small(page);
+    const auto left =
+        std::ranges::upper_bound(*small_blocks_left_, number, {}, &StoreReader::Range::end);
+    const bool is_left = left != small_blocks_left_->end() && left->first <= number;
+    if (number != 0 && !is_left) gone |= 1u << page;
+  }
+  return gone;
+}
+
 // What the inode says about its data, and what of it belongs to another one.
 void Inventory::look_at_data(const InodeView& inode) {
   InodeChange change;
@@ -160,9 +175,9 @@ void Inventory::look_at_data(const InodeView& inode) {
     change.pages = ~std::uint32_t{0};
     change.segment_goes = true;
   }
-  if (!has_small_blocks_ && inode.has_small_blocks() && change.pages == 0) {
+  if (const std::uint32_t gone = pages_gone(inode) & ~change.pages; gone != 0) {
     account_.lost(name + ": the region of small blocks is missing; its pages there read as zeros");
-    change.pages = ~std::uint32_t{0};
+    change.pages |= gone;
   }
   if (inode.inline_length() > inode.size()) {
     account_.repaired(absl::StrCat(name, " had ", inode.inline_length(),
@@ -382,6 +397,14 @@ Result<std::uint64_t> Inventory::take(Unit unit) {
     return next++;
   }
   return fail(Errc::no_space, "no allocation piece has room");
+}
+
+// From a piece that is damaged, or was never written though it has a segment, no mount takes any.
+void Inventory::take_segment(std::uint64_t segment) {
+  const auto piece = pieces_.find(format::piece_of_segment(segment));
+  if (piece == pieces_.end()) return;
+  marked_pieces_.emplace(piece->first, false);
+  format::PieceEditor(piece->second).raise_next_segment(segment % format::segments_per_piece + 1);
 }
 
 Task<Status> Inventory::write_marks(BlockWriter& writer) {

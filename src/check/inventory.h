@@ -15,6 +15,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -63,7 +64,8 @@ class Inventory {
   Inventory(StoreReader& reader, Account& account, Observer* observer)
       : reader_(reader), account_(account), observer_(observer) {}
 
-  Task<Status> scan();
+  // `had_small_blocks`: their region was there before the logs were replayed.
+  Task<Status> scan(bool had_small_blocks);
   // Names the file, if there is one, whose data may never have come to this block.
   void tell_of_doubt(std::uint64_t small_block);
   // Blocks with one wrong bit as they were; inodes without what is not theirs or cannot be read.
@@ -96,6 +98,8 @@ class Inventory {
   // A number that nothing uses and no piece has marked; it is marked then. Each only once, and no
   // block that was a leaf in an earlier life.
   Result<std::uint64_t> take(format::Unit unit);
+  // The same of a data segment that nobody has: a crash may have taken its mark back.
+  void take_segment(std::uint64_t segment);
   // Makes the marks of what was taken durable, and everything else. To be called before anything
   // leads there: a mount of a store that is only half repaired must not take it once more.
   Task<Status> write_marks(BlockWriter& writer);
@@ -124,6 +128,7 @@ class Inventory {
   void see_directory_block(format::BlockId id, ByteView block);
   void see_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
   void take_place(Places& places, std::uint64_t place, User user);
+  std::uint32_t pages_gone(const format::InodeView& inode) const;
   void look_at_data(const format::InodeView& inode);
   void find_empty_inodes();
   Task<Status> look_at_xattrs();
@@ -138,7 +143,8 @@ class Inventory {
   std::map<std::uint64_t, Bytes> pieces_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
-  bool has_small_blocks_ = true;                                       // their region
+  // If their region was gone: those that logs have brought back.
+  std::optional<std::vector<StoreReader::Range>> small_blocks_left_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> xattr_blocks_;  // inode, block
   std::map<std::uint64_t, std::vector<std::uint64_t>> xattr_chains_;   // by their first block
   std::map<std::uint64_t, std::uint64_t> target_ends_;  // symlink, bytes that are not in the inode

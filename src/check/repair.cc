@@ -41,8 +41,8 @@ class TreeRepair {
  public:
   explicit TreeRepair(RepairParts& parts) : parts_(parts), directories_(parts), space_(parts) {}
 
-  Task<Status> run(const SoleOwner& owner) {
-    CO_TRY_STATUS(co_await parts_.inventory.scan());
+  Task<Status> run(const SoleOwner& owner, bool had_small_blocks) {
+    CO_TRY_STATUS(co_await parts_.inventory.scan(had_small_blocks));
     for (const std::uint64_t block : owner.doubtful_data()) parts_.inventory.tell_of_doubt(block);
     CO_TRY_STATUS(co_await parts_.inventory.write_back(parts_.writer));
     CO_TRY_STATUS(co_await make_sure_of_root());
@@ -174,6 +174,7 @@ Task<Status> TreeRepair::keep_data_of_lost_files() {
 Task<Status> TreeRepair::make_file_of(std::uint64_t segment) {
   CO_TRY(const StoreReader::Span data, co_await parts_.reader.span_of(segment));
   if (data.end == 0) co_return Status{};
+  parts_.inventory.take_segment(segment);
   Node node;
   CO_TRY(node.number, parts_.inventory.take(Unit::inode));
   CO_TRY(const std::uint64_t version,
@@ -311,13 +312,14 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   CO_TRY_STATUS(co_await owner.claim());
   CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, account, owner));
   if (observer != nullptr) observer->progress("logs", 0);
-  CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
   StoreReader reader(world, disk, superblock.geometry, {});
+  CO_TRY(const bool had_small_blocks, co_await reader.has_small_blocks());
+  CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
   BlockWriter writer(disk, superblock.geometry, owner.log(), owner.lease(), observer);
   Inventory inventory(reader, account, observer);
   RepairParts parts{world, reader, writer, inventory, account, observer, superblock.hash_seed};
   TreeRepair tree(parts);
-  CO_TRY_STATUS(co_await tree.run(owner));
+  CO_TRY_STATUS(co_await tree.run(owner, had_small_blocks));
   report.replayed_blocks = owner.replayed_blocks();
   report.found = tree.found();
   co_return co_await owner.leave();

@@ -603,6 +603,24 @@ TEST_F(InterruptedRepairTest, TheNamesOfALostRootAreFoundWhereverItWasEndedBefor
   after_each_interruption([this] { EXPECT_EQ(names_in(root), whole_root); });
 }
 
+TEST_F(InterruptedRepairTest, ASegmentThatHasGotAFileIsNeverHandedOutAgain) {
+  const std::uint64_t left_by_a_crash = segment + 1;
+  wal::TestDisk::put(disk.visible(), {disk::Segment{left_by_a_crash}, 0}, Bytes(1, std::byte{1}));
+  fill_with_noise(format::inode_block(file));
+  const wal::TestDisk::Contents damaged = disk.visible();
+  int times_owned = 0;
+  bool ended = true;
+  for (std::uint64_t patience = 0; ended; ++patience) {
+    disk.visible() = damaged;
+    ImpatientObserver observer(patience);
+    ended = !try_repair(&observer);
+    if (InodeView(peek(format::inode_block(orphan + 1))).data_segment() == 0) continue;
+    ++times_owned;
+    EXPECT_EQ(format::PieceView(peek(format::piece_block(0))).next_segment(), 2u) << patience;
+  }
+  EXPECT_GT(times_owned, 1);
+}
+
 TEST_F(InterruptedRepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefore) {
   // So long that they do not fit into the inode.
   for (char letter = 'a'; letter < 'q'; ++letter) {

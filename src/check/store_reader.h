@@ -65,12 +65,13 @@ class StoreReader {
   // The extended attributes of an inode, whose `first` block the caller has read.
   Task<Result<XattrsRead>> xattrs(std::uint64_t inode, std::uint64_t number, Bytes first);
 
- private:
   // Block numbers [first, end).
   struct Range {
     std::uint64_t first = 0, end = 0;
   };
-  Task<Result<std::vector<Range>>> written_ranges(std::uint64_t segment);
+  Task<Result<std::vector<Range>>> written_ranges(std::uint64_t segment);  // ascending
+
+ private:
   Task<Result<Bytes>> in_place(format::BlockId first, std::uint64_t count);
   Task<Result<Bytes>> block(format::BlockId id);
 

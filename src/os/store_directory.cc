@@ -127,12 +127,24 @@ Status make_files(const std::string& path) {
   return sync_directory(path + "/..");
 }
 
-Status make_anew(const std::string& store, const std::vector<std::string>& folders,
+// What has left those of the store out has done so in snapshots, too. They come first: if we end
+// in between, they are not taken for damaged.
+Status make_anew(const std::string& store, std::vector<std::string> folders,
                  const std::function<void(std::string_view)>& tell) {
-  tell(absl::StrCat("lost: whatever lay in ", folders.front(), " and ", folders.size() - 1,
+  for (const std::string& id :
+       names_in(store + "/snapshots").value_or(std::vector<std::string>())) {
+    const std::string snapshot = absl::StrCat(store, "/snapshots/", id);
+    if (names_in(snapshot) && !length_of(snapshot + "/segments")) {
+      folders.insert(folders.begin(), snapshot + "/segments");
+    }
+  }
+  tell(absl::StrCat("lost: whatever lay in ", folders.back(), " and ", folders.size() - 1,
                     " more missing folders; unless they were empty, large files read as zeros"));
-  for (const std::string& folder : folders) TRY_STATUS(make_directory(folder));
-  return sync_directory(store + "/segments");
+  for (const std::string& folder : folders) {
+    TRY_STATUS(make_directory(folder));
+    TRY_STATUS(sync_directory(folder + "/.."));
+  }
+  return {};
 }
 
 // As earlier versions made it, or a copy. The modes of files in a mount protect nothing then.
@@ -183,11 +195,11 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only,
     return fail(Errc::corrupt, absl::StrCat(missing.front(), " (missing; if a copy has left out ",
                                             "empty folders, `plumeria fsck --repair` makes them)"));
   }
-  if (!missing.empty()) TRY_STATUS(make_anew(store.path_, missing, salvage));
   if (!read_only) warn_if_open_to_all(store.path_);
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
+  if (!missing.empty()) TRY_STATUS(make_anew(store.path_, missing, salvage));
   return store;
 }
 

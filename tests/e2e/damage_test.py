@@ -224,9 +224,12 @@ class Damage(harness.Case):
 
     def test_a_copy_without_the_empty_folders(self):
         store, _ = self.store_left_in_peace()
+        run(PLUMERIA, "snapshot", "create", store, "kept")
         run("find", store, "-type", "d", "-empty", "-delete")
         self.assertIn("fsck --repair", run(PLUMERIA, "fsck", store, check=False).stderr)
         self.assertEqual(self.look_at(self.repaired(store)[1]), 0)
+        past = self.world.mount(store, "past", "-o", "snapshot=kept")
+        self.assertEqual((past / "large").read_bytes(), b"l" * 300_000)
 
     def test_the_file_of_the_small_blocks_is_gone(self):
         store, numbers = self.store_left_in_peace()
@@ -235,6 +238,19 @@ class Damage(harness.Case):
         said, mount = self.repaired(store)
         self.assertIn(f"lost: inode {numbers['small']}: ", said)
         self.assertEqual((mount / "small").read_bytes(), bytes(20_000))
+
+    def test_a_log_does_not_hide_that(self):
+        store, numbers = self.store_left_in_peace()
+        mount = self.world.mount(store, "m")
+        with open(mount / "logged", "wb", buffering=0) as file:
+            file.write(b"g" * 20_000)
+            os.fsync(file.fileno())
+        mount.kill()
+        mount.detach()
+        (store / f"segments/regions/{4:016x}").unlink()
+        said, mount = self.repaired(store)
+        self.assertIn(f"lost: inode {numbers['small']}: ", said)
+        self.assertEqual((mount / "logged").read_bytes(), b"g" * 20_000)
 
     def test_the_content_of_a_large_file_outlives_its_inode(self):
         store, numbers = self.store_left_in_peace()
