@@ -42,6 +42,10 @@ add_program_test(NAME sim.seeds
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
+# A mount is destroyed while a revoke waits for a pin of its write-back.
+add_program_test(NAME sim.seed_1543
+  COMMAND plumeria-sim --quiet --seed 1543 --workload files --fault all --lock-servers 2
+  VARIANTS asan LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200

@@ -166,7 +166,8 @@ class Clerk final : public PinOwner {
   // the clerk may be destroyed then, and another one take its place, while the executor goes on.
   Task<void> settled();
   // Destroys the calls of the handler that are running, before what they use is destroyed. Only
-  // when nothing can resume them any more (TaskScope in base/task.h): the end of a process.
+  // when nothing can resume them any more (TaskScope in base/task.h): the end of a process. Pins
+  // that come back afterwards set nothing going.
   void abandon_calls();
 
   // Waits for the lock as long as it takes. The fast path (already held, no conflict) pins

@@ -178,11 +178,16 @@ void Locks::lose(Error why, std::string_view reason) {
   process();
 }
 
+void Locks::abandon_calls() {
+  is_abandoned_ = true;
+  calls_.reset();
+}
+
 // ---- Carrying out ----
 
 // Effects that carrying out brings are included.
 void Locks::process() {
-  if (processing_) return;
+  if (processing_ || is_abandoned_) return;
   processing_ = true;
   while (!effects_.empty()) {
     const Effects batch = std::exchange(effects_, {});

@@ -75,7 +75,7 @@ class Locks {
 
   // See Clerk.
   Task<void> settled();
-  void abandon_calls() { calls_.reset(); }
+  void abandon_calls();
 
  private:
   enum class Waited { pinned, refused, lost };
@@ -100,7 +100,7 @@ class Locks {
   RevokeHandler* handler_ = nullptr;
   ClerkCore core_;
   Effects effects_;  // not yet carried out
-  bool processing_ = false, suspended_ = false;
+  bool processing_ = false, suspended_ = false, is_abandoned_ = false;
   std::optional<Error> why_over_;
   absl::flat_hash_map<WaiterId, Promise<Waited>> waiters_;
   absl::flat_hash_map<std::uint64_t, Cancellable> cancellable_;  // by the caller's number

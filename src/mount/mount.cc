@@ -58,6 +58,10 @@ struct Mount::State : clerk::RevokeHandler {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
   }
+  // A pin that goes with a part could begin a revoke, which uses all of them.
+  ~State() override {
+    if (session) session->clerk->abandon_calls();
+  }
 
   World world;
   CountingDisk disk;
