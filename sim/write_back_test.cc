@@ -194,8 +194,12 @@ TEST(WriteBackTest, AnFdatasyncWithoutARecordDoesNotWaitForRoomInTheLog) {
   EXPECT_TRUE(cluster.simulation().run_until([&] { return changed == 20; }, 5s));
 }
 
-void expect_others_durable_while_files_wait_for_a_dead_mount(int waiting) {
-  Cluster cluster({.mounts = 2, .lease = 20s, .cache_size = 256u << 20});
+ClusterOptions with_room_for_dirty_files() {
+  return {.mounts = 2, .lease = 20s, .cache_size = 256u << 20};
+}
+
+// Files "grows0" and so on of mount 0 become 10,000 bytes long, and dead mount 1 has their piece.
+void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
   const auto write_those = [&](std::size_t size) {
@@ -215,6 +219,12 @@ void expect_others_durable_while_files_wait_for_a_dead_mount(int waiting) {
   cluster.crash_mount(1);
   write_those(10'000);
   cluster.simulation().run_for(2s);
+}
+
+void expect_others_durable_while_files_wait_for_a_dead_mount(int waiting) {
+  Cluster cluster(with_room_for_dirty_files());
+  ASSERT_NO_FATAL_FAILURE(let_files_wait_for_a_dead_mount(cluster, waiting));
+  Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("second")));
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "small", Bytes(2))));
   cluster.simulation().run_for(2s);
@@ -231,6 +241,20 @@ TEST(WriteBackTest, DataThatWaitForADeadMountKeepNothingElseFromBecomingDurable)
 
 TEST(WriteBackTest, NorDoMoreFilesThanAreWrittenBackAtOnce) {
   expect_others_durable_while_files_wait_for_a_dead_mount(600);
+}
+
+TEST(WriteBackTest, ThoseFilesAreDurableOnceThePieceIsBack) {
+  constexpr int waiting = 600;
+  Cluster cluster(with_room_for_dirty_files());
+  ASSERT_NO_FATAL_FAILURE(let_files_wait_for_a_dead_mount(cluster, waiting));
+  ASSERT_GT(cluster.mount(0).status().dirty_data, 0u);
+  cluster.simulation().run_for(30s);
+  cluster.crash_mount(0);
+  cluster.wait_until_all_up(100s);
+  for (int i = 0; i < waiting; ++i) {
+    const auto found = cluster.run(0, cluster.kernel(0).stat(absl::StrCat("grows", i)));
+    ASSERT_EQ(found.value().size, 10'000u) << i;
+  }
 }
 
 // Else each stat(2) and lseek(2) goes through tens of thousands of runs.
