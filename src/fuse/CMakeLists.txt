@@ -8,6 +8,6 @@ add_layer(fuse
   LINKS base lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::strings
     absl::str_format Threads::Threads)
 add_unit_tests(fuse SOURCES encode_test.cc lookups_test.cc new_files_test.cc page_gate_test.cc
-  onlookers_test.cc request_numbers_test.cc second_lookup_test.cc size_belief_test.cc
+  notifier_test.cc onlookers_test.cc request_numbers_test.cc second_lookup_test.cc size_belief_test.cc
   untaken_names_test.cc untaken_reads_test.cc
   untaken_replies_test.cc cached_names_test.cc)

@@ -9,7 +9,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t own_threads_max = 8, spare_threads_max = 64;
+constexpr std::size_t own_threads_kept = 8, spare_threads_kept = 64;
 constexpr Duration hole_afterwatch = 20ms;
 
 bool is_dot(std::string_view name) { return name == "." || name == ".."; }
@@ -34,7 +34,7 @@ void KernelCache::pack() {
   sizes_.pack();
 }
 
-KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_max,
+KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_kept,
                          NameCache name_cache, absl::AnyInvocable<void()> drain)
     : executor_(executor),
       device_(device),
@@ -48,11 +48,11 @@ KernelCache::KernelCache(os::RealExecutor& executor, const Device& device, std::
       moved_directories_(executor, device, names_),
       sizes_(executor, device, *this),
       writers_(executor, device),
-      notifier_(executor, device, threads_max),
-      own_notifier_(executor, device, own_threads_max),
-      lease_notifier_(executor, device, threads_max),
-      spare_notifier_(executor, device, spare_threads_max),
-      listing_notifier_(executor, device, spare_threads_max) {}
+      notifier_(executor, device, threads_kept),
+      own_notifier_(executor, device, own_threads_kept),
+      lease_notifier_(executor, device, threads_kept),
+      spare_notifier_(executor, device, spare_threads_kept),
+      listing_notifier_(executor, device, spare_threads_kept) {}
 
 CacheStatistics KernelCache::statistics() const {
   CacheStatistics statistics = statistics_;

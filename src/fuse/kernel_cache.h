@@ -52,7 +52,7 @@ struct CacheStatistics {
 class KernelCache final : public mount::KernelCache, private PagesOfSizes {
  public:
   // `drain` handles every request that waits in the device; it is called before a look at a thread.
-  KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_max,
+  KernelCache(os::RealExecutor& executor, const Device& device, std::size_t threads_kept,
               NameCache name_cache, absl::AnyInvocable<void()> drain);
 
   void hold(fs::InodeNumber inode) override;

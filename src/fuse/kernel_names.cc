@@ -16,7 +16,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t expiring_threads_max = 16;
+constexpr std::size_t expiring_threads_kept = 16;
 constexpr Duration expiry_patience = 250ms;
 constexpr Duration unseen_patience = 10ms;  // with one who may be in the way himself
 
@@ -38,7 +38,7 @@ KernelNames::KernelNames(os::RealExecutor& executor, const Device& device,
       device_(device),
       listings_(listings),
       cached_(policy),
-      notifier_(executor, device, expiring_threads_max) {}
+      notifier_(executor, device, expiring_threads_kept) {}
 
 void KernelNames::begin(std::uint32_t minor, bool is_alone) {
   utsname kernel{};

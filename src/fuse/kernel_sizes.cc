@@ -16,7 +16,7 @@ namespace {
 constexpr Duration look_interval = 100us;
 constexpr Duration size_patience = 200ms, setter_patience = 2ms, changer_patience = 20ms;
 constexpr std::uint32_t size_attempts = 4;
-constexpr std::size_t size_threads_max = 64;
+constexpr std::size_t size_threads_kept = 64;
 
 }  // namespace
 
@@ -24,8 +24,8 @@ KernelSizes::KernelSizes(os::RealExecutor& executor, const Device& device, Pages
     : executor_(executor),
       device_(device),
       pages_(pages),
-      size_notifier_(executor, device, size_threads_max),
-      ask_notifier_(executor, device, size_threads_max) {}
+      size_notifier_(executor, device, size_threads_kept),
+      ask_notifier_(executor, device, size_threads_kept) {}
 
 void KernelSizes::inode_told(fs::InodeNumber inode, std::uint64_t size, bool is_new) {
   SizeBelief* belief = is_new ? nullptr : sizes_.find(inode);

@@ -12,7 +12,7 @@ namespace plumeria::fuse {
 
 namespace {
 
-constexpr std::size_t threads_max = 8;
+constexpr std::size_t threads_kept = 8;
 constexpr std::size_t tries_max = 1024;  // of threads that have not come back
 constexpr Duration move_patience = 2s, pause_after_failure = 10s;
 constexpr std::size_t entries_at_once = 1024;
@@ -39,7 +39,7 @@ MovedDirectories::MovedDirectories(os::RealExecutor& executor, const Device& dev
     : executor_(executor),
       device_(device),
       names_(names),
-      notifier_(executor, device, threads_max) {}
+      notifier_(executor, device, threads_kept) {}
 
 bool MovedDirectories::is_ours(std::uint32_t thread) const {
   return std::any_of(moves_.begin(), moves_.end(), [thread](const auto& entry) {

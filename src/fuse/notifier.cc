@@ -19,6 +19,8 @@ namespace plumeria::fuse {
 
 namespace {
 
+constexpr Duration queue_stall_max = 1ms, extra_thread_idle_max = 1s, starvation_timeout = 100ms;
+
 template <class Body>
 Bytes message(std::int32_t code, const Body& body, std::string_view tail = {}) {
   // A notification is a reply to no request, with its code where the error would be.
@@ -79,6 +81,7 @@ Bytes make_longer(std::uint64_t inode, std::uint64_t size) {
 struct Notifier::Worker {
   std::thread thread;
   std::atomic<pid_t> id = 0;
+  bool has_ended = false;                     // under the mutex
   std::unique_ptr<ProcFile> state, schedule;  // the executor's, opened at the first look
 };
 
@@ -87,6 +90,8 @@ struct Notifier::Job {
   Callback work;
   Callback finished;
   std::atomic<Worker*> worker = nullptr;
+  std::shared_ptr<Worker> keeps_worker;  // A job may be looked at after its thread has ended.
+  bool is_starved = false;               // the executor's: no thread could be made for it
   int error = 0;
   bool any_unknown = false;
   bool done = false;          // the executor's
@@ -101,13 +106,17 @@ std::uint32_t Notifier::thread(const Job& job) {
   return worker == nullptr ? 0 : static_cast<std::uint32_t>(worker->id.load());
 }
 
-Notifier::Notifier(os::RealExecutor& executor, const Device& device, std::size_t threads_max)
+Notifier::Notifier(os::RealExecutor& executor, Send send, std::size_t threads_kept)
     : executor_(executor),
-      device_(device),
-      threads_max_(threads_max),
-      try_again_(executor, [this] { add_worker_if_needed(); }) {
-  CHECK(threads_max > 0);
+      send_(std::move(send)),
+      threads_kept_(threads_kept),
+      next_look_(executor, [this] { look_at_queue(); }) {
+  CHECK(threads_kept > 0);
 }
+
+Notifier::Notifier(os::RealExecutor& executor, const Device& device, std::size_t threads_kept)
+    : Notifier(
+          executor, [&device](ByteView message) { return device.notify(message); }, threads_kept) {}
 
 Notifier::~Notifier() {
   {
@@ -138,46 +147,74 @@ void Notifier::enqueue(const JobPointer& job) {
   ++*running_;
   {
     const std::lock_guard lock(mutex_);
+    if (queue_.empty()) queue_moved_ = executor_.now();
     queue_.push_back(job);
   }
-  add_worker_if_needed();
+  look_at_queue();
   wake_.notify_one();
 }
 
-void Notifier::add_worker_if_needed() {
+void Notifier::look_at_queue() {
   const std::lock_guard lock(mutex_);
-  if (idle_ >= queue_.size() || workers_.size() == threads_max_) return;
-  auto worker = std::make_unique<Worker>();
-  auto thread = try_thread([this, one = worker.get()] { serve(*one); });
+  std::erase_if(workers_, [](const std::shared_ptr<Worker>& worker) {
+    if (worker->has_ended) worker->thread.join();
+    return worker->has_ended;
+  });
+  if (queue_.size() > idle_) {
+    const bool is_stalled = idle_ == 0 && executor_.now() >= queue_moved_ + queue_stall_max;
+    if (threads_ < threads_kept_ || is_stalled) add_worker();
+  }
+  if (queue_.size() > idle_) {
+    next_look_.set(executor_.now() + queue_stall_max);
+  } else if (workers_.size() > threads_kept_) {
+    next_look_.set(executor_.now() + extra_thread_idle_max);  // to join those that end
+  }
+}
+
+void Notifier::add_worker() {
+  auto worker = std::make_shared<Worker>();
+  auto thread = try_thread([this, worker] { serve(worker); });
   if (thread) {
     worker->thread = std::move(*thread);
     workers_.push_back(std::move(worker));
-  } else if (!std::exchange(lacked_thread_, true)) {
+    ++threads_;
+    ++idle_;
+    return;
+  }
+  if (!std::exchange(lacked_thread_, true)) {
     log_warning(thread.error().what + "; locks may be slow to go");
   }
-  // One attempt may stand for several jobs that have come since.
-  if (lacked_thread_) try_again_.set(executor_.now() + 10ms);
+  // Without any thread nothing waits for a reply, so the jobs can wait for their first one.
+  if (threads_ == 0 || executor_.now() < queue_moved_ + starvation_timeout) return;
+  for (const JobPointer& job : queue_) job->is_starved = true;
 }
 
-void Notifier::serve(Worker& worker) {
+void Notifier::serve(const std::shared_ptr<Worker>& worker) {
   sigset_t all;
   sigfillset(&all);
   pthread_sigmask(SIG_BLOCK, &all, nullptr);
   pthread_setname_np(pthread_self(), "notify");
-  worker.id = static_cast<pid_t>(::syscall(SYS_gettid));
+  worker->id = static_cast<pid_t>(::syscall(SYS_gettid));
+  const auto is_wanted = [this] { return stopping_ || !queue_.empty(); };
   std::unique_lock lock(mutex_);
-  for (;;) {
-    ++idle_;
-    wake_.wait(lock, [this] { return stopping_ || !queue_.empty(); });
+  for (;; ++idle_) {
+    if (threads_ > threads_kept_) wake_.wait_for(lock, extra_thread_idle_max, is_wanted);
+    if (threads_ <= threads_kept_) wake_.wait(lock, is_wanted);
     --idle_;
-    if (queue_.empty()) return;
+    if (queue_.empty()) {
+      --threads_;
+      worker->has_ended = true;
+      return;
+    }
     const JobPointer job = std::move(queue_.front());
     queue_.pop_front();
+    queue_moved_ = executor_.now();
     lock.unlock();
-    job->worker = &worker;
+    job->keeps_worker = worker;
+    job->worker = worker.get();
     if (job->work) job->work();
     for (const Bytes& bytes : job->messages) {
-      const int error = device_.notify(bytes);
+      const int error = send_(bytes);
       if (error == ENOENT) {
         job->any_unknown = true;
       } else if (error != 0 && job->error == 0) {
@@ -197,7 +234,7 @@ void Notifier::serve(Worker& worker) {
 bool Notifier::sleeps_without_progress(Job& job) {
   if (job.done) return false;
   Worker* worker = job.worker;
-  if (worker == nullptr) return false;  // All threads are at work; its turn comes.
+  if (worker == nullptr) return job.is_starved;
   if (worker->state == nullptr) {
     const auto thread = static_cast<std::uint32_t>(worker->id);
     worker->state = std::make_unique<ProcFile>(thread, "stat");

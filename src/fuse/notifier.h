@@ -5,14 +5,20 @@
 // looks from time to time whether its thread sleeps in the kernel without progress: then some
 // request must be answered before it can go on.
 //
-// Threads     At most `threads_max`, started when needed. Everything but the writes themselves
-//             happens on the executor's thread. A blocked thread cannot be killed (fuse/device.h).
+// Replies wait for jobs, and jobs wait in the kernel for replies. With a fixed number of threads
+// that is a deadlock as soon as all of them sleep, so no job depends on the end of another one.
+//
+// Threads     Up to `threads_kept` are started as soon as there are jobs for them, and stay. While
+//             jobs are queued and no thread takes any, one more is started every millisecond; those
+//             end after a second without work. Everything but the jobs themselves happens on the
+//             executor's thread. A blocked thread cannot be killed (fuse/device.h).
 // Ownership   Borrows the device and the executor. The destructor waits for running jobs: abort the
 //             connection first if they may be blocked.
 #pragma once
 
 #include <condition_variable>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <thread>
@@ -41,7 +47,11 @@ class Notifier {
   struct Job;
   using JobPointer = std::shared_ptr<Job>;
 
-  Notifier(os::RealExecutor& executor, const Device& device, std::size_t threads_max);
+  // Writes one notification, on any thread. Returns an errno, or 0.
+  using Send = std::function<int(ByteView)>;
+
+  Notifier(os::RealExecutor& executor, Send send, std::size_t threads_kept);
+  Notifier(os::RealExecutor& executor, const Device& device, std::size_t threads_kept);
   ~Notifier();
   Notifier(const Notifier&) = delete;
   Notifier& operator=(const Notifier&) = delete;
@@ -58,7 +68,8 @@ class Notifier {
   // The thread that works on it; 0: none yet.
   static std::uint32_t thread(const Job& job);
 
-  // Whether the job's thread sleeps in the kernel, and has not run since the last look at it.
+  // Whether the job's thread sleeps in the kernel, and has not run since the last look at it. A job
+  // that is queued behind blocked threads counts as sleeping if the system refuses another thread.
   static bool sleeps_without_progress(Job& job);
 
   std::size_t running() const { return *running_; }
@@ -66,21 +77,25 @@ class Notifier {
  private:
   struct Worker;
   void enqueue(const JobPointer& job);
-  void add_worker_if_needed();
-  void serve(Worker& worker);
+  void look_at_queue();
+  void add_worker();  // Requires: `mutex_` is held.
+  void serve(const std::shared_ptr<Worker>& worker);
 
   os::RealExecutor& executor_;
-  const Device& device_;
-  const std::size_t threads_max_;
+  const Send send_;
+  const std::size_t threads_kept_;
   bool lacked_thread_ = false;  // ever
-  Alarm try_again_;
-  std::mutex mutex_;
+  Alarm next_look_;
+  std::vector<std::shared_ptr<Worker>> workers_;
+  std::shared_ptr<std::size_t> running_ = std::make_shared<std::size_t>(0);
+
+  std::mutex mutex_;  // guards all that follows
   std::condition_variable wake_;
   std::deque<JobPointer> queue_;
-  std::size_t idle_ = 0;
+  TimePoint queue_moved_;  // when a job was last taken, or came to an empty queue
+  std::size_t threads_ = 0;
+  std::size_t idle_ = 0;  // threads without a job, also those that are still starting
   bool stopping_ = false;
-  std::vector<std::unique_ptr<Worker>> workers_;
-  std::shared_ptr<std::size_t> running_ = std::make_shared<std::size_t>(0);  // the executor's
 };
 
 }  // namespace plumeria::fuse

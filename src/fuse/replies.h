@@ -23,7 +23,7 @@ class Replies {
       : executor_(executor),
         device_(device),
         cache_(cache),
-        aside_(executor, device, aside_threads_max) {}
+        aside_(executor, device, aside_threads_kept) {}
 
   // 0, or the errno with which the kernel refused the reply (ENOENT: nobody waits for it). Always 0
   // for one that may wait.
@@ -40,7 +40,7 @@ class Replies {
   std::uint64_t errors() const { return errors_; }
 
  private:
-  static constexpr std::size_t aside_threads_max = 4;
+  static constexpr std::size_t aside_threads_kept = 4;
   int transmit(const Request& request, std::span<const iovec> parts);
 
   os::RealExecutor& executor_;

@@ -55,7 +55,7 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device, Ses
     : executor_(executor),
       options_(std::move(options)),
       device_(std::move(device)),
-      cache_(executor, *device_, options_.notification_threads_max, options_.name_cache,
+      cache_(executor, *device_, options_.notification_threads_kept, options_.name_cache,
              [this] { drain_what_waits(); }),
       replies_(executor, *device_, cache_) {}
 

@@ -26,7 +26,7 @@ namespace plumeria::fuse {
 
 struct SessionOptions {
   MountPoint mount_point;
-  std::size_t notification_threads_max = 16;
+  std::size_t notification_threads_kept = 16;
   NameCache name_cache = NameCache::automatic;
   // Nobody else works on the same files: the kernel keeps their locks itself, as of a local disk.
   bool keeps_locks = false;

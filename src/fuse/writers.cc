@@ -12,7 +12,7 @@ namespace plumeria::fuse {
 namespace {
 
 constexpr Duration barrier_patience = 200ms, parked_patience = 2ms;
-constexpr std::size_t barrier_threads_max = 16;
+constexpr std::size_t barrier_threads_kept = 16;
 
 }  // namespace
 
@@ -20,7 +20,7 @@ Writers::Writers(os::RealExecutor& executor, const Device& device)
     : executor_(executor),
       device_(device),
       changed_(executor),
-      notifier_(executor, device, barrier_threads_max) {}
+      notifier_(executor, device, barrier_threads_kept) {}
 
 void Writers::opened(fs::InodeNumber inode, std::uint32_t flags) {
   if ((flags & O_ACCMODE) == O_RDONLY) return;

@@ -1,14 +1,16 @@
 // plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] [--only NAME,...] [--first]
-//                           [--disk DIR]
+//                           [--disk DIR] [--hangs-only]
 //
 // Looks for stale bytes, lost appends and stalls on two mounts of one file system. Any file system
 // will do: it knows nothing of Plumeria. Its processes talk through shared memory, outside of the
 // file system: whatever one of them was told is done must be seen by all that begin to look later.
 //
-// --only: the parts to run; else all but `late`, whose process would starve beside the others.
+// --only: the parts to run; else all but `late`, whose process would starve beside the others, and
+// `small`, which needs the processors for itself to find anything.
 // --first: end at the first violation or stall, without waiting for anybody.
 // --disk: a folder on the disk below the file system. While that stands still, nothing is a stall
 // that ends within five seconds (watch.h).
+// --hangs-only: a call is a stall only after 20 seconds. For a machine that has other work.
 //
 // Exit code: 0 nothing found; 1 a violation, that is, a wrong answer (printed); 2 wrong use; 3 a
 // stall of more than a second, or processes that cannot be ended (the caller must abort the FUSE
@@ -54,6 +56,8 @@ int main(int argc, char** argv) {
       only = argv[++i];
     } else if (argument == "--first") {
       options.end_at_first = true;
+    } else if (argument == "--hangs-only") {
+      options.hangs_only = true;
     } else if (argument == "--disk" && i + 1 < argc) {
       options.disk = argv[++i];
     } else if (folder_count < 2 && argument[0] != '-') {
@@ -65,8 +69,8 @@ int main(int argc, char** argv) {
   if (folder_count != 2) {
     std::fprintf(stderr,
                  "usage: plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] "
-                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks,late] "
-                 "[--first] [--disk DIR]\n");
+                 "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks,late,small] "
+                 "[--first] [--disk DIR] [--hangs-only]\n");
     return 2;
   }
   shared = share<Shared>();
@@ -74,10 +78,10 @@ int main(int argc, char** argv) {
   seed_random(options.seed + 1);
   std::vector<void (*)()> parts{add_folder};
   const std::pair<const char*, void (*)()> all[] = {
-      {"pages", add_pages}, {"model", add_model},       {"append", add_append},
-      {"sizes", add_sizes}, {"truncate", add_truncate}, {"names", add_names},
-      {"mixed", add_mixed}, {"halves", add_halves},     {"locks", add_locks},
-      {"late", add_late},
+      {"pages", add_pages}, {"model", add_model},        {"append", add_append},
+      {"sizes", add_sizes}, {"truncate", add_truncate},  {"names", add_names},
+      {"mixed", add_mixed}, {"halves", add_halves},      {"locks", add_locks},
+      {"late", add_late},   {"small", add_small_writes},
   };
   only += ",";
   for (const auto& [name, add_it] : all) {

@@ -14,5 +14,6 @@ void add_truncate();
 void add_names();
 void add_locks();
 void add_late();
+void add_small_writes();
 
 }  // namespace plumeria::stress

@@ -25,8 +25,10 @@ namespace {
 // The second bounds what can be excused: half a lease. While the machine is away for longer, mounts
 // lose theirs.
 constexpr std::uint64_t stall_limit_ms = 1000, whole_limit_ms = 5000;
+constexpr std::uint64_t hang_limit_ms = 20000;
 
-bool is_stall(const CallTime& time) {
+bool is_stall(const CallTime& time, const Options& options) {
+  if (options.hangs_only) return time.whole_ms >= hang_limit_ms;
   return time.own_ms >= stall_limit_ms || time.whole_ms >= whole_limit_ms;
 }
 
@@ -98,7 +100,7 @@ void watch_disk(const std::string& folder) {
 }
 
 // Whether a worker sits in one call for too long.
-bool find_stall(const std::vector<Running>& running) {
+bool find_stall(const std::vector<Running>& running, const Options& options) {
   bool stalled = false;
   for (std::size_t i = 0; i < running.size(); ++i) {
     const Heartbeat& beat = shared->heartbeats[i];
@@ -108,7 +110,7 @@ bool find_stall(const std::vector<Running>& running) {
     const int schedstat = open(path.c_str(), O_RDONLY | O_CLOEXEC);
     const CallTime time = time_in_call(beat, since, schedstat);
     close(schedstat);
-    if (!is_stall(time)) continue;
+    if (!is_stall(time, options)) continue;
     std::fprintf(
         stderr, "STALL %s (pid %d): %s has been running for %lu ms, %lu without the machine's\n",
         running[i].name.c_str(), running[i].pid, beat.what.load(), time.whole_ms, time.own_ms);
@@ -147,8 +149,8 @@ int watched(const std::function<int()>& work) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : 4;
 }
 
-bool end_all(std::vector<Running>& running) {
-  const std::uint64_t patience = now_ms() + 10000;
+bool end_all(std::vector<Running>& running, const Options& options) {
+  const std::uint64_t patience = now_ms() + (options.hangs_only ? hang_limit_ms : 10000);
   bool killed = false;
   while (!running.empty()) {
     std::erase_if(running, [](const Running& worker) {
@@ -210,7 +212,7 @@ Children start_all(const Options& options) {
 }
 
 // Says what was done, and what took longest. Returns whether that was too long.
-bool sum_up() {
+bool sum_up(const Options& options) {
   std::uint64_t calls = 0, away = 0;
   CallTime longest;
   const char *longest_own = "none", *longest_whole = "none";
@@ -232,7 +234,7 @@ bool sum_up() {
       calls, shared->checks.load(), shared->violations.load(), shared->failures.load(),
       longest.own_ms, longest_own, longest.whole_ms, longest_whole, away,
       shared->disk_away_ms.load());
-  return is_stall(longest);
+  return is_stall(longest, options);
 }
 
 int result_of(bool stalled) {
@@ -247,7 +249,7 @@ int run(const Options& options) {
   bool stalled = false;
   while (now_ms() < end && result_of(stalled) == 0) {
     usleep(50000);
-    stalled = find_stall(children.workers);
+    stalled = find_stall(children.workers, options);
   }
   if (options.end_at_first && result_of(stalled) != 0) {
     std::printf("seen after %.1f s\n", static_cast<double>(now_ms() - began) / 1000);
@@ -255,7 +257,7 @@ int run(const Options& options) {
     _exit(result_of(stalled));
   }
   shared->stop = true;
-  const bool ended = end_all(children.workers);
+  const bool ended = end_all(children.workers, options);
   shared->stop = false;
   heartbeat = &shared->heartbeats[workers_max - 1];
   if (ended && result_of(stalled) == 0) {
@@ -265,7 +267,7 @@ int run(const Options& options) {
     kill(watcher, SIGKILL);
     waitpid(watcher, nullptr, 0);
   }
-  const bool took_too_long = sum_up();
+  const bool took_too_long = sum_up(options);
   if (stalled || took_too_long || !ended) std::printf("%s\n", ended ? "STALLED" : "STUCK");
   return result_of(stalled || took_too_long || !ended);
 }

@@ -18,6 +18,7 @@ struct Options {
   unsigned seconds = 30;
   std::uint64_t seed = 1;
   bool end_at_first = false;  // without waiting for anybody
+  bool hangs_only = false;    // a call may take 20 s instead of one
   std::string disk;           // a folder on the disk below the file system; empty: none is watched
 };
 
