@@ -5,8 +5,9 @@
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
 set(PLUMERIA_FOLDERS_WITH_THREADS os bench disk diskd fuse cli)
 
-# Everything that the tests of this build folder run.
+# Everything that the tests of this build folder run, and what those of the first tier do.
 add_custom_target(test_programs)
+add_custom_target(quick_test_programs)
 
 # add_layer(NAME [SOURCES file…] [LINKS library…]): the static library `NAME` of this folder.
 function(add_layer name)
@@ -27,11 +28,15 @@ function(runs_briefly)
   endforeach()
 endfunction()
 
-# add_program_test(NAME name COMMAND … [VARIANTS variant…] [LABELS …] [TIMEOUT s] [SERIAL] [MOUNTS]
-#                  [COST n] [BUILDS target…]): a test that ctest runs in the variants named
-# (release: the product's own). SERIAL: nothing else runs beside it. MOUNTS: no other such test.
+# add_program_test(NAME name COMMAND … [TIER quick|full|long] [VARIANTS variant…] [LABELS …]
+#                  [TIMEOUT s] [ALONE | WAITS] [COST n] [BUILDS target…]): a test that ctest runs in
+# the variants named (release: the product's own).
+#   TIER   the first tier of ./test that has it; default: quick. With a sanitizer it is never quick.
+#   ALONE  it measures time or needs a quiet machine, so nothing else runs beside it.
+#   WAITS  it waits more than it computes. ./test has two of ctest's slots for each processor, and
+#          such a test takes one of them, any other both.
 function(add_program_test)
-  cmake_parse_arguments(ARG "SERIAL;MOUNTS" "NAME;TIMEOUT;COST"
+  cmake_parse_arguments(ARG "ALONE;WAITS" "NAME;TIER;TIMEOUT;COST"
     "COMMAND;VARIANTS;LABELS;BUILDS" ${ARGN})
   set(variant ${PLUMERIA_VARIANT})
   if(NOT variant)
@@ -50,13 +55,21 @@ function(add_program_test)
   if(PLUMERIA_VARIANT)
     set(name ${PLUMERIA_VARIANT}.${ARG_NAME})
   endif()
-  add_test(NAME ${name} COMMAND ${ARG_COMMAND})
-  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_LABELS}")
-  if(ARG_SERIAL)
-    set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+  if(NOT ARG_TIER)
+    set(ARG_TIER quick)
   endif()
-  if(ARG_MOUNTS)
-    set_tests_properties(${name} PROPERTIES RESOURCE_LOCK mounts)
+  if(PLUMERIA_VARIANT AND ARG_TIER STREQUAL quick)
+    set(ARG_TIER full)
+  endif()
+  if(ARG_ALONE AND ARG_TIER STREQUAL quick)
+    message(FATAL_ERROR "${name} can fail on a busy machine: give it TIER full")
+  endif()
+  add_test(NAME ${name} COMMAND ${ARG_COMMAND})
+  set_tests_properties(${name} PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_TIER};${ARG_LABELS}")
+  if(ARG_ALONE)
+    set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+  elseif(NOT ARG_WAITS)
+    set_tests_properties(${name} PROPERTIES PROCESSORS 2)
   endif()
   # What takes longest begins first, so that no processor is idle at the end.
   if(ARG_COST)
@@ -64,6 +77,36 @@ function(add_program_test)
   endif()
   if(ARG_BUILDS)
     add_dependencies(test_programs ${ARG_BUILDS})
+    if(ARG_TIER STREQUAL quick)
+      add_dependencies(quick_test_programs ${ARG_BUILDS})
+    endif()
+  endif()
+endfunction()
+
+# add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target] [TIER tier]
+#                [ALONE] [BUILDS target…] …): a Python program on tests/e2e/harness.py. Its tests
+# that are marked `timed` or `alone` become a second test, NAME.timed, which runs alone. Other
+# arguments are those of add_program_test().
+function(add_mount_test)
+  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER" "ENVIRONMENT;BUILDS" ${ARGN})
+  if(NOT ARG_PROGRAM)
+    set(ARG_PROGRAM plumeria)
+  endif()
+  cmake_path(ABSOLUTE_PATH ARG_SCRIPT)
+  set(common BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} TIMEOUT 14400 ${ARG_UNPARSED_ARGUMENTS}
+    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
+    ${ARG_ENVIRONMENT})
+  if(ARG_ALONE)
+    add_program_test(NAME ${ARG_NAME} TIER full ALONE ${common} python3 ${ARG_SCRIPT})
+    return()
+  endif()
+  add_program_test(NAME ${ARG_NAME} TIER "${ARG_TIER}" WAITS ${common} PLUMERIA_TIMED=0
+    python3 ${ARG_SCRIPT})
+  # A mark that is added to the script takes effect at the next configuration, as by ./test.
+  file(STRINGS ${ARG_SCRIPT} marks REGEX "^ *@harness\\.(timed|alone)$")
+  if(marks)
+    add_program_test(NAME ${ARG_NAME}.timed TIER full ALONE ${common} PLUMERIA_TIMED=1
+      python3 ${ARG_SCRIPT})
   endif()
 endfunction()
 

@@ -35,7 +35,8 @@ add_unit_tests(sim_cluster
     run_test.cc snapshot_test.cc tell_run.cc waits_test.cc write_back_test.cc COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
-# Many seeds: what each runs, and which faults strike, follows from the seed. `./test --long` asks for more.
+# Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test
+# says how many.
 add_program_test(NAME sim.seeds
   COMMAND sh -c "exec $<TARGET_FILE:plumeria-sim> --quiet --seeds \${PLUMERIA_SEEDS:-1-200}"
   VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
@@ -49,24 +50,26 @@ add_program_test(NAME sim.seed_1543
 # Thousands of calls for each seed, every answer compared with the reference.
 add_program_test(NAME sim.long_histories
   COMMAND plumeria-sim --quiet --workload tree --calls 2000 --seeds 1-200
-  VARIANTS release LABELS sim TIMEOUT 1800 COST 950 BUILDS plumeria-sim)
+  TIER full LABELS sim TIMEOUT 1800 COST 950 BUILDS plumeria-sim)
 # A disk that fails for a while. Histories of files take the judge long.
 add_program_test(NAME sim.disk_errors_names
   COMMAND plumeria-sim --quiet --fault disk --workload names --seeds 1-5
-  VARIANTS release LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+  TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
 add_program_test(NAME sim.disk_errors_files
   COMMAND plumeria-sim --quiet --fault disk --workload files --seeds 1-4
-  VARIANTS release LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
-# Generated sequences of operations with power cuts: all of one operation, some of each pair, a sample of
-# three. With `./test --long` all of two.
+  TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+# Generated sequences of operations with power cuts: all of one operation; then some of each pair and
+# a sample of three; then all of two.
+add_program_test(NAME sim.ace_of_one COMMAND plumeria-ace --length 1 --length 1 --mount served
+  LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace
-  COMMAND plumeria-ace --length 1 --length 2 --each 2 --cuts one --length 3 --sample 1500 --cuts one
-    --length 1 --mount served --length 3 --sample 500 --seed 3 --cuts one --mount served
-  VARIANTS release LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
+  COMMAND plumeria-ace --length 2 --each 2 --cuts one --length 3 --sample 1500 --cuts one
+    --length 3 --sample 500 --seed 3 --cuts one --mount served
+  TIER full LABELS sim TIMEOUT 600 COST 60 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace_long
   COMMAND plumeria-ace --length 2 --length 3 --sample 20000 --seed 2
     --length 2 --cuts one --mount served
-  VARIANTS release LABELS "sim;long" TIMEOUT 6000 COST 1500 BUILDS plumeria-ace)
+  TIER long LABELS sim TIMEOUT 6000 COST 1500 BUILDS plumeria-ace)
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
@@ -76,5 +79,5 @@ foreach(fault no_fence release_before_flush trim_before_flush replay_without_ver
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}
-  LABELS planted TIMEOUT 900 BUILDS plumeria-sim)
+  TIER full LABELS planted TIMEOUT 900 BUILDS plumeria-sim)
 endforeach()

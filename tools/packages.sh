@@ -1,7 +1,7 @@
 # Sourced by ./run, ./test and tools/deb: the Debian packages that the project needs, and how to
 # get them.
 
-packages_build="g++ cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
+packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libspdlog-dev
   libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
 packages_test="clang-14 clang-format-14 dpkg-dev e2fsprogs file fio gcc iproute2 libclang-rt-14-dev
@@ -10,7 +10,7 @@ packages_test="clang-14 clang-format-14 dpkg-dev e2fsprogs file fio gcc iproute2
 
 packages_package="dpkg-dev file"
 
-# Where there is a ccache, it knows a file again in another clone.
+# So that ccache knows a file again in another clone.
 export CCACHE_BASEDIR=$PWD CCACHE_NOHASHDIR=1
 
 # Runs a command as root. It sees every PLUMERIA_* variable, whoever asks for it.

@@ -1,34 +1,41 @@
-# Real processes and real mounts: one file at a time, for what it does to the machine. Each test has
-# a watchdog of its own; the limit here leaves room for --long.
+# Real processes and real mounts. Each test has a watchdog of its own.
+
+# What README.md promises. Single tests of these programs are marked as slow or timed (harness.py).
+set(quick basic coherence_data coherence_locks coherence_model coherence_names coherence_order
+  crash durability errors lease lock_command lock_library local_users operations posix power_cut
+  security snapshot space tools xattrs)
+# Too slow for the first tier, or they need a machine that is not overloaded.
+set(full broken_disk claims commands damage examples exec failed_writes failing_calls fio harness
+  helper lockd mount_table moved_trees new_files races scripts serial share stress_ng surroundings)
+# They measure time, line calls up by it, or drop the caches of the whole machine.
+set(alone coherence_sizes handles name_cache network replay scale)
 # ./run builds in build/release: where that is this folder there is nothing left to build.
-set(run)
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
-  set(run run)
+  list(APPEND full run)
 endif()
-# No unit test has a kernel, and with it the threads that tell it what to forget.
-set(with_sanitizers coherence_data)
-# These look for no race and measure no time, so tests that only compute may run beside them.
-set(in_company operations xattrs posix tools security errors damage fio stress_ng space
-  commands helper failing_calls)
-foreach(name harness scripts examples ${run} basic operations share coherence_names coherence_data coherence_order
-    coherence_sizes coherence_locks coherence_model races claims serial moved_trees name_cache new_files exec xattrs posix space handles snapshot commands helper mount_table tools crash lease
-    lock_command lock_library lockd network security local_users durability errors failing_calls failed_writes surroundings broken_disk power_cut damage fio stress_ng replay scale)
-  set(variants release)
-  if(name IN_LIST with_sanitizers)
-    list(APPEND variants asan tsan)
+
+foreach(name IN LISTS quick full alone)
+  set(options)
+  if(name IN_LIST alone)
+    set(options ALONE)
+  elseif(name IN_LIST full)
+    set(options TIER full)
   endif()
-  set(company SERIAL)
-  if(name IN_LIST in_company)
-    set(company MOUNTS COST 500)
-  endif()
-  add_program_test(NAME e2e.${name} VARIANTS ${variants} LABELS e2e ${company} TIMEOUT 14400
-    BUILDS plumeria plumeria-lock
-    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
-      python3 ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
+  add_mount_test(NAME e2e.${name} SCRIPT ${name}_test.py ${options} LABELS e2e BUILDS plumeria-lock)
 endforeach()
+# No unit test has a kernel, and with it the threads that invalidate its caches.
+add_mount_test(NAME e2e.coherence_data SCRIPT coherence_data_test.py ALONE VARIANTS asan tsan
+  LABELS e2e)
 # Once more, with the other mount as the one that caches all names.
-add_program_test(NAME e2e.coherence_names_swapped LABELS e2e SERIAL TIMEOUT 14400 BUILDS plumeria
-  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
-    PLUMERIA_NAME_CACHE=always,auto python3 ${CMAKE_CURRENT_SOURCE_DIR}/coherence_names_test.py)
-add_program_test(NAME e2e.memory LABELS "e2e;long" SERIAL TIMEOUT 3600 BUILDS plumeria
+add_mount_test(NAME e2e.coherence_names_swapped SCRIPT coherence_names_test.py TIER full
+  ENVIRONMENT PLUMERIA_NAME_CACHE=always,auto LABELS e2e)
+add_program_test(NAME e2e.memory TIER long ALONE LABELS e2e TIMEOUT 3600 BUILDS plumeria
   COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)
+
+# A program that is in none of the lists would never run.
+file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test.py)
+list(TRANSFORM programs REPLACE "_test.py$" "")
+list(REMOVE_ITEM programs run ${quick} ${full} ${alone})
+if(programs)
+  message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")
+endif()

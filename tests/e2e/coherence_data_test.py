@@ -404,6 +404,7 @@ class Data(harness.SharedCase):
 
 
 class FreeSpace(harness.Case):
+    @harness.alone
     def test_both_mounts_tell_the_same_free_space(self):
         disk = self.world.folder / "disk"
         disk.mkdir()

@@ -137,6 +137,7 @@ class Locks(harness.SharedCase):
         other.do(fcntl.flock, theirs, SHARED | NOW)
         self.assertTrue(self.refused(one.do, fcntl.flock, mine, EXCLUSIVE | NOW))
 
+    @harness.timed
     def test_a_lock_goes_with_its_owner(self):
         """By unlock, by close, by the end of the process, by its violent end: who waits elsewhere
         gets it at once."""
@@ -160,12 +161,13 @@ class Locks(harness.SharedCase):
                 began = time.monotonic()
                 let_go(one, mine)
                 other.result(20)
-                self.assertLess(time.monotonic() - began, 2, way)
+                self.assertLess(time.monotonic() - began, harness.limit(2), way)
                 self.assertEqual(other.do(os.pread, theirs, 30, 0), way.encode().ljust(30))
                 other.do(take, theirs, UNLOCK)
                 one.kill()
                 other.kill()
 
+    @harness.timed
     def test_who_waits_can_be_killed_and_leaves_no_trace(self):
         for take in (fcntl.lockf, fcntl.flock):
             (one, mine), (other, theirs) = self.worker(self.a), self.worker(self.b)
@@ -176,7 +178,7 @@ class Locks(harness.SharedCase):
             self.assertFalse(other.is_done(0.1))
             began = time.monotonic()
             other.kill()
-            self.assertLess(time.monotonic() - began, 2, "a waiter dies at once")
+            self.assertLess(time.monotonic() - began, harness.limit(2), "a waiter dies at once")
             one.do(take, mine, UNLOCK)
             third.result(5)
             third.do(take, its, UNLOCK)
@@ -380,6 +382,7 @@ class Locks(harness.SharedCase):
             for record in range(LOCKS):
                 self.assertEqual(values[record], sum(done[record::LOCKS]), record)
 
+    @harness.slow
     def test_killed_counters(self):
         """Processes that count under a lock are killed at any moment: the others go on, and what
         was counted stays counted."""

@@ -347,6 +347,7 @@ class Names(harness.SharedCase):
         self.assertEqual(os.stat("..", dir_fd=x).st_ino, os.fstat(z).st_ino)
         self.assertEqual(os.stat("x", dir_fd=z).st_ino, os.fstat(x).st_ino)
 
+    @harness.alone
     def test_both_move_one_directory_to_and_fro(self):
         """Nobody waits out the two seconds for which a moved directory is waited for."""
         for name in ("top", "top/x", "top/y", "top/x/d"):
@@ -361,6 +362,7 @@ class Names(harness.SharedCase):
             # Away and back between the kernel's two tries (docs/kernel.md).
             self.assertLess(10 * results[errno.ESTALE], results[0])
 
+    @harness.slow
     def test_a_directory_in_use_is_removed(self):
         for i, one, other in self.both_ways(2):
             os.mkdir(one / "d", 0o751)
@@ -629,9 +631,11 @@ class Names(harness.SharedCase):
             self.assertGreater(times, 10)
         return sum(refused for _, refused in results)
 
+    @harness.slow
     def test_who_creates_while_others_do_and_remove_always_gets_a_file(self):
         self.assertEqual(self.make_and_remove([1000, 1000, 1000]), 0)
 
+    @harness.slow
     def test_who_loses_the_race_to_create_has_no_right_to_a_private_file(self):
         self.make_and_remove([1000, 1001])
 

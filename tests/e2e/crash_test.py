@@ -16,6 +16,7 @@ import harness
 UNTAR_SOURCE = pathlib.Path("/usr/include")
 LEASE = 2.0  # seconds
 DEFAULT_LEASE = 10.0
+ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
 # What the others may wait is the lease of the dead from its death on, the replay of its log, and
 # this for everything else: finding out, locks, their own work.
 REACTION = 1.0
@@ -188,7 +189,7 @@ class Crash(harness.Case):
         replay = self.server.status()["server"][replay]["took_ms"] / 1000
         print(f"{what}: the other mount went on after {took:.2f} s, of which the lease was "
               f"{self.lease} s, the replay {replay:.3f} s")
-        self.assertLess(took, self.lease + replay + REACTION)
+        self.assertLess(took, harness.limit(self.lease + replay + REACTION))
 
     def go_on(self, mount, what, replay="last_replay"):
         """The survivor can work with everything of the dead one, in time."""
@@ -226,7 +227,7 @@ class Crash(harness.Case):
     def rounds(self, one_round, served=True):
         """one_round(chance) a few times, or many with PLUMERIA_LONG, each with a seed and a new
         store."""
-        for number, seed in enumerate(harness.seeds(50 if harness.LONG else 3)):
+        for number, seed in enumerate(harness.seeds(ROUNDS)):
             print(f"round {number}, PLUMERIA_SEED={seed}", flush=True)
             if served:
                 self.pair()
@@ -279,6 +280,7 @@ class Crash(harness.Case):
         print(f"{there} files are there, each with bytes of its own")
         return there
 
+    @harness.alone
     def test_kill_a_mount_in_the_middle_of_an_untar(self):
         archive, members = self.make_archive()
         kept = []
@@ -295,6 +297,7 @@ class Crash(harness.Case):
         self.rounds(one_round)
         self.assertGreater(max(kept), 0, "nothing was ever durable: killed too early")
 
+    @harness.slow
     def test_kill_the_embedded_mount_in_the_middle_of_an_untar(self):
         archive, members = self.make_archive()
         kept = []
@@ -314,6 +317,7 @@ class Crash(harness.Case):
         self.rounds(one_round, served=False)
         self.assertGreater(max(kept), 0, "nothing was ever durable: killed too early")
 
+    @harness.timed
     def test_kill_a_mount_under_fsyncs(self):
         def one_round(chance):
             ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
@@ -333,6 +337,7 @@ class Crash(harness.Case):
 
         self.rounds(one_round)
 
+    @harness.alone
     def test_kill_a_mount_with_the_default_lease(self):
         self.pair(lease=None)
         self.assertEqual(self.a.status()["mount"]["lease"]["duration_ms"], DEFAULT_LEASE * 1000)
@@ -409,6 +414,7 @@ class Crash(harness.Case):
 
         self.rounds(one_round)
 
+    @harness.timed
     def test_kill_the_server_and_a_mount_together(self):
         def one_round(chance):
             ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
@@ -438,6 +444,7 @@ class Crash(harness.Case):
 
         self.rounds(one_round)
 
+    @harness.timed
     def test_kill_everything_together(self):
         def one_round(chance):
             loads = self.loads(self.a, "a") + self.loads(self.b, "b")
@@ -496,6 +503,7 @@ class Crash(harness.Case):
         self.assertEqual((self.b / "dirty").read_text(), "not fsynced, and not lost")
         self.finish(self.a, self.b)
 
+    @harness.alone
     def test_a_mount_frozen_past_its_lease_writes_nothing_afterwards(self):
         tried = []
 

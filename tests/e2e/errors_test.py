@@ -308,6 +308,7 @@ class Errors(harness.Case):
         run(PLUMERIA, "umount", point)
         server.stop()
 
+    @harness.slow
     def test_somebody_else_at_the_address(self):
         """Neither a web server, nor one who never answers, nor a server of another version. Where
         it is certain that it is the wrong one nobody tries for longer."""
@@ -392,6 +393,7 @@ class Errors(harness.Case):
         server.stop()
         self.world.fsck(server.store)
 
+    @harness.timed
     def test_garbage_on_the_port(self):
         server, a, b = self.world.served_pair()
         chance = random.Random(7)
@@ -438,7 +440,7 @@ class Errors(harness.Case):
         for i in range(20):
             (a / "g").write_text(str(i))
             self.assertEqual((b / "g").read_text(), str(i))
-        self.assertLess(time.monotonic() - start, 5)
+        self.assertLess(time.monotonic() - start, harness.limit(5))
         self.assertLess(resident_size(server) - before, 100 << 20)
         for peer in idle:
             peer.close()
@@ -717,6 +719,7 @@ class Errors(harness.Case):
             os.unlink(mount / "again")
         mount.umount()
 
+    @harness.slow
     def test_many_little_things_leave_the_reserve_and_their_space(self):
         disk = self.small_disk("ext4")
         run(PLUMERIA, "mkfs", disk / "store", "--log-size", "8M")

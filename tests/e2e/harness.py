@@ -6,10 +6,16 @@ folder is removed. A watchdog does the same when a test takes too long, so that 
 is a failure and not the end of the machine. If the test program itself is killed, a second process
 that waits for its end (the janitor) does it.
 
-Environment: PLUMERIA (the program; else the release build's), PLUMERIA_LONG=1 (longer loads, and
-other random choices each time), PLUMERIA_SEED (that of one run, to repeat it), PLUMERIA_KEEP=1
-(keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache` of the mounts of a SharedCase,
-in turns; else "auto,always": with auto a directory that keeps changing hands has no cached names).
+Test programs run side by side, each with mounts and a loopback network of its own. A test says by
+a decorator what else it needs: see slow(), timed() and alone().
+
+Environment: PLUMERIA (the program; else the release build's), PLUMERIA_QUICK=1 (the first tier of
+./test: no slow tests, shorter loads, and time limits that only catch hangs), PLUMERIA_TIMED (1:
+only the tests that need the machine for themselves; 0: only the others),
+PLUMERIA_LONG=1 (longer loads, and other random choices each time), PLUMERIA_SEED (that of one run,
+to repeat it), PLUMERIA_KEEP=1 (keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache`
+of the mounts of a SharedCase, in turns; else "auto,always": with auto a directory that keeps
+changing hands has no cached names).
 """
 import contextlib
 import ctypes
@@ -32,9 +38,12 @@ import unittest
 TREE = pathlib.Path(__file__).resolve().parents[2]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
 LONG = os.environ.get("PLUMERIA_LONG") == "1"
+QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
+HANG_SECONDS = 30
 FUSE_CONNECTIONS = pathlib.Path("/sys/fs/fuse/connections")
 LOOPBACK = "127.0.0.1"
 PR_SET_PDEATHSIG = 1
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 fork = multiprocessing.get_context("fork")
 # All folders of this program lie below it, and each command that it starts has it in PLUMERIA_RUN.
 base_folder = None
@@ -44,8 +53,33 @@ class Hung(Exception):
     """Something did not answer in its time."""
 
 
+def slow(test):
+    """Marks a test, or a class of tests, that is left out of the first tier."""
+    test.is_slow = True
+    return test
+
+
+def timed(test):
+    """Marks a test, or a class of tests, with a tight limit(). Where limits count, nothing else
+    runs beside it."""
+    test.is_timed = True
+    return test
+
+
+def alone(test):
+    """Marks a test, or a class of tests, that means nothing unless the machine is quiet."""
+    return slow(timed(test))
+
+
+def limit(seconds):
+    """How long something may take. The first tier must not fail on a busy machine, so it only
+    looks for hangs."""
+    return max(seconds, HANG_SECONDS) if QUICK else seconds
+
+
 def wait_until(condition, seconds, what):
     """Asks `condition` again and again; returns its first true value and how long it took."""
+    seconds = limit(seconds)
     start = time.monotonic()
     while True:
         value = condition()
@@ -480,6 +514,7 @@ class Hands:
         return self.pipe.poll(seconds)
 
     def result(self, seconds=30):
+        seconds = limit(seconds)
         if not self.pipe.poll(seconds):
             raise Hung(f"a call did not return within {seconds} s")
         error, value = self.pipe.recv()
@@ -578,6 +613,57 @@ class Case(AnyCase):
         return wait_until(condition, seconds, what)
 
 
+class Loader(unittest.TestLoader):
+    """Takes those tests of a class that the environment asks for."""
+
+    def getTestCaseNames(self, testCaseClass):
+        def is_wanted(name):
+            def has(mark):
+                return hasattr(testCaseClass, mark) or hasattr(getattr(testCaseClass, name), mark)
+            if QUICK:
+                return not has("is_slow")
+            return os.environ.get("PLUMERIA_TIMED") in (None, "1" if has("is_timed") else "0")
+        return list(filter(is_wanted, super().getTestCaseNames(testCaseClass)))
+
+
+class Result(unittest.TextTestResult):
+    """Tells how long each test took."""
+
+    def startTest(self, test):
+        self.began = time.monotonic()
+        super().startTest(test)
+
+    def stopTest(self, test):
+        super().stopTest(test)
+        self.stream.writeln(f"took {time.monotonic() - self.began:.1f} s: {test.id()}")
+
+
+class Runner(unittest.TextTestRunner):
+    resultclass = Result
+
+    def run(self, test):
+        if test.countTestCases() == 0:
+            sys.exit("no test was chosen")
+        return super().run(test)
+
+
+def isolate():
+    """Gives this program, and what it starts, a mount table and a loopback network of its own. So
+    no other test sees its mounts, keeps them alive by copying them, or takes one of its ports."""
+    if os.environ.get("PLUMERIA_ISOLATED") == "1":
+        return
+    os.environ["PLUMERIA_ISOLATED"] = "1"
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
+        sys.exit(f"cannot make namespaces for the tests: {os.strerror(ctypes.get_errno())}")
+    run("mount", "--make-rprivate", "/")
+    run("ip", "link", "set", "lo", "up")
+    # Copies of the user's own Plumeria mounts would keep their daemons from ending.
+    needed = [TREE, pathlib.Path(PLUMERIA), pathlib.Path(tempfile.gettempdir())]
+    for point in reversed(mount_table()):
+        if not any(path.is_relative_to(point) for path in needed):
+            run("umount", "-cil", point, check=False)
+
+
 def main():
     if os.geteuid() != 0 or not os.path.exists("/dev/fuse"):
         print("these tests mount file systems: they need root and /dev/fuse", file=sys.stderr)
@@ -588,9 +674,10 @@ def main():
         raise KeyboardInterrupt
 
     signal.signal(signal.SIGTERM, end_early)
+    isolate()
     janitor = start_janitor()
     try:
-        unittest.main(verbosity=2)
+        unittest.main(verbosity=2, testLoader=Loader(), testRunner=Runner)
     except KeyboardInterrupt:
         print("ended early; what is left goes now", file=sys.stderr, flush=True)
         os._exit(1)  # Whatever else would be waited for may hang. The janitor does the rest.

@@ -20,7 +20,7 @@ LEASE = 1.5  # seconds
 PATIENCE = LEASE + 6
 PAGE = 4096
 MAPPED = 16 * PAGE
-ROUNDS = 6 if harness.LONG else 2
+ROUNDS = 6 if harness.LONG else 1 if harness.QUICK else 2
 mappings = {}  # in each process its own, as are these:
 threads, begun = futures.ThreadPoolExecutor(100), []
 
@@ -239,7 +239,7 @@ class Lease(harness.Case):
             with open(self.b / name, "r+b") as file:
                 file.write(b"of b" * 10)
         print(f"the other waited {time.monotonic() - began:.2f} s")
-        self.assertLess(time.monotonic() - began, PATIENCE)
+        self.assertLess(time.monotonic() - began, harness.limit(PATIENCE))
         for name, waiter in waiters.items():
             waiter.result(5)
             (self.b / name).write_bytes(b"locked by b")
@@ -258,6 +258,7 @@ class Lease(harness.Case):
         self.assertEqual(truth["clean"], (1, b"old " * 5000))
         return truth
 
+    @harness.timed
     def test_nothing_of_a_lost_lease_lands(self):
         for number, seed in enumerate(harness.seeds(ROUNDS)):
             print(f"round {number}, PLUMERIA_SEED={seed}", flush=True)
@@ -394,6 +395,7 @@ class Lease(harness.Case):
         if busy_seen:
             self.assertEqual((self.b / "busy").stat().st_size, len(busy_seen[1]))
 
+    @harness.alone
     def test_a_freeze_shorter_than_the_lease_loses_nothing(self):
         self.pair()
         dirty = Dirty(self, self.a)
@@ -478,6 +480,7 @@ class Lease(harness.Case):
         reader.kill()
         self.finish()
 
+    @harness.slow
     def test_closed_files_cost_little_when_a_lease_ends(self):
         """A task for each took 2.7 kB, and for a large tree longer than the lease lasts."""
         count = 20_000
@@ -502,6 +505,7 @@ class Lease(harness.Case):
         self.assertLess(peak() - before, 1000 * count)
         self.finish()
 
+    @harness.alone
     def test_callers_who_never_pause_hold_up_neither_locks_nor_the_lease(self):
         """A lock that goes has all requests read that wait, and there always are more."""
         self.server, self.a, self.b = self.world.served_pair(lease=2 * LEASE)
@@ -525,6 +529,7 @@ class Lease(harness.Case):
         self.assertEqual(self.a.status()["mount"]["rejoins"], 0)
         self.finish()
 
+    @harness.alone
     def test_mounts_freeze_in_turn(self):
         self.pair()
         for i in range(2 * ROUNDS):
@@ -549,6 +554,7 @@ class Lease(harness.Case):
         self.late_changes()
         self.finish()
 
+    @harness.alone
     def test_a_read_that_waits_for_the_server_does_not_keep_other_pages(self):
         server, a, b = self.world.served_pair("--lease", LEASE)
         content = os.urandom(64 * PAGE)
@@ -572,6 +578,7 @@ class Lease(harness.Case):
         self.assertEqual(waiter.result(), content[20 * PAGE:21 * PAGE])
         self.assertEqual(reader.result(), content[40 * PAGE:41 * PAGE])
 
+    @harness.alone
     def test_mapped_pages_go_although_calls_on_their_file_wait_for_the_server(self):
         """Each call has the kernel send the dirty pages first, and then waits. With many files
         some such request comes between the suspension and the drop of its file."""
@@ -598,6 +605,7 @@ class Lease(harness.Case):
             hands.do(synchronize, fd)
             self.assertEqual(looker.do(peek, looked_at), b"a" * MAPPED)
 
+    @harness.alone
     def test_mapped_pages_go_although_their_file_is_being_truncated(self):
         """The kernel sends none meanwhile. One truncation waits for the disk, one for the lease,
         and one behind a read."""
@@ -639,6 +647,7 @@ class Lease(harness.Case):
         finally:
             self.a.signal(signal.SIGCONT)
 
+    @harness.slow
     def test_calls_that_come_while_a_read_waits_go_on_under_the_next_lease(self):
         """The read holds up the drop of its file, under which these calls are answered."""
         self.pair()
@@ -679,6 +688,7 @@ class Lease(harness.Case):
         self.assertErrno(errno.EIO, hands.do, os.pwrite, fd, b"n" * 2 * PAGE, PAGE)
         self.assertErrno(errno.EIO, hands.do, os.pread, fd, PAGE, PAGE)
 
+    @harness.alone
     def test_a_mount_that_loses_changes_after_its_signal_says_so(self):
         self.pair()
         write_synced(self.a / "f", b"old")
@@ -694,6 +704,7 @@ class Lease(harness.Case):
         # On a slow machine the bytes may have left before.
         self.assertNotEqual((self.a.wait(), (self.b / "f").read_bytes()), (0, b"old"))
 
+    @harness.slow
     def test_a_server_away_for_longer_than_a_lease(self):
         """Frozen, stopped, or killed and started again."""
         for way in ("frozen", "stopped", "killed"):

@@ -166,6 +166,7 @@ class Locks(harness.Case):
         self.assertIn("PLUMERIA_STORE", done.stderr)
         self.assertEqual(self.run_lock("shared", "x" * 4097, "--", "true").returncode, 2)
 
+    @harness.timed
     def test_the_store_by_its_folder(self):
         del self.environment["PLUMERIA_STORE"]
         done = self.run_lock("exclusive", "n", "--store", self.server.store, "--", "true")
@@ -177,7 +178,7 @@ class Locks(harness.Case):
             done = self.run_lock("exclusive", "n", "--store", name, "--", "true")
             self.assertEqual(done.returncode, 2, name)
             self.assertIn("plumeria serve", done.stderr)
-            self.assertLess(time.monotonic() - begun, 5)
+            self.assertLess(time.monotonic() - begun, harness.limit(5))
         mount.umount()
 
     def test_names(self):
@@ -189,6 +190,7 @@ class Locks(harness.Case):
         self.assertEqual([lock["name"] for lock in self.locks("--table", "bytes")], ["\ufffd"])
         self.assertIn("bytes/", run(PLUMERIA, "locks", "--store", self.server.address).stdout)
 
+    @harness.slow
     def test_a_killed_holder(self):
         mark = self.world.folder / "mark"
         holder = self.holder("exclusive", "n", f"sh -c 'echo $$ >{mark}; exec sleep 100'")
@@ -207,6 +209,7 @@ class Locks(harness.Case):
         self.assertEqual(waiter.wait(20), 0)
         self.assertIn("nobody holds it", self.who("n"))
 
+    @harness.slow
     def test_a_revoke_deadline(self):
         server = self.world.serve(self.world.mkfs("strict"), lease=LEASE,
                                   options=("--revoke-deadline", "1"))
@@ -291,6 +294,7 @@ class Locks(harness.Case):
         self.eventually(lambda: self.state_of(command) == "S", 2 * LEASE, "the command goes on")
         self.assertEqual(self.run_lock("exclusive", "n", "--try", "--", "true").returncode, 3)
 
+    @harness.slow
     def test_bench(self):
         parts = json.loads(run(PLUMERIA, "bench", "lock", self.server.address, "--count", 200,
                                "--json").stdout)["parts"]

@@ -97,6 +97,7 @@ class Library(harness.Case):
         self.tell(process, f"check {name}")
         return self.hear(process, name, "check")
 
+    @harness.slow
     def test_many_locks_of_two_servers_are_listed(self):
         other = harness.LockServer(self.world, self.server, "other")
         program, names = self.program(), sorted(f"n{i}" for i in range(10000))

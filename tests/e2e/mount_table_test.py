@@ -5,7 +5,6 @@ import fcntl
 import os
 import signal
 import subprocess
-import sys
 
 import harness
 from harness import PLUMERIA, run
@@ -164,8 +163,4 @@ class MountTable(harness.Case):
 
 
 if __name__ == "__main__":
-    # A mount below a shared one cannot be moved.
-    if os.environ.get("PLUMERIA_NAMESPACE") != "1":
-        os.environ["PLUMERIA_NAMESPACE"] = "1"
-        os.execvp("unshare", ["unshare", "-m", sys.executable, *sys.argv])
     harness.main()

@@ -79,6 +79,7 @@ class Guard(harness.Case):
 
     PTRACE_SEIZE, ALL_CHILDREN = 0x4206, 0x40000000  # sys/ptrace.h; __WALL of wait(2)
 
+    @harness.alone
     def test_it_aborts_the_dead_mount_and_no_other_one_that_gets_its_number(self):
         dead = self.world.mount(self.world.mkfs("one"), "dead")
         thread = next(int(t) for t in os.listdir(f"/proc/{dead.popen.pid}/task")
@@ -199,6 +200,7 @@ class Unmounting(harness.Case):
         self.assertNotIn(str(mount.path), harness.mount_table())
         mount.kill()
 
+    @harness.timed
     def test_what_is_no_mount_and_no_store(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
@@ -209,7 +211,7 @@ class Unmounting(harness.Case):
         begun = time.monotonic()
         refused = run(PLUMERIA, "mount", "nostore.invalid", self.world.folder, check=False)
         self.assertIn("there is no directory of this name", refused.stderr)
-        self.assertLess(time.monotonic() - begun, 10)
+        self.assertLess(time.monotonic() - begun, harness.limit(10))
         unknown = run(PLUMERIA, "foo", check=False)
         self.assertEqual(unknown.returncode, 2)
         self.assertIn("unknown command foo", unknown.stderr)
@@ -341,6 +343,7 @@ class Stopping(harness.Case):
         hands.kill()
         self.assertEqual((self.world.mount(store, "m") / "f").read_bytes(), b"new")
 
+    @harness.alone
     def test_sigterm_with_open_files(self):
         for signals in (1, 2):
             store = self.world.mkfs(f"store{signals}")
@@ -403,6 +406,7 @@ class Failures(harness.Case):
         self.server.stop()
         self.world.fsck(self.server.store)
 
+    @harness.alone
     def test_a_mount_cut_off_for_less_than_its_lease(self):
         self.cut_off_pair()
         (self.a / "f").write_text("dirty")
@@ -415,6 +419,7 @@ class Failures(harness.Case):
         self.assertEqual(self.a.status()["mount"]["rejoins"], 0)
         self.finish()
 
+    @harness.timed
     def test_a_mount_cut_off_for_longer_than_its_lease(self):
         self.cut_off_pair()
         synced(self.a / "clean", b"clean")
@@ -426,7 +431,7 @@ class Failures(harness.Case):
         start = time.monotonic()
         seen = (self.b / "f").read_bytes()
         print(f"the other waited {time.monotonic() - start:.2f} s")
-        self.assertLess(time.monotonic() - start, LEASE + 6)
+        self.assertLess(time.monotonic() - start, harness.limit(LEASE + 6))
         self.assertIn(seen, (b"old", b"dirty"))
         (self.b / "f").write_bytes(b"of b")
         self.proxy.is_cut.clear()

@@ -143,6 +143,7 @@ class PowerCut(harness.Case):
     def test_of_an_embedded_mount(self):
         self.cut_again_and_again(lambda store: [self.world.mount(store, "m")])
 
+    @harness.slow
     def test_a_store_that_does_not_sync_would_be_found(self):
         disk = HostDisk(self.world)
         store = self.world.mkfs("disk/store")
@@ -158,6 +159,7 @@ class PowerCut(harness.Case):
         with self.assertRaisesRegex(AssertionError, ": now"):
             self.check(self.world.mount(store, "m"), promises)
 
+    @harness.slow
     def test_what_a_killed_mount_left_in_the_hosts_cache_is_covered_by_an_fsync(self):
         disk = HostDisk(self.world)
         store = self.world.mkfs("disk/store")
@@ -178,6 +180,7 @@ class PowerCut(harness.Case):
         disk.power_on()
         self.assertEqual((self.world.mount(store, "m") / "file").read_bytes().count(b"n"), seen)
 
+    @harness.slow
     def test_what_a_breakdown_left_in_the_hosts_cache_is_covered_by_an_fsync(self):
         disk = HostDisk(self.world)
         store = self.world.mkfs("disk/store", "--lease", "2")

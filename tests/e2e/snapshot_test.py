@@ -17,7 +17,7 @@ from harness import PLUMERIA, run
 from host_disk import SHUTDOWN, WITHOUT_FLUSH, HostDisk
 
 KIB, MIB = 1 << 10, 1 << 20
-PAUSE_MAX = 200  # ms
+PAUSE_MAX = 1000 * harness.limit(0.2)  # ms
 SYNCS_IN_PAUSE = 12  # in a row: data, log, the snapshot's own files and folders, the list
 fork = multiprocessing.get_context("fork")
 # Once the file $CRASH_AT is there the process dies at the change of a file that it tells; and the
@@ -176,6 +176,7 @@ class Snapshots(harness.Case):
         create(mount.path, "s")
         self.assertEqual(self.look(server, "s"), describe(mount.path))
 
+    @harness.timed
     def test_one_machine(self):
         chance = random.Random(1)
         store = self.world.mkfs()
@@ -459,6 +460,7 @@ class Snapshots(harness.Case):
             mount.umount()
             self.world.fsck(store)
 
+    @harness.timed
     def test_the_barrier_stops_all_mounts(self):
         """Two processes make files by turns, each on a mount of its own: a snapshot never has a
         file without the one that was made before it, nor one without its content."""
@@ -506,6 +508,7 @@ class Snapshots(harness.Case):
         server.stop()
         self.world.fsck(server.store)
 
+    @harness.slow
     def test_one_of_a_large_store_is_made_with_as_little_work(self):
         """By what the daemon reads and writes for it, which no other load changes."""
         def cost(name, files):
@@ -525,9 +528,11 @@ class Snapshots(harness.Case):
 
         self.assertLess(cost("large", 8000), cost("small", 8) + 16 * KIB)
 
+    @harness.alone
     def test_the_pause_with_a_full_dirty_cache(self):
         self.pause_with_a_full_dirty_cache(self.world.mkfs(), "embedded")
 
+    @harness.alone
     def test_the_pause_of_a_served_mount(self):
         self.pause_with_a_full_dirty_cache(self.world.serve(self.world.mkfs()), "served")
 
@@ -631,13 +636,16 @@ class Snapshots(harness.Case):
         self.assertGreater(when, 3)
         return mount
 
+    @harness.slow
     def test_a_crash_at_every_step(self):
         self.crash_at_every_step(self.world.mkfs("store", "--log-size", "1M"))
 
+    @harness.slow
     def test_a_power_cut_at_every_step(self):
         self.disk = HostDisk(self.world)
         self.crash_at_every_step(self.world.mkfs("disk/store", "--log-size", "1M"))
 
+    @harness.slow
     def test_a_power_cut_at_every_step_of_a_repair_that_deletes_some(self):
         """Run again it ends as if nothing had come between, and what is left shows what it did."""
         self.world.watch(600)

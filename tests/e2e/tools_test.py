@@ -38,6 +38,7 @@ class Tools(harness.Case):
         super().setUp()
         self.server, self.a, self.b = self.world.served_pair()
 
+    @harness.slow
     def test_untar_through_one_build_through_the_other(self):
         self.world.watch(900)  # A busy machine compiles slowly.
         archive = self.world.folder / "tree.tar"
@@ -101,6 +102,7 @@ class Tools(harness.Case):
         git("-C", self.b / "repository", "fsck", "--strict")
         self.assertGreaterEqual(same_tree(self.a / "clone", self.b / "clone"), 40)
 
+    @harness.slow
     def test_sqlite_with_a_process_on_each_mount(self):
         seconds = 10 if harness.LONG else 3
         for mode in ("delete", "wal"):

@@ -43,6 +43,6 @@ foreach(name blocks connections disk_messages lock_lists lock_messages log_recor
       -labsl_str_format_internal -labsl_strings -labsl_base -labsl_throw_delegate -labsl_int128 -lxxhash
     VERBATIM)
   add_custom_target(fuzz_${name} ALL DEPENDS ${program})
-  add_program_test(NAME fuzz.${name} LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}
+  add_program_test(NAME fuzz.${name} TIER full LABELS fuzz TIMEOUT 900 BUILDS fuzz_${name}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${program})
 endforeach()

@@ -2,6 +2,7 @@
 add_program_test(NAME install.completion LABELS install BUILDS plumeria
   COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/completion_test.py)
-add_program_test(NAME install.package LABELS install TIMEOUT 600 BUILDS plumeria plumeria-lock
+add_program_test(NAME install.package TIER full LABELS install TIMEOUT 600
+  BUILDS plumeria plumeria-lock
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/package_test.py ${CMAKE_BINARY_DIR})

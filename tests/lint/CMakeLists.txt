@@ -8,10 +8,10 @@ add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plume
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
 # The flags of the product, as far as they decide whether a header compiles.
-add_program_test(NAME lint.headers LABELS lint TIMEOUT 1800 COST 400
+add_program_test(NAME lint.headers TIER full LABELS lint TIMEOUT 1800 COST 400
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
     ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)
 # Whether this machine has a ccache or not: the rules that name the compiler themselves do without.
-add_program_test(NAME lint.without_ccache LABELS lint
+add_program_test(NAME lint.without_ccache TIER full LABELS lint
   COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR}/bare
     --build-generator Ninja --build-target tests/fuzz/src.base.check.cc.o --build-options -DCCACHE=OFF)

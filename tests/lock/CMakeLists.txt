@@ -12,13 +12,13 @@ add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_fil
 # 2,000 seeds of the random runs; `./test --long` makes it 100,000, in parts that run side by side.
 set(run_seeds lock_service_test --marks --gtest_filter=*UnderFaults*)
 add_program_test(NAME lock.seeds COMMAND ${run_seeds} --seeds 2000
-  LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
+  TIER full LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
 foreach(first RANGE 2001 100000 7000)
   add_program_test(NAME lock.seeds_from_${first} COMMAND ${run_seeds} --seed ${first} --seeds 7000
-    LABELS "lock;long" TIMEOUT 7200 COST 1000 BUILDS lock_service_test)
+    TIER long LABELS lock TIMEOUT 7200 COST 1000 BUILDS lock_service_test)
 endforeach()
 add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
-  LABELS planted BUILDS lock_service_test)
+  TIER full LABELS planted BUILDS lock_service_test)
 
 # The figures of docs/benchmarks.md. The test only shows that the small cases still run.
 find_package(benchmark REQUIRED)
@@ -26,4 +26,4 @@ add_executable(lock_benchmark revocation_benchmark.cc service_benchmark.cc)
 target_link_libraries(lock_benchmark PRIVATE clerk lockd os benchmark::benchmark)
 add_program_test(NAME lock.benchmark
   COMMAND lock_benchmark "--benchmark_filter=sticky|:420/|/10/" --benchmark_min_time=0.05
-  LABELS lock BUILDS lock_benchmark)
+  TIER full LABELS lock BUILDS lock_benchmark)

@@ -5,7 +5,7 @@ target_link_libraries(plumeria-fake-mounts PRIVATE planted_faults fuse os lock b
 
 add_executable(plumeria-coherence-stress coherence_stress.cc watch.cc work.cc
   append.cc halves.cc history.cc late.cc locks.cc mixed.cc model.cc names.cc pages.cc sizes.cc
-  truncate.cc)
+  small_writes.cc truncate.cc)
 target_link_libraries(plumeria-coherence-stress PRIVATE plumeria_options)
 
 # What a reader may find in a file that many change at once.
@@ -17,16 +17,13 @@ add_program_test(NAME stress.history COMMAND stress_history_test LABELS stress
 add_program_test(NAME stress.kernel_protocol
   COMMAND sh -c
     "exec ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} \${PLUMERIA_STRESS_SECONDS:-30}"
-  VARIANTS release LABELS "stress;fuse" TIMEOUT 600 SERIAL
+  TIER full ALONE LABELS stress fuse TIMEOUT 600
   BUILDS plumeria-fake-mounts plumeria-coherence-stress)
 
 # The same stress over real mounts of a served store.
-add_program_test(NAME stress.real_mounts
-  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria> PYTHONDONTWRITEBYTECODE=1
-    PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>
-    python3 ${CMAKE_CURRENT_SOURCE_DIR}/real_mounts_test.py
-  VARIANTS release LABELS "stress;fuse" TIMEOUT 600 SERIAL
-  BUILDS plumeria plumeria-coherence-stress)
+set(stress_program PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>)
+add_mount_test(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
+  LABELS stress fuse BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
 # The parts of the stress to run, if not all.
@@ -40,14 +37,12 @@ foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_rev
     fuse_size_told_once busy_daemon)
   add_program_test(NAME planted.stress.${fault}
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} 120 --fault ${fault} ${${fault}}
-    LABELS planted TIMEOUT 400 SERIAL BUILDS plumeria-fake-mounts plumeria-coherence-stress)
+    TIER full ALONE LABELS planted TIMEOUT 400
+    BUILDS plumeria-fake-mounts plumeria-coherence-stress)
 endforeach()
 # The file system has a part in this one.
 add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/cli/main.cc plant_from_environment.cc)
 target_link_libraries(plumeria-planted PRIVATE planted_faults cli)
-add_program_test(NAME planted.real_mounts
-  COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria-planted> PYTHONDONTWRITEBYTECODE=1
-    PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>
-    PLUMERIA_STRESS_FAULT=fuse_pages_under_shared_with_writer
-    python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_mounts_test.py
-  LABELS planted TIMEOUT 400 SERIAL BUILDS plumeria-planted plumeria-coherence-stress)
+add_mount_test(NAME planted.real_mounts SCRIPT planted_mounts_test.py PROGRAM plumeria-planted ALONE
+  ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=fuse_pages_under_shared_with_writer
+  LABELS planted BUILDS plumeria-coherence-stress)

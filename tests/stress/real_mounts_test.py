@@ -17,7 +17,7 @@ import harness  # pylint: disable=wrong-import-position
 STRESS = os.environ.get("PLUMERIA_COHERENCE_STRESS", str(
     harness.TREE / "build/release/tests/stress/plumeria-coherence-stress"))
 THREADS_MAX = 180  # docs/kernel.md, "Giving up pages", and those that read and write the disk
-SECONDS = int(os.environ.get("PLUMERIA_STRESS_SECONDS", 30))
+SECONDS = int(os.environ.get("PLUMERIA_STRESS_SECONDS", 10 if harness.QUICK else 30))
 
 
 def asleep(session, daemons):
@@ -40,7 +40,8 @@ def run_stress(world, a, b, seconds, *options):
     seed = harness.seeds()[0]
     print(f"PLUMERIA_SEED={seed}", flush=True)
     output = world.folder / "stress.log"
-    os.sync()  # What others have left unwritten would get in the way of the store's syncs.
+    if "--hangs-only" not in options:
+        os.sync()  # What others have left unwritten would get in the way of the store's syncs.
     with open(output, "wb") as log:
         stress = subprocess.Popen(
             [STRESS, a.path, b.path, "--seconds", str(seconds), "--seed", str(seed),
@@ -66,19 +67,27 @@ def run_stress(world, a, b, seconds, *options):
 class RealMounts(harness.Case):
     seconds = SECONDS + 200
 
+    @harness.timed
     def test_nothing_is_stale_and_nothing_stalls(self):
+        self.stress(*(["--hangs-only"] if harness.QUICK else []))
+
+    def test_small_writes_without_a_pause_never_hang(self):
+        self.stress("--only", "small", "--hangs-only")
+
+    def stress(self, *options):
         server = self.world.serve(self.world.mkfs())
         a = self.world.mount(server, "a", "--name-cache", "always")  # Else few are taken back.
         b = self.world.mount(server, "b")
-        code, session, _ = run_stress(self.world, a, b, SECONDS)
+        code, session, _ = run_stress(self.world, a, b, SECONDS, *options)
         self.assertEqual(code, 0, "exit code of the stress")
         daemons = {process.popen.pid for process in (server, a, b)}
         harness.wait_until(lambda: not asleep(session, daemons), 5,
                            f"nothing sleeps in the kernel: {asleep(session, daemons)}")
         for mount in (a, b):
             self.assertEqual(mount.status()["mount"]["rejoins"], 0)
-            threads = len(os.listdir(f"/proc/{mount.popen.pid}/task"))
-            self.assertLess(threads, THREADS_MAX, "threads that tell the kernel are bounded")
+            threads = f"/proc/{mount.popen.pid}/task"
+            harness.wait_until(lambda t=threads: len(os.listdir(t)) < THREADS_MAX, 5,
+                               "the threads that were started beyond the usual ones end")
             mount.umount()
         server.stop()
         print(self.world.fsck(server.store).stdout.strip().splitlines()[-1])
