@@ -32,7 +32,8 @@ add_unit_tests(sim_cluster
     keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
     look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc privileges_test.cc
     repair_test.cc reuse_test.cc
-    run_test.cc snapshot_test.cc tell_run.cc waits_test.cc write_back_test.cc COST 900)
+    run_test.cc snapshot_test.cc tell_run.cc times_test.cc waits_test.cc write_back_test.cc
+  COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
 # Many seeds: what each runs, and which faults strike, follows from the seed. Each tier of ./test

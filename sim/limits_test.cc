@@ -77,41 +77,6 @@ TEST_F(LimitsTest, TheLastLinkIsMadeAndOneMoreRefused) {
   EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("last")).value().links, links);
 }
 
-// Else rsync, git and backups take a changed file for the old one.
-TEST_F(LimitsTest, TimesThatAreAheadOfTheClockMoveWithEachChange) {
-  Descriptor file = open();
-  const fs::InodeNumber inode = run(kernel().stat("file")).value().inode;
-  close_and_stop(file);
-  for (const fs::InodeNumber ahead : {inode, fs::root_inode}) {
-    edit(ahead, [](format::InodeEditor editor) {
-      editor.mtime(std::int64_t{1} << 62);
-      editor.ctime(std::int64_t{1} << 62);
-    });
-  }
-  cluster_.start();
-  file = open();
-  fs::Operations& operations = cluster_.mount(0).operations();
-  const auto expect_later = [&](fs::InodeNumber of, bool modifies, auto change) {
-    const fs::Attributes before = run(operations.getattr(of)).value().value;
-    ASSERT_TRUE(run(std::move(change)));
-    const fs::Attributes after = run(operations.getattr(of)).value().value;
-    EXPECT_GT(after.ctime, before.ctime);
-    EXPECT_EQ(after.mtime > before.mtime, modifies);
-  };
-  expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
-  expect_later(inode, true, kernel().pwrite(file, 0, Bytes(1)));
-  expect_later(inode, true, operations.setattr(inode, {.mtime_now = true}, {}, fs::Access::normal));
-  expect_later(inode, false, operations.setattr(inode, {.mode = 0600}, {}, fs::Access::normal));
-  expect_later(inode, false, operations.setxattr(inode, "user.a", {}, 0, false, {}));
-  expect_later(inode, false, kernel().link("file", "link"));
-  expect_later(inode, false, kernel().unlink("link"));
-  expect_later(inode, false,
-               operations.rename(fs::root_inode, "file", fs::root_inode, "a", 0, {}, {}));
-  expect_later(fs::root_inode, true, kernel().mkdir("folder", 0755));
-  expect_later(fs::root_inode, true,
-               operations.rename(fs::root_inode, "a", fs::root_inode, "b", 0, {}, {}));
-}
-
 TEST(OlderStoreTest, GetsNothingThatItsProgramCouldNotRead) {
   Cluster cluster({.mounts = 1, .embedded = true});
   cluster.start();

@@ -79,6 +79,7 @@ class Node {
   // The seams for the objects that run on this node; the same for all its lives.
   World world() { return World{clock_, random_, executor_}; }
   const Skew& skew() const { return skew_; }
+  void step_wall_clock(Duration ahead) { skew_.wall_offset += ahead.count(); }
 
   bool alive() const { return alive_; }
   bool paused() const { return paused_; }
@@ -146,7 +147,7 @@ class Node {
   Simulation& simulation_;
   const std::string name_;
   const std::uint64_t index_;
-  const Skew skew_;
+  Skew skew_;
   NodeClock clock_{*this};
   NodeExecutor executor_{*this};
   RandomStream random_;

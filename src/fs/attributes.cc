@@ -250,7 +250,7 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
     if (file != nullptr)
       file->mtime.reset();  // what was written before is older than what was asked for
   }
-  editor.ctime(core_.next_ctime(view, now));
+  core_.touch_inode(bytes, now);
   auto position = transaction.commit(room);
   if (!position) co_return fail(std::move(position).error());
   if (file != nullptr) file->last = *position;

@@ -60,6 +60,16 @@ constexpr std::uint64_t operation_log_bytes = 64u << 10;
 // To free a file: each of its small blocks, its inode and its attributes may be of another piece.
 constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
 
+// How far two mounts may disagree about the store's time, in nanoseconds.
+constexpr std::int64_t time_error_max = 1'000'000'000;
+
+// The time stamp of a change at `now` to an inode whose last stamp is `last`. A stamp that is a
+// little ahead may come from another mount, and the new one must not fall below it. One that is
+// further ahead comes from a clock that was wrong, and the present replaces it.
+constexpr std::int64_t next_time_stamp(std::int64_t last, std::int64_t now) {
+  return last >= now && last < now + time_error_max ? last + 1 : now;
+}
+
 // One exclusive pin for reads that are under way together; the last of them drops it.
 struct ReadersPin {
   explicit ReadersPin(Executor& executor) : answered(executor) {}
@@ -154,23 +164,25 @@ struct Core {
   std::deque<DirtySince> dirty_order;
 
   std::int64_t now() const { return raw(world.clock.wall()) + clerk.membership().wall_offset; }
-  // The time stamps of a change at `at`: later than those before, also if the clock was set back.
+  // The time stamps of a change at `at`, by next_time_stamp().
   std::int64_t next_mtime(const format::InodeView& view, std::int64_t at) {
-    return after(view.mtime_floor(), view, &FileState::mtime, at);
+    const FileState* file = file_of(view);
+    return next_time_stamp(file != nullptr && file->mtime ? *file->mtime : view.mtime_floor(), at);
   }
   std::int64_t next_ctime(const format::InodeView& view, std::int64_t at) {
-    return after(view.ctime(), view, &FileState::ctime, at);
+    const FileState* file = file_of(view);
+    return next_time_stamp(file != nullptr && file->ctime ? *file->ctime : view.ctime(), at);
   }
-  std::int64_t after(std::int64_t stored, const format::InodeView& view,
-                     std::optional<std::int64_t> FileState::*unstored, std::int64_t at) {
-    const FileState* state = view.is_regular() ? find_file(InodeNumber{view.number()}) : nullptr;
-    const std::int64_t before =
-        state == nullptr ? stored : std::max(stored, (state->*unstored).value_or(stored));
-    return std::max(at, before == INT64_MAX ? before : before + 1);
+  // Sets the ctime in an inode's block. A deferred ctime follows, because write-back will log it.
+  void touch_inode(MutableByteView block, std::int64_t at) {
+    const format::InodeView view(block);
+    const std::int64_t ctime = next_ctime(view, at);
+    format::InodeEditor(block).ctime(ctime);
+    if (FileState* file = file_of(view); file != nullptr && file->ctime) file->ctime = ctime;
   }
   void touch_directory(MutableByteView block, std::int64_t at) {
     format::InodeEditor(block).mtime(next_mtime(format::InodeView(block), at));
-    format::InodeEditor(block).ctime(next_ctime(format::InodeView(block), at));
+    touch_inode(block, at);
   }
   FileState* find_file(InodeNumber inode) {
     const auto entry = files.find(inode);
@@ -230,6 +242,9 @@ struct Core {
   }
 
  private:
+  FileState* file_of(const format::InodeView& view) {
+    return view.is_regular() ? find_file(InodeNumber{view.number()}) : nullptr;
+  }
   Task<Result<BlockRef>> fetch_inode(InodeNumber inode) {
     auto block = co_await cache.get(format::inode_block(raw(inode)), inode_lock(inode));
     if (block && is_gone(inode, **block)) {

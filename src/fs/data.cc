@@ -71,9 +71,9 @@ std::vector<std::size_t> unplaced_pages(const InodeView& view, const FileState& 
   return pages;
 }
 
-void edit_times(InodeEditor& editor, const InodeView& view, const FileState& file) {
+void edit_times(InodeEditor& editor, const FileState& file) {
   if (file.mtime) editor.mtime(*file.mtime);
-  if (file.ctime) editor.ctime(std::max(*file.ctime, view.ctime()));
+  if (file.ctime) editor.ctime(*file.ctime);
 }
 
 void become_clean(Core& core, FileState& file, LogPosition position) {
@@ -99,7 +99,7 @@ Result<LogPosition> log_inline(Core& core, FileState& file, const BlockRef& bloc
     editor.inline_length(is_a_hole ? 0 : static_cast<std::uint32_t>(size));
     editor.size(size);
   }
-  edit_times(editor, view, file);
+  edit_times(editor, file);
   return transaction.commit(reservation);
 }
 
@@ -178,7 +178,7 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
     editor.inline_length(0);
   }
   if (file.size) editor.size(*file.size);
-  edit_times(editor, view, file);
+  edit_times(editor, file);
   TRY(const LogPosition position, transaction.commit(reservation));
   if (with_data) {
     core.logged_data->logged(plan.numbers, position, reservation.split(LoggedData::settle_bytes));

@@ -62,7 +62,7 @@ void FileSystem::drop_link(Transaction& transaction, LinkDrop& drop, std::uint32
   const InodeView view(bytes);
   InodeEditor editor(bytes);
   editor.links(drop.last ? 0 : view.links() - links);
-  editor.ctime(core_.next_ctime(view, now));
+  core_.touch_inode(bytes, now);
   if (drop.last) orphans_.add(transaction, Orphan{OrphanKind::inode, view.number()});
 }
 

@@ -473,9 +473,9 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   CO_TRY_STATUS(
       insert_name(core_, transaction, place->path, *piece, name, inode, entry_type(view.mode())));
   core_.touch_directory(transaction.edit(*directory), now);
-  InodeEditor editor(transaction.edit(*target));
-  editor.links(view.links() + 1);
-  editor.ctime(core_.next_ctime(view, now));
+  const MutableByteView bytes = transaction.edit(*target);
+  InodeEditor(bytes).links(view.links() + 1);
+  core_.touch_inode(bytes, now);
   if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());

@@ -278,12 +278,12 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   if (request.new_parent != request.parent) core_.touch_directory(transaction.edit(*to), now);
   MutableByteView source_bytes = transaction.edit(*source);
   InodeEditor source_editor(source_bytes);
-  source_editor.ctime(core_.next_ctime(InodeView(source_bytes), now));
+  core_.touch_inode(source_bytes, now);
   if (source_is_directory) source_editor.parent(raw(request.new_parent));
   if (target && exchange) {
     MutableByteView bytes = transaction.edit(target);
     InodeEditor editor(bytes);
-    editor.ctime(core_.next_ctime(InodeView(bytes), now));
+    core_.touch_inode(bytes, now);
     if (target_is_directory) editor.parent(raw(request.parent));
   }
   if (target && !exchange) drop_link(transaction, drop, 1, now);

@@ -154,8 +154,7 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
   attributes.is_lasting = file == nullptr || !is_space_guessed(view, *file);
   attributes.atime = WallTime{view.atime()};
   attributes.mtime = WallTime{file != nullptr && file->mtime ? *file->mtime : view.mtime()};
-  attributes.ctime = WallTime{file != nullptr && file->ctime ? std::max(*file->ctime, view.ctime())
-                                                             : view.ctime()};
+  attributes.ctime = WallTime{file != nullptr && file->ctime ? *file->ctime : view.ctime()};
   attributes.btime = WallTime{view.btime()};
   return attributes;
 }

@@ -123,7 +123,7 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
   MutableByteView bytes = transaction.edit(block);
   InodeEditor editor(bytes);
   editor.mode(mode);
-  editor.ctime(core_.next_ctime(InodeView(bytes), core_.now()));
+  core_.touch_inode(bytes, core_.now());
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (FileState* file = core_.find_file(inode)) file->last = position;
   static_cast<wal::Reservation&>(reservation) = {};
