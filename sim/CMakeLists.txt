@@ -31,7 +31,7 @@ add_unit_tests(sim_cluster
   SOURCES ace_test.cc alone_test.cc damage_test.cc disk_error_test.cc full_disk_test.cc
     keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
     look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc privileges_test.cc
-    repair_test.cc reuse_test.cc
+    repair_test.cc reserved_space_test.cc reuse_test.cc
     run_test.cc snapshot_test.cc tell_run.cc times_test.cc waits_test.cc write_back_test.cc
   COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1

@@ -13,7 +13,7 @@ namespace {
 
 // Numbers of the interface between kernel and daemon.
 constexpr std::uint32_t open_read_write = 2, open_append = 02000, open_exclusive = 0200,
-                        open_truncate = 01000;
+                        open_truncate = 01000, open_durable = 010000;
 constexpr int retries_max = 40;  // of an open that races with others
 
 }  // namespace
@@ -79,6 +79,7 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
   }
   co_await request_time();
   std::uint32_t number = open_read_write;
+  if (flags.durable) number |= open_durable;
   if (flags.append) number |= open_append;
   if (flags.exclusive) number |= open_exclusive;
   if (flags.truncate) number |= open_truncate;
@@ -101,6 +102,7 @@ Descriptor Kernel::add_file(File file) {
 Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) {
   co_await request_time();
   std::uint32_t number = flags.writable ? open_read_write : 0;
+  if (flags.durable) number |= open_durable;
   if (flags.append) number |= open_append;
   auto handle = co_await operations_->open(inode, number);
   if (!handle) co_return fail(std::move(handle).error());

@@ -102,6 +102,7 @@ struct FileState {
   std::uint64_t generation =
       0;  // of the inode that was opened; another one means that it was reclaimed
   std::uint32_t handles = 0, writers = 0;
+  std::uint32_t synchronous_writers = 0;  // those of the writers that have O_DSYNC or O_SYNC
   std::weak_ptr<ReadersPin> readers_pin;  // the newest
   Pin open_pin;  // the open lock, from when the inode's lock was given up with handles open
   bool reclaim_on_close = false;

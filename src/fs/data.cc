@@ -186,10 +186,10 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
   return position;
 }
 
-// Whether all that is dirty lies in places that the file has, before the end that its inode tells:
-// then no record has to show it.
+// Whether all that is dirty lies in places that the file has, before the end that its inode tells,
+// and no space was reserved or freed: then no record has to show it.
 bool is_placed(const InodeView& view, const FileState& file) {
-  if (file.segment != 0 || file.left_inline || file.cut_tail) return false;
+  if (file.segment != 0 || file.left_inline || file.cut_tail || file.space_changed) return false;
   if (file.size && *file.size != view.size()) return false;
   if (file.dirty.empty()) return true;
   if (view.inline_length() > 0) return false;

@@ -49,6 +49,7 @@ struct Handle {
   InodeNumber inode{};
   std::uint64_t generation = 0;
   bool writable = false;
+  bool writes_synchronously = false;  // O_DSYNC or O_SYNC
 };
 
 // What the end of a lease, or a write that was refused, has taken from a file or a directory.

@@ -34,10 +34,12 @@ HandleId FileSystem::add_handle(InodeNumber inode, std::uint64_t generation, std
   handle.inode = inode;
   handle.generation = generation;
   handle.writable = opens_for_writing(flags);
+  handle.writes_synchronously = handle.writable && (flags & O_DSYNC) != 0;
   FileState& file = core_.file(inode);
   file.generation = generation;
   ++file.handles;
   if (handle.writable) ++file.writers;
+  if (handle.writes_synchronously) ++file.synchronous_writers;
   handles_.emplace(handle.id, handle);
   return handle.id;
 }
@@ -66,6 +68,7 @@ Task<Status> FileSystem::release(HandleId id) {
   FileState& file = core_.file(handle.inode);
   CHECK(file.handles > 0);
   if (handle.writable) --file.writers;
+  if (handle.writes_synchronously) --file.synchronous_writers;
   if (--file.handles == 0) {
     file.open_pin.drop();
     file.lost = false;
@@ -379,6 +382,8 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
   if (reserves) {
     CO_TRY_STATUS(co_await reserve_data(core_, inode, offset, end, (mode & keep) != 0));
   }
+  // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
+  if (core_.file(inode).synchronous_writers > 0) CO_TRY_STATUS(co_await commit_written(inode));
   wake_.notify_all();
   co_return Status();
 }

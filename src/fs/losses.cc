@@ -48,6 +48,7 @@ void FileSystem::adopt(const std::vector<Handle>& handles, const std::vector<Los
     FileState& file = core_.file(handle.inode);
     ++file.handles;
     if (handle.writable) ++file.writers;
+    if (handle.writes_synchronously) ++file.synchronous_writers;
     file.generation = handle.generation;
     handles_.emplace(handle.id, handle);
     next_handle_ = std::max(next_handle_, raw(handle.id) + 1);
