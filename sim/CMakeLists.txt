@@ -28,8 +28,8 @@ add_executable(plumeria-ace ace_main.cc)
 target_link_libraries(plumeria-ace PRIVATE sim_cluster)
 
 add_unit_tests(sim_cluster
-  SOURCES ace_test.cc alone_test.cc damage_test.cc disk_error_test.cc full_disk_test.cc
-    keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
+  SOURCES ace_test.cc alone_test.cc damage_test.cc directory_cycle_test.cc disk_error_test.cc
+    full_disk_test.cc keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
     look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc privileges_test.cc
     repair_test.cc reserved_space_test.cc reuse_test.cc
     run_test.cc snapshot_test.cc tell_run.cc times_test.cc waits_test.cc write_back_test.cc

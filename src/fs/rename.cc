@@ -1,9 +1,11 @@
 // rename: peek at both names, take every lock in order, look again, change all in one transaction.
+#include <absl/container/flat_hash_set.h>
 #include <absl/strings/str_cat.h>
 #include <linux/fs.h>
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/rare.h"
@@ -115,6 +117,8 @@ Task<Result<FileSystem::RenamePeek>> FileSystem::peek_rename(const RenameRequest
 // Whether `directory` is `ancestor` or lies below it. Requires: the rename lock is pinned.
 Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ancestor) {
   InodeNumber at = directory;
+  // With their generations, because a directory may be removed and its number used again meanwhile.
+  absl::flat_hash_set<std::pair<InodeNumber, std::uint64_t>> visited;
   for (;;) {
     if (at == ancestor) co_return true;
     if (at == root_inode) co_return false;
@@ -124,8 +128,11 @@ Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ances
     if (!block && block.error().code != Errc::stale) co_return fail(std::move(block).error());
     // That lock keeps nobody from removing it.
     if (!block || !InodeView(block->bytes()).is_directory()) co_return fail(Errc::no_entry);
+    if (!visited.emplace(at, InodeView(block->bytes()).generation()).second) {
+      co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (its own ancestor)"));
+    }
     const InodeNumber up{InodeView(block->bytes()).parent()};
-    if (raw(up) == 0 || up == at) {
+    if (raw(up) == 0) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (directory without parent)"));
     }
     at = up;
