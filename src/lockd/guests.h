@@ -12,19 +12,49 @@ namespace plumeria::lockd {
 
 constexpr std::string_view guest_refusal = "this user may only take locks of programs";
 
-inline bool guest_may_send(const lock::Item& item) {
-  const auto of_program = [](const auto& about) {
-    return about.name.lock_class == lock::LockClass::program;
-  };
-  if (const auto* join = std::get_if<lock::Join>(&item)) return !join->has_log;
-  if (const auto* request = std::get_if<lock::Request>(&item)) return of_program(*request);
-  if (const auto* release = std::get_if<lock::Release>(&item)) return of_program(*release);
-  if (const auto* keep = std::get_if<lock::Keep>(&item)) return of_program(*keep);
-  if (const auto* report = std::get_if<lock::Report>(&item)) {
-    return report->file_locks.empty() && std::ranges::all_of(report->holds, of_program);
+// One overload for each kind of message and no default, so that a new kind does not compile until
+// somebody has decided whether unprivileged clients may send it.
+struct GuestPolicy {
+  static bool is_program_lock(lock::LockName name) {
+    return name.lock_class == lock::LockClass::program;
   }
-  return !std::holds_alternative<lock::FileLockCall>(item) &&
-         !std::holds_alternative<lock::Serve>(item) && !std::holds_alternative<lock::Condemn>(item);
-}
+
+  bool operator()(const lock::Join& join) const { return !join.has_log; }
+  bool operator()(const lock::Renew&) const { return true; }
+  bool operator()(const lock::Leave&) const { return true; }
+  bool operator()(const lock::Abandon&) const { return true; }
+  bool operator()(const lock::Ping&) const { return true; }
+  bool operator()(const lock::Unreachable&) const { return true; }  // The lead ignores it.
+  bool operator()(const lock::Request& request) const { return is_program_lock(request.name); }
+  bool operator()(const lock::Release& release) const { return is_program_lock(release.name); }
+  bool operator()(const lock::Keep& keep) const { return is_program_lock(keep.name); }
+  bool operator()(const lock::Named& named) const { return is_program_lock(named.name); }
+  bool operator()(const lock::Report& report) const {
+    return report.file_locks.empty() &&
+           std::ranges::all_of(report.holds, is_program_lock, &lock::Hold::name);
+  }
+
+  // Only mounts and lock servers send these.
+  bool operator()(const lock::FileLockCall&) const { return false; }
+  bool operator()(const lock::Serve&) const { return false; }
+  bool operator()(const lock::Condemn&) const { return false; }
+  bool operator()(const lock::Joined&) const { return false; }
+  bool operator()(const lock::JoinRefused&) const { return false; }
+  bool operator()(const lock::Renewed&) const { return false; }
+  bool operator()(const lock::Rejoin&) const { return false; }
+  bool operator()(const lock::Lost&) const { return false; }
+  bool operator()(const lock::Left&) const { return false; }
+  bool operator()(const lock::Grant&) const { return false; }
+  bool operator()(const lock::Refused&) const { return false; }
+  bool operator()(const lock::Revoke&) const { return false; }
+  bool operator()(const lock::ReportReceived&) const { return false; }
+  bool operator()(const lock::Ready&) const { return false; }
+  bool operator()(const lock::FileLockAnswer&) const { return false; }
+  bool operator()(const lock::Pong&) const { return false; }
+  bool operator()(const lock::Roll&) const { return false; }
+  bool operator()(const lock::Dismissed&) const { return false; }
+};
+
+inline bool guest_may_send(const lock::Item& item) { return std::visit(GuestPolicy(), item); }
 
 }  // namespace plumeria::lockd
