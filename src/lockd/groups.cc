@@ -75,6 +75,12 @@ void Groups::dying(LeaseNumber lease) {
   carry_out(decisions);
 }
 
+void Groups::revive(LeaseNumber lease) {
+  reports_.revive(lease);
+  locks_.revive(lease);
+  sessions_[lease];
+}
+
 void Groups::gone(LeaseNumber lease) {
   Decisions decisions;
   FileLockTable::Answers answers;

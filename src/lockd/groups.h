@@ -45,6 +45,8 @@ class Groups {
   void joined(LeaseNumber lease);
   void add(LeaseNumber lease, bool dying);
   void dying(LeaseNumber lease);
+  // Undoes dying(). Only a new lead can say so, and the install() of its epoch has to follow.
+  void revive(LeaseNumber lease);
   void gone(LeaseNumber lease);
   const ReportTable& reports() const { return reports_; }
 

@@ -84,6 +84,8 @@ class LockTable {
 
   // The lease is over: its requests go, its holds stay and are not revoked any more.
   void dying(TimePoint now, LeaseNumber lease, Decisions& out);
+  // It was not over after all: its requests are taken, and its holds revoked, again.
+  void revive(LeaseNumber lease) { dying_.erase(lease); }
   // It has been recovered (or left in peace): its holds go.
   void gone(TimePoint now, LeaseNumber lease, Decisions& out);
 

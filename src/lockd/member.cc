@@ -163,6 +163,9 @@ void Member::State::adopt(Epoch epoch) {
       groups.add(one.lease, one.dying);
     } else if (one.dying && groups.reports().live(one.lease)) {
       groups.dying(one.lease);
+    } else if (!one.dying && !groups.reports().live(one.lease)) {
+      // The lead before announced the end of this lease, and died before the view recorded it.
+      groups.revive(one.lease);
     }
   }
   for (LeaseNumber lease : groups.reports().leases()) {

@@ -34,6 +34,11 @@ void ReportTable::dying(LeaseNumber lease) {
   if (at != leases_.end()) at->second.dying = true;
 }
 
+void ReportTable::revive(LeaseNumber lease) {
+  const auto at = leases_.find(lease);
+  if (at != leases_.end()) at->second.dying = false;
+}
+
 void ReportTable::gone(LeaseNumber lease) {
   const auto at = leases_.find(lease);
   if (at == leases_.end()) return;

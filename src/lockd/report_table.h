@@ -30,7 +30,8 @@ class ReportTable {
   // anything. One that is known already stays as it is.
   void add_new(LeaseNumber lease);
   void add(TimePoint now, LeaseNumber lease, bool dying);
-  void dying(LeaseNumber lease);  // It reports no more, and counts as unknown until it is gone.
+  void dying(LeaseNumber lease);   // It reports no more, and counts as unknown until it is gone.
+  void revive(LeaseNumber lease);  // Undoes dying().
   void gone(LeaseNumber lease);
 
   // A page of a report. `accept`: take its content; `acknowledge`: tell the clerk that it came.

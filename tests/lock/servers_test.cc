@@ -284,6 +284,25 @@ TEST_F(ServersTest, JoinAndLeaveUnderLoadCostMillisecondsOnly) {
   EXPECT_EQ(world.server().status().expired, 0u);
 }
 
+TEST_F(ServersTest, ALeaseWhoseEndADeadLeadHadNotRecordedLivesOnAtTheMembers) {
+  ServiceWorld& world = make({.clients = 2, .members = 1});
+  world.disk().fail_after(0, /*done=*/false);  // The lead cannot record the end at once.
+  world.client(0).node().pause();
+  ASSERT_TRUE(run_until([&] { return world.server().status().expired == 1; }, 10s));
+  world.simulation().run_for(10ms);  // The member hears of it.
+  world.crash_server();
+  world.start_server();
+  world.client(0).node().resume();
+  world.simulation().run_for(5s);
+
+  ASSERT_FALSE(world.client(0).is_lost());
+  ASSERT_GT(world.server().layout().of_server(1).count(), 0u);
+  const LockName name = lock_of_server(1);
+  for (const int client : {0, 1, 0})
+    EXPECT_TRUE(acquire(client, name, Mode::exclusive).has_value());
+  EXPECT_EQ(world.server().status().expired, 0u);
+}
+
 // A clerk that cannot reach one lock server would hold up everybody who wants its locks there, so
 // that server has to go, not the clerk.
 TEST_F(ServersTest, AServerOutOfAClerksReachIsDismissed) {
