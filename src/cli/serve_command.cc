@@ -17,6 +17,8 @@
 #include "cli/security.h"
 #include "cli/store.h"
 #include "os/asio_transport.h"
+#include "os/nested_disk.h"
+#include "os/nested_executor.h"
 #include "os/this_process.h"
 #include "serve/server.h"
 
@@ -34,16 +36,20 @@ struct ServeArguments {
   LaunchOptions launch;
 };
 
-// Everything that runs while the store is served.
+// Everything that runs while the store is served. The store has an executor of its own, so that
+// leases are renewed while one of its system calls waits for the host's disk.
 struct Service {
-  Service(Runtime& runtime, OpenStore open, const ServeArguments& arguments)
+  Service(Runtime& runtime, Runtime& store_runtime, OpenStore open, const ServeArguments& arguments)
       : world(runtime.world()),
         store(std::move(open)),
+        store_report(report(*store.disk, store.superblock)),
+        store_executor(runtime.executor, store_runtime.executor),
+        disk(store_executor, *store.disk),
         transport(runtime.executor, runtime.random,
                   secured({.identity = store.disk->identity(),
                            .connections_max = connections_max(),
                            .listens_in_the_clear = arguments.insecure})),
-        server(runtime.world(), *store.disk, transport, options(store, arguments)),
+        server(runtime.world(), disk, transport, options(store, arguments)),
         admin(
             transport, [this] { return status(); },
             [this](const nlohmann::json& asked) {
@@ -70,15 +76,19 @@ struct Service {
     return options;
   }
   nlohmann::json status() {
+    if (store_executor.is_inner_paused()) store_report = report(*store.disk, store.superblock);
     return {{"what", absl::StrCat("server of ", store.disk->path(), " at ", address)},
             {"pid", os::process_id()},
             {"address", address},
-            {"store", report(*store.disk, store.superblock)},
+            {"store", store_report},
             {"server", report(server.status())}};
   }
 
   const World world;
   OpenStore store;
+  nlohmann::json store_report;  // the latest, for a status that is asked while the store blocks
+  os::NestedExecutor store_executor;
+  os::NestedDisk disk;
   os::AsioTransport transport;
   serve::Server server;
   AdminServer admin;
@@ -89,7 +99,16 @@ struct Service {
 
 Task<Status> stop_cleanly(Service& service) {
   CO_TRY_STATUS(co_await service.server.stop());
-  co_return co_await service.store.disk->close();
+  Task<Status> closing =
+      service.store_executor.run([&service] { return service.store.disk->close(); });
+  co_return co_await closing;
+}
+
+Task<Status> announce_end(Service& service) {
+  return service.store_executor.run([&service] {
+    service.store.disk->ending();
+    return Task<Status>::ready();
+  });
 }
 
 // Start to stop. An error of the start leaves the store unclean on purpose: what was not replayed
@@ -112,7 +131,7 @@ Task<Status> serve_until_asked(Service& service, Launch& launch, std::string lis
   launch.ready(absl::StrCat("serving ", service.store.disk->path(), " at ", service.address));
   while (!service.stop_asked) co_await service.stop.next();
   log_info("stopping");
-  service.store.disk->ending();
+  (void)co_await announce_end(service);
   const Status stopped = co_await stop_cleanly(service);
   co_await service.admin.ended(service.world, stopped);
   co_return stopped;
@@ -126,17 +145,19 @@ Exit run_serve(const ServeArguments& arguments) {
   Launch launch(launch_options);
   if (launch.is_again()) path = directory_path(arguments.store);  // It may be there by now.
   if (!path) launch.begin_again(path.error());
-  Runtime runtime;
+  Runtime runtime, store_runtime;
   const auto failed = [&launch](const Error& error) {
     if (launch.is_again()) launch.begin_again(error);
     return launch.failed(error);
   };
-  auto store = open_store(runtime, *path, /*read_only=*/false, /*had_broken=*/launch.is_again());
+  auto store =
+      open_store(store_runtime, *path, /*read_only=*/false, /*had_broken=*/launch.is_again());
   if (!store) return failed(store.error());
-  Service service(runtime, std::move(*store), arguments);
+  Service service(runtime, store_runtime, std::move(*store), arguments);
   // Mounts then wait for the next server, to which they send again what no flush has covered; an
   // error would make them lose it. All logs are replayed, as after a power cut.
   service.store.disk->on_broken([&launch, &service](const Error& error) {
+    service.store_executor.pause_outer();
     const bool is_starting = service.address.empty() && !launch.is_again();
     if (service.stop_asked || is_starting) launch.die(error);
     if (!service.address.empty()) os::pass_on_variable(address_variable, service.address);

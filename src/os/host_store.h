@@ -3,7 +3,8 @@
 // One process at a time: the file `lock` is locked with flock(2) and names its holder. Each segment
 // is one sparse file. Reads of cached pages and all writes are done inline on the executor's thread
 // (a hand-off to another CPU costs more than they do); what must wait for the device goes to the
-// pool.
+// pool. The inline calls block when the host's disk is slow, so an executor that has to stay
+// responsive gives the store an executor of its own (os/nested_executor.h).
 //
 // Length      What lies beyond the longest file of the host has files of its own (os/far_parts.h).
 //             Segments whose highest byte is 0x7f are taken for that.

@@ -14,6 +14,7 @@
 #include "base/number.h"
 #include "disk/contract_test.h"
 #include "os/kept_snapshot.h"
+#include "os/nested_disk.h"
 #include "os/slot_file.h"
 #include "os/store_directory.h"
 
@@ -57,14 +58,31 @@ class HostHarness final : public disk::ContractHarness {
   std::unique_ptr<HostStore> store_;
 };
 
+// The store as `serve` uses it.
+class NestedHarness final : public disk::ContractHarness {
+ public:
+  disk::VirtualDisk& disk() override { return disk_; }
+  Executor& executor() override { return outer_; }
+  void run(Task<void> task) override { outer_.run_until_done(std::move(task)); }
+
+ private:
+  TemporaryDirectory directory_;
+  RealExecutor outer_, inner_;
+  ThreadPool pool_{inner_, 3};
+  std::unique_ptr<HostStore> store_ = *HostStore::create(inner_, pool_, directory_ / "store", {});
+  NestedExecutor nested_{outer_, inner_};
+  NestedDisk disk_{nested_, *store_};
+};
+
 }  // namespace
 }  // namespace plumeria::os
 
 namespace plumeria::disk {
-INSTANTIATE_TEST_SUITE_P(Host, DiskContract,
-                         testing::Values(ContractCase{
-                             "host", [] { return std::make_unique<os::HostHarness>(); }}),
-                         contract_case_name);
+INSTANTIATE_TEST_SUITE_P(
+    Host, DiskContract,
+    testing::Values(ContractCase{"host", [] { return std::make_unique<os::HostHarness>(); }},
+                    ContractCase{"nested", [] { return std::make_unique<os::NestedHarness>(); }}),
+    contract_case_name);
 }  // namespace plumeria::disk
 
 namespace plumeria::os {

@@ -134,8 +134,12 @@ WallTime RealExecutor::wall() const {
 }
 
 void RealExecutor::run() {
-  while (true) {
-    if (stopping_.load(std::memory_order_relaxed) && stopping_.exchange(false)) return;
+  run_until(false);
+  stopping_.exchange(false);
+}
+
+void RealExecutor::run_until(const bool& done) {
+  while (!done && !stopping_.load(std::memory_order_relaxed)) {
     if (batch_at_ == batch_.size()) {
       batch_.clear();
       batch_at_ = 0;
@@ -159,14 +163,32 @@ void RealExecutor::run() {
       poll_descriptors();
     } else {
       ++run_since_poll_;
-      Item item = std::move(batch_[batch_at_++]);
-      if (item.coroutine) {
-        item.coroutine.resume();
-      } else {
-        item.callback();
-      }
+      run_next();
     }
   }
+}
+
+void RealExecutor::run_next() {
+  Item item = std::move(batch_[batch_at_++]);
+  if (item.coroutine) {
+    item.coroutine.resume();
+  } else {
+    item.callback();
+  }
+}
+
+void RealExecutor::run_posted() {
+  do {
+    while (batch_at_ < batch_.size()) run_next();
+    take_inbox();
+    batch_.clear();
+    batch_at_ = 0;
+    batch_.swap(ready_);
+  } while (!batch_.empty());
+}
+
+void RealExecutor::poll_if_long_since(TimePoint began) {
+  if (now() - began > long_turn) run_since_poll_ = events_per_poll;
 }
 
 void RealExecutor::run_until_done(Task<void> task) {
@@ -259,8 +281,14 @@ void RealExecutor::post_from_any_thread(Callback callback) {
     const std::lock_guard lock(inbox_mutex_);
     inbox_.push_back(std::move(callback));
     inbox_filled_ = true;
+    if (notify_) notify_();
   }
   wake();
+}
+
+void RealExecutor::on_post_from_any_thread(Callback notify) {
+  const std::lock_guard lock(inbox_mutex_);
+  notify_ = std::move(notify);
 }
 
 Status RealExecutor::watch(int fd, std::uint32_t events, Callback ready) {

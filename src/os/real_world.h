@@ -8,6 +8,7 @@
 // Threads     run() makes its caller the executor's thread. Only post_from_any_thread(), stop(),
 //             now() and wall() may be called from other threads; everything else belongs to the
 //             executor's thread, or to the thread that sets things up before run().
+//             Under a NestedExecutor the executor's thread is at times another one.
 // Ownership   Who posts a callback keeps alive what it refers to. What is still queued when the
 //             executor is destroyed is dropped without being run.
 #pragma once
@@ -82,6 +83,17 @@ class RealExecutor final : public Executor, public Clock {
   asio::io_context& io_context();
 
  private:
+  friend class NestedExecutor;
+  // As run(), but also returns once an event has set `done`, and leaves a stop() for run() to see.
+  void run_until(const bool& done);
+  // Runs what is posted, and what that posts. Neither timers nor file descriptors get a turn.
+  void run_posted();
+  // `notify` is called by each post_from_any_thread(), on the thread of its caller.
+  void on_post_from_any_thread(Callback notify);
+  bool has_posts_from_other_threads() const { return inbox_filled_; }
+  // If the present event has been long, timers and file descriptors get the next turn.
+  void poll_if_long_since(TimePoint began);
+
   struct Item {
     std::coroutine_handle<> coroutine;  // or else
     Callback callback;
@@ -90,6 +102,7 @@ class RealExecutor final : public Executor, public Clock {
   struct Watch;
   using TimerKey = std::pair<TimePoint, TimerId>;
 
+  void run_next();
   void take_inbox();
   void run_due_timers();
   void poll_descriptors();
@@ -113,6 +126,7 @@ class RealExecutor final : public Executor, public Clock {
 
   std::mutex inbox_mutex_;
   std::vector<Callback> inbox_;
+  Callback notify_;  // guarded by inbox_mutex_
   std::atomic<bool> inbox_filled_ = false;
   std::atomic<bool> asleep_ = false;
   std::atomic<bool> stopping_ = false;
