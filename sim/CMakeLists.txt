@@ -33,6 +33,7 @@ add_unit_tests(sim_cluster
     look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc privileges_test.cc
     repair_test.cc reserved_space_test.cc reuse_test.cc
     run_test.cc snapshot_test.cc tell_run.cc times_test.cc waits_test.cc write_back_test.cc
+    sync_test.cc
   COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)

@@ -356,8 +356,9 @@ std::uint64_t FileSystem::dirty_data_max() const {
 }
 
 // All that is dirty now, and that `commit` gets at, is in the log or on the disk, and durable, when
-// this returns.
+// this returns. A file that fails does not keep the others from becoming durable.
 Task<Status> FileSystem::commit_all_dirty(Commit commit) {
+  Status status;
   const std::vector<InodeNumber> dirty = core_.dirty_files();
   for (auto next = dirty.begin(); next != dirty.end();) {
     std::vector<Task<Status>> commits;
@@ -366,9 +367,11 @@ Task<Status> FileSystem::commit_all_dirty(Commit commit) {
     }
     const Status committed = co_await run_all(core_.world.executor, std::move(commits));
     clean_.notify_all();
-    if (!committed) co_return committed;
+    if (!committed && is_lost_) co_return committed;
+    if (status) status = committed;
   }
-  co_return co_await core_.log.sync_all();
+  const Status synced = co_await core_.log.sync_all();
+  co_return status ? synced : status;
 }
 
 Task<Status> FileSystem::commit_dirty(InodeNumber inode) {

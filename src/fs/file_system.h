@@ -108,6 +108,8 @@ class FileSystem : public Operations {
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                    Access access) override;
   Task<Status> fsync(InodeNumber inode, bool data_only) override;
+  // Needs neither the disk nor the lock server if everything is durable already. Errc::io, once,
+  // if changes were lost since the last call; each file still reports its own loss at its fsync.
   Task<Status> sync_everything() override;
   Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
                                                              std::uint64_t cookie, std::size_t max,
@@ -130,7 +132,7 @@ class FileSystem : public Operations {
   // writes back what `name` covers, forgets it if `keep` is none. Does not return before it is
   // done; if it cannot be, not before the lease is lost.
   Task<void> give_up(LockName name, Mode keep);
-  // As sync_everything(), but earlier losses are left to be told to whoever syncs those files.
+  // As sync_everything(), but it always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything() { return commit_all_dirty(&FileSystem::commit_or_fail); }
   // A revoke has begun or ended.
   void locks_changed() {
@@ -396,6 +398,7 @@ class FileSystem : public Operations {
   // Lost changes that no writer has been told of, with the generation of their inode (0: any).
   std::map<InodeNumber, std::uint64_t> lost_unsaid_;
   std::uint64_t losses_noted_ = 0;
+  std::uint64_t losses_reported_ = 0;  // how many of them sync_everything() has reported
   bool fetching_barrier_ = false;
   TimePoint careful_until_{};  // a snapshot is about to be made
   bool stopping_ = false, is_lost_ = false;

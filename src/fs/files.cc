@@ -429,8 +429,13 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
 }
 
 Task<Status> FileSystem::sync_everything() {
-  CO_TRY_STATUS(co_await commit_everything());
-  const std::size_t count = std::exchange(lost_unsaid_, {}).size();
+  const std::uint64_t reported = losses_reported_;  // Calls that overlap all report a loss.
+  // Even a sync of an unchanged log would queue behind a write to a disk that is away.
+  if (core_.log.durable() < core_.log.end() || !core_.dirty_files().empty()) {
+    CO_TRY_STATUS(co_await commit_everything());
+  }
+  losses_reported_ = losses_noted_;
+  const std::uint64_t count = losses_noted_ - reported;
   co_return count == 0 ? Status() : fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
 }
 

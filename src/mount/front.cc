@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "base/number.h"
@@ -24,6 +25,10 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
   co_return co_await second;
 }
 
+bool has_lost_changes(const FileSystem& file_system) {
+  return std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
+}
+
 }  // namespace
 
 Front::Front(Executor& executor, KernelCache& kernel)
@@ -39,6 +44,7 @@ Front::Front(Executor& executor, KernelCache& kernel)
 Front::~Front() { kernel_.on_held_up(nullptr); }
 
 void Front::serve_from(FileSystem* file_system) {
+  if (file_system_ != nullptr) previous_ = file_system_;
   file_system_ = file_system;
   if (file_system != nullptr) refusal_.reset();
   changed_.notify_all();
@@ -57,6 +63,8 @@ void Front::end() {
 Task<void> Front::drained() {
   co_await mapped_writes_.drained();
   while (running_ > 0) co_await changed_.next();
+  if (previous_ != nullptr) previous_lost_changes_ = has_lost_changes(*previous_);
+  previous_ = nullptr;
 }
 
 void Front::revoke_waits(InodeNumber inode, bool waits) {
@@ -264,7 +272,22 @@ Task<Status> Front::commit_everything() {
   return after_late_writes({}, run<Status>([](FileSystem& f) { return f.commit_everything(); }));
 }
 Task<Status> Front::sync_everything() {
-  return after_late_writes({}, run<Status>([](FileSystem& f) { return f.sync_everything(); }));
+  if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
+  if (ended_) co_return fail(Errc::shut_down);
+  if (FileSystem* const file_system = file_system_) {
+    ++running_;
+    const Status synced = co_await file_system->sync_everything();
+    if (--running_ == 0) changed_.notify_all();
+    if (synced || (file_system_ == file_system && synced.error().code != Errc::lost)) {
+      co_return synced;
+    }
+    co_return fail(Errc::io, "the lease was lost during a sync");
+  }
+  if (refusal_) co_return fail(*refusal_);
+  const bool has_lost =
+      previous_ != nullptr ? has_lost_changes(*previous_) : previous_lost_changes_;
+  if (has_lost || !refused_.empty()) co_return fail(Errc::io, "changes were lost with the lease");
+  co_return Status();
 }
 Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> Front::readdir(InodeNumber inode,
                                                                       std::uint64_t cookie,

@@ -88,6 +88,8 @@ class Front : public fs::Operations {
   Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
                                    fs::Access access) override;
   Task<Status> fsync(fs::InodeNumber inode, bool data_only) override;
+  // Never waits for the next lease: what was not durable under the last one is lost, which it
+  // reports.
   Task<Status> sync_everything() override;
   Task<Result<fs::Covered<std::vector<fs::DirectoryEntry>>>> readdir(fs::InodeNumber inode,
                                                                      std::uint64_t cookie,
@@ -124,6 +126,9 @@ class Front : public fs::Operations {
 
   KernelCache& kernel_;
   fs::FileSystem* file_system_ = nullptr;
+  // While nothing serves: the file system that did, until drained(); then whether it lost changes.
+  fs::FileSystem* previous_ = nullptr;
+  bool previous_lost_changes_ = false;
   std::uint64_t running_ = 0;
   bool ended_ = false;
   std::optional<Error> refusal_;  // of all calls, while nothing serves
