@@ -14,8 +14,10 @@ install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 install(FILES share/plumeria.bash RENAME plumeria
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 install(FILES share/plumeria-serve@.service DESTINATION lib/systemd/system)
-# One script with two names: what mount(8) and umount(8) look for, if it is in /sbin.
-foreach(helper mount.fuse.plumeria umount.fuse.plumeria)
+# One script with four names: what mount(8) and umount(8) look for, if it is in /sbin. For a mount
+# that exists they go by the type that the kernel shows.
+foreach(helper mount.fuse.plumeria umount.fuse.plumeria
+    mount.fuseblk.plumeria umount.fuseblk.plumeria)
   install(PROGRAMS share/mount.fuse.plumeria RENAME ${helper} DESTINATION ${CMAKE_INSTALL_SBINDIR})
 endforeach()
 install(FILES README.md docs/operations.md share/example.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -4,14 +4,14 @@
 _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
   case $1 in
-    "") echo "mkfs mount umount serve lockd snapshot status lock locks who cert fsck logdump bench version --version" ;;
+    "") echo "mkfs mount umount sync serve lockd snapshot status lock locks who cert fsck logdump bench version --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease" ;;
     mount) echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --listen --lease --revoke-deadline $daemon" ;;
     lockd) echo "--tls --insecure --store --listen --address --timeout $daemon" ;;
     snapshot) echo "--tls" ;;
-    cert) ;;
+    cert | sync) ;;
     "cert init" | "cert issue") echo "--days" ;;
     "snapshot create" | "snapshot list") echo "--tls --timeout --json" ;;
     "snapshot delete") echo "--tls --timeout" ;;
@@ -36,7 +36,7 @@ _plumeria_value() {
       [[ $current == *,* ]] && before=${current%,*},
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
-        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty snapshot=" -- "${current##*,}")
+        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames
@@ -91,7 +91,7 @@ _plumeria() {
     compopt -o filenames
     IFS=$'\n'
     mapfile -t COMPREPLY < <(compgen -W \
-      "$(awk '$3 == "fuse.plumeria" { gsub(/\\040/, " ", $2); print $2 }' /proc/self/mounts)" -- "$current")
+      "$(awk '$3 ~ /^fuse(blk)?[.]plumeria$/ { gsub(/\\040/, " ", $2); print $2 }' /proc/self/mounts)" -- "$current")
   elif [[ $command == lock && ${COMP_WORDS[COMP_CWORD - 1]} == lock ]]; then
     mapfile -t COMPREPLY < <(compgen -W "exclusive shared" -- "$current")
   elif [[ $command == lock && " ${COMP_WORDS[*]:0:COMP_CWORD} " == *" -- "* ]]; then

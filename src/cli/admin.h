@@ -8,6 +8,8 @@
 //                       its work {"error": "…"} or {}
 //   {"ask": "sync"}     of a mount: {"error": "…"} or {} when all is durable; {"ending": true}
 //                       instead if the kernel has let go of it
+//   {"ask": "syncfs"}   of a mount: {"error": "…"} or {} when it has done what syncfs(2) does,
+//                       which also writes mappings back and reports earlier losses
 //   {"ask": "snapshot create", "name": …}, {"ask": "snapshot delete", "name": …}, and
 //   {"ask": "snapshot list"}
 //                       of a mount that holds its store: answered with {"error": …, "code": …} or

@@ -45,6 +45,7 @@ Exit complain(const Error& error);
 void add_mkfs(CLI::App& app, Exit& exit);
 void add_mount(CLI::App& app, Exit& exit);
 void add_umount(CLI::App& app, Exit& exit);
+void add_sync(CLI::App& app, Exit& exit);
 void add_serve(CLI::App& app, Exit& exit);
 void add_lockd(CLI::App& app, Exit& exit);
 void add_fsck(CLI::App& app, Exit& exit);

@@ -49,6 +49,7 @@ int main(int argc, char** argv) {
   add_mkfs(app, exit);
   add_mount(app, exit);
   add_umount(app, exit);
+  add_sync(app, exit);
   add_serve(app, exit);
   add_lockd(app, exit);
   add_snapshot(app, exit);

@@ -65,6 +65,7 @@ struct Wanted {
   fuse::MountPoint point;
   bool over_files = false;  // the directory need not be empty
   bool remount = false;     // what is mounted there gets other flags
+  bool syncfs = true;       // sync(2) and syncfs(2) are to reach the daemon
   std::string snapshot;     // its name; empty: the store itself
 };
 
@@ -78,6 +79,8 @@ std::string apply_option(std::string_view option, Wanted& wanted) {
     if (wanted.snapshot.empty()) return "-o: snapshot= needs the name of a snapshot";
   } else if (option == "dirsync") {
     return "-o: dirsync is not supported; names are durable after fsync(2)";
+  } else if (option == "syncfs" || option == "nosyncfs") {
+    wanted.syncfs = option == "syncfs";
   } else if (option == "nonempty") {
     wanted.over_files = true;
   } else if (option != "defaults" && option != "_netdev" && option != "nofail" && !option.empty()) {
@@ -114,6 +117,7 @@ struct Mounted {
                           {"pid", os::process_id()},
                           {"source", target.text}};
     if (mount) status["mount"] = report(mount->status());
+    if (session) status["syncfs"] = session->receives_syncfs();
     if (source) source->report_to(status);
     return status;
   }
@@ -160,6 +164,13 @@ Task<nlohmann::json> answer_sync(Mounted& mounted) {
   co_return answer;
 }
 
+Task<nlohmann::json> answer_syncfs(Mounted& mounted) {
+  const Status synced = co_await mounted.session->sync();
+  nlohmann::json answer = nlohmann::json::object();
+  if (!synced) answer["error"] = synced.error().message();
+  co_return answer;
+}
+
 // Whether it holds a store of this machine.
 Result<bool> open_source(Mounted& mounted) {
   SnapshotPlace place = mounted.snapshot_place;
@@ -185,6 +196,9 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   CO_TRY_STATUS(co_await mounted.source->start(options.join_timeout, tell));
   fuse::SessionOptions session;
   session.mount_point = mounted.point;
+  // A store that is only mounted read-only can be remounted, so it still needs syncfs.
+  const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_address);
+  session.mount_point.wants_syncfs &= can_change;
   session.name_cache = mounted.name_cache;
   session.poll_before_sleeping = true;
   session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
@@ -208,6 +222,8 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   take_over(address);
   AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
   mounted.admin.answer_with("sync", [&mounted](nlohmann::json) { return answer_sync(mounted); });
+  mounted.admin.answer_with("syncfs",
+                            [&mounted](nlohmann::json) { return answer_syncfs(mounted); });
   if (!holds_store) co_return Status{};
   // Whoever holds the store makes its snapshots, and shows them.
   mount::Mount* const mount = mounted.mount.get();
@@ -339,7 +355,7 @@ Status remount_at(const MountArguments& arguments, const std::string& snapshot) 
   TRY_STATUS(fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past));
   const auto now = fuse::find_mount(directory);
   if (is_past || !now || !now->options.starts_with("ro")) return {};
-  // It is what one does before the power goes, and the kernel tells the daemon nothing.
+  // It is what one does before the power goes, and the kernel does not tell every daemon.
   const auto synced = ask(admin_address_of_mount(directory), "sync", patience_for_sync);
   if (synced && !synced->contains("error")) return {};
   const std::string why = synced ? synced->value("error", "") : synced.error().message();
@@ -360,6 +376,7 @@ Exit run_mount(const MountArguments& arguments) {
     return done ? Exit::ok : complain(done.error());
   }
   fuse::MountPoint& point = wanted.point;
+  point.wants_syncfs = wanted.syncfs;
   Result<SnapshotPlace> place = SnapshotPlace();
   if (!wanted.snapshot.empty()) place = find_snapshot_place(arguments.target);
   if (!place) return complain(place.error());
@@ -445,8 +462,8 @@ void add_mount(CLI::App& app, Exit& exit) {
       "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
       "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
       "systems (default: rw,suid,dev,exec); remount to change them while it is mounted,\n"
-      "nonempty to mount over a directory that is not empty, and snapshot=NAME to mount a\n"
-      "snapshot, read-only.\n"
+      "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
+      "reaching the daemon and waiting for it, and snapshot=NAME to mount a snapshot, read-only.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n" +
       exit_codes());

@@ -258,6 +258,12 @@ std::string to_text(const json& report) {
   line(text, "what", report["what"].get<std::string>());
   if (report.contains("pid")) line(text, "process", absl::StrCat(number(report["pid"])));
   if (report.contains("mount")) mount_text(text, report["mount"]);
+  if (report.contains("syncfs")) {
+    line(text, "sync",
+         report["syncfs"].get<bool>()
+             ? "sync(2), syncfs(2) and `plumeria sync` make everything durable"
+             : "only `plumeria sync` makes everything durable; sync(2) and syncfs(2) do not");
+  }
   if (report.contains("connection")) line(text, "connection", report["connection"]);
   if (report.contains("store")) store_text(text, report["store"]);
   if (report.contains("member")) member_text(text, report["member"]);

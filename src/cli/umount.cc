@@ -2,6 +2,7 @@
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <memory>
@@ -53,7 +54,10 @@ Exit run_umount(const UmountArguments& arguments) {
   // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
   // if it does not answer there is nothing to wait for, unless it is of another version.
   int error = -1;  // errno of the unmount, 0 for success
-  const auto unmount = [&] { error = fuse::unmount(*path, arguments.lazy); };
+  const Duration unmount_timeout = arguments.lazy ? 1s : std::max<Duration>(patience, 1s);
+  const auto unmount = [&] {
+    error = fuse::unmount_within(*path, arguments.lazy, unmount_timeout);
+  };
   const std::string address = admin_address_of_connection(mount->connection);
   std::optional<nlohmann::json> synced;  // in place of the end, if it is mounted elsewhere, too
   auto ended = ask(address, "end", patience, [&](const nlohmann::json& answer) {

@@ -74,7 +74,14 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
   const std::string options =
       absl::StrCat("fd=", fd, ",rootmode=40000,user_id=", ::getuid(), ",group_id=", ::getgid(),
                    ",default_permissions,allow_other,max_read=", 1u << 20);
-  if (::mount(where.source.c_str(), resolved, "fuse.plumeria", where.flags, options.c_str()) != 0) {
+  SyncfsRoute route = where.wants_syncfs ? probe_syncfs_route() : SyncfsRoute::none;
+  os::FileDescriptor mount_namespace(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
+  if (route == SyncfsRoute::block_device &&
+      !mount_on_loop_device(where.source, resolved, where.flags, options)) {
+    route = SyncfsRoute::none;
+  }
+  if (route != SyncfsRoute::block_device &&
+      ::mount(where.source.c_str(), resolved, "fuse.plumeria", where.flags, options.c_str()) != 0) {
     const int error = errno;
     ::close(fd);
     ::close(parent);
@@ -86,17 +93,20 @@ Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
   }
   // Not by stat(2) of the mount point: that would ask us, who do not answer yet.
   const std::optional<MountEntry> mounted = find_mount(resolved);
-  return std::unique_ptr<Device>(
+  std::unique_ptr<Device> device(
       new Device(fd, parent, resolved, mounted ? mounted->connection : 0));
+  device->syncfs_route_ = route;
+  device->mount_namespace_ = std::move(mount_namespace);
+  return device;
 }
 
 // Others may have unmounted it, and mounted something else there, which may have got our number.
 Device::~Device() {
+  ::close(fd_);  // First, because unmounting may wait for replies that nobody would send.
   const std::optional<MountEntry> there = find_mount(directory_);
   if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
     fuse::unmount(directory_, /*lazily=*/true);
   }
-  ::close(fd_);
   ::close(parent_);
 }
 
@@ -234,8 +244,9 @@ std::optional<std::uint64_t> Device::look_up(std::uint64_t directory, std::uint6
 
 // Documentation/ABI/testing/sysfs-class-bdi of Linux.
 Status Device::set_read_ahead(std::uint32_t kibibytes) const {
+  const char* const suffix = syncfs_route_ == SyncfsRoute::block_device ? "-fuseblk" : "";
   const std::string path = absl::StrCat("/sys/class/bdi/", connection_ >> 20, ":",
-                                        connection_ & 0xfffff, "/read_ahead_kb");
+                                        connection_ & 0xfffff, suffix, "/read_ahead_kb");
   const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
   const int error = fd < 0 || ::dprintf(fd, "%u", kibibytes) < 0 ? errno : 0;
   if (fd >= 0) ::close(fd);

@@ -18,13 +18,16 @@
 
 #include "base/bytes.h"
 #include "base/result.h"
+#include "fuse/syncfs_route.h"
+#include "os/host_file.h"
 
 namespace plumeria::fuse {
 
 struct MountPoint {
-  std::string source;       // what /proc/mounts and df show
-  std::string directory;    // an existing directory
-  unsigned long flags = 0;  // MS_RDONLY and others of mount(2)
+  std::string source;         // what /proc/mounts and df show
+  std::string directory;      // an existing directory
+  unsigned long flags = 0;    // MS_RDONLY and others of mount(2)
+  bool wants_syncfs = false;  // Where the kernel cannot send it, the mount is made without.
 };
 
 class Device {
@@ -36,6 +39,7 @@ class Device {
   Device& operator=(const Device&) = delete;
 
   int fd() const { return fd_; }
+  SyncfsRoute syncfs_route() const { return syncfs_route_; }
   // Number of bytes of one request; 0: none is waiting; Errc::shut_down: unmounted or aborted.
   Result<std::size_t> read(MutableByteView buffer);
   // An errno, 0 when the kernel took it. ENOENT: the request was interrupted and is gone.
@@ -90,6 +94,11 @@ class Device {
   std::string directory_;
   std::uint32_t connection_;
   bool has_ended_ = false;
+  SyncfsRoute syncfs_route_ = SyncfsRoute::none;
+  // Unmounting fuseblk waits for the reply to FUSE_DESTROY. A killed daemon that is the last
+  // process of its mount namespace would wait for itself on kernels that take the namespace down
+  // before they release /dev/fuse. This reference delays that until all files are released.
+  os::FileDescriptor mount_namespace_;
 };
 
 // The handle of a connection in /sys/fs/fuse/connections. It stays that of this connection, also

@@ -67,14 +67,15 @@ fuse_dirent encode_dirent(const fs::DirectoryEntry& entry) {
 
 }  // namespace
 
-fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks) {
+fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs) {
   fuse_init_out out{};
   out.major = FUSE_KERNEL_VERSION;
   out.minor = std::min(in.minor, minor_we_speak);
   out.max_readahead = in.max_readahead;
   out.flags = in.flags & wanted_flags;
   if (kernel_keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
-  if ((in.flags & FUSE_INIT_EXT) != 0) out.flags2 = in.flags2 & direct_io_allow_mmap_2;
+  const std::uint32_t wanted_flags2 = direct_io_allow_mmap_2 | (asks_for_syncfs ? has_syncfs_2 : 0);
+  if ((in.flags & FUSE_INIT_EXT) != 0) out.flags2 = in.flags2 & wanted_flags2;
   // Reads of one file that wait for its lock must never keep the dirty pages of another file from
   // being sent, and all of these are "background".
   out.max_background = 65535;

@@ -2,10 +2,14 @@
 
 #include <absl/strings/escaping.h>
 #include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -13,8 +17,13 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
+#include <cstring>
+#include <filesystem>
 #include <fstream>
 #include <vector>
+
+#include "fuse/wire.h"
+#include "os/local_sockets.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -44,7 +53,8 @@ std::vector<MountLine> mount_table() {
     const bool is_synchronous = absl::StrContains(fields.back(), ",sync,");
     all.push_back({fields[0],
                    fields[1],
-                   absl::StrContains(line, " - fuse.plumeria "),
+                   absl::StrContains(line, " - fuse.plumeria ") ||
+                       absl::StrContains(line, " - fuseblk.plumeria "),
                    {.directory = unescaped(fields[4]),
                     .connection = (major << 20) | minor,
                     .is_whole = fields[3] == "/",
@@ -131,11 +141,61 @@ bool is_dead_mount(const std::string& path) {
     ::usleep(20'000);
   }
   ::kill(child, SIGKILL);
+  // It keeps the mount busy until it has ended, which it cannot if the daemon has its request.
+  for (int look = 0; look < 100 && ::waitpid(child, nullptr, WNOHANG) == 0; ++look)
+    ::usleep(20'000);
   return false;
 }
 
 int unmount(const std::string& path, bool lazily) {
   return ::umount2(path.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) == 0 ? 0 : errno;
+}
+
+int unmount_within(const std::string& path, bool lazily, Duration timeout) {
+  const auto mounts_there = [&path] {
+    int count = 0;
+    for (const MountLine& line : mount_table()) count += line.entry.directory == path ? 1 : 0;
+    return count;
+  };
+  const int before = mounts_there();
+  const pid_t child = ::fork();
+  if (child < 0) return unmount(path, lazily);
+  if (child == 0) {
+    ::syscall(SYS_close_range, 0u, ~0u, 0u);  // A reader of our output must not wait for it.
+    ::_exit(unmount(path, lazily));
+  }
+  const os::FileDescriptor process(static_cast<int>(::syscall(SYS_pidfd_open, child, 0)));
+  for (; process && !os::wait_for_end(process, timeout); timeout = 100ms) {
+    if (mounts_there() < before) return 0;
+  }
+  int status = 0;
+  if (::waitpid(child, &status, 0) == child && WIFEXITED(status)) return WEXITSTATUS(status);
+  return mounts_there() < before ? 0 : EBUSY;  // SIGCHLD is ignored, or the child was killed.
+}
+
+Result<MountEntry> mount_containing(const std::string& path) {
+  struct statx status {};
+  if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE, &status) != 0) {
+    if (errno == ENOENT) return fail(Errc::no_entry, path);
+    return fail(Errc::io, absl::StrCat(path, ": ", std::strerror(errno)));
+  }
+  std::vector<MountEntry> mounts = mounts_of((status.stx_dev_major << 20) | status.stx_dev_minor);
+  if (mounts.empty()) return fail(Errc::invalid, path + " is not in a Plumeria file system");
+  return std::move(mounts.back());
+}
+
+Status sync_through_mount(const std::string& path) {
+  // The ioctl of a pipe or a device would not reach the file system.
+  std::error_code ignored;
+  std::filesystem::path opened = path;
+  if (std::filesystem::is_other(opened, ignored)) {
+    opened = std::filesystem::canonical(opened, ignored).parent_path();
+  }
+  const os::FileDescriptor file(::open(opened.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  if (file && ::ioctl(file.get(), ioctl_sync) == 0) return {};
+  const char* const why = errno == ENOTTY ? "its daemon is of an earlier version; mount it again"
+                                          : std::strerror(errno);
+  return fail(Errc::io, absl::StrCat("cannot sync ", path, ": ", why));
 }
 
 }  // namespace plumeria::fuse

@@ -1,6 +1,7 @@
 // The Plumeria file systems that are mounted on this machine, seen from outside their daemons.
 //
-// No question here waits for a daemon that does not answer. All paths are absolute.
+// Unless it says so, no function here waits for a daemon that does not answer, and all paths are
+// absolute.
 //
 // Threads  Any; all calls block.
 #pragma once
@@ -10,6 +11,8 @@
 #include <string>
 #include <vector>
 
+#include "base/result.h"
+#include "base/time.h"
 #include "os/host_file.h"
 
 namespace plumeria::fuse {
@@ -37,8 +40,18 @@ inline bool is_mounted(const std::string& path) { return find_mount(path).has_va
 std::string mount_point_above(std::string path);
 // Whether the daemon of the mount there has died. False also if that cannot be found out in time.
 bool is_dead_mount(const std::string& path);
-// Returns an errno, or 0. `lazily`: detaches it now, even if files are open.
+// Returns an errno, or 0. `lazily`: detaches it now, even if files are open. The last mount of a
+// file system waits for a sync(2) that is under way and, if its type is fuseblk, for its daemon.
 int unmount(const std::string& path, bool lazily);
+// As unmount(), but after `timeout` it returns as soon as the mount has left the table. A child
+// process then goes on waiting.
+int unmount_within(const std::string& path, bool lazily, Duration timeout);
+
+// A mount of the Plumeria file system that holds this file or directory. The path may be relative.
+// Looking up a path inside a mount may wait for its daemon. Errors name the path.
+Result<MountEntry> mount_containing(const std::string& path);
+// Opens the path and makes everything durable by ioctl_sync (fuse/wire.h). Waits for the daemon.
+Status sync_through_mount(const std::string& path);
 
 // What is mounted on names in one file system, in this namespace.
 class MountsInside {

@@ -15,6 +15,7 @@
 #include "fuse/lock_requests.h"
 #include "fuse/name_requests.h"
 #include "fuse/stand_ins.h"
+#include "fuse/sync_requests.h"
 #include "fuse/thread_state.h"
 #include "fuse/try_thread.h"
 #include "fuse/xattr_requests.h"
@@ -39,11 +40,13 @@ struct Session::Parts {
       : locks(operations, replies),
         data(executor, operations, cache, replies, locks),
         names(operations, cache, replies, data),
-        xattrs(operations, cache, replies, data) {}
+        xattrs(operations, cache, replies, data),
+        syncs(executor, operations, cache, replies) {}
   LockRequests locks;
   DataRequests data;
   NameRequests names;
   XattrRequests xattrs;
+  SyncRequests syncs;
 };
 
 Result<std::unique_ptr<Session>> Session::open(os::RealExecutor& executor, SessionOptions options) {
@@ -98,6 +101,8 @@ Task<Status> Session::unmount(bool lazily) {
   Status done = co_await future;
   co_return done;
 }
+
+Task<Status> Session::sync() { return parts_->syncs.sync(); }
 
 bool Session::is_connected() {
   drain();
@@ -413,7 +418,10 @@ void Session::handle_rest(Request request, Arguments& arguments) {
       tasks_.spawn(parts_->data.statfs(request));
       break;
     case FUSE_SYNCFS:
-      tasks_.spawn(parts_->data.sync_everything(request));
+      tasks_.spawn(parts_->syncs.syncfs(request));
+      break;
+    case FUSE_IOCTL:
+      tasks_.spawn(parts_->syncs.ioctl(request, arguments.get<fuse_ioctl_in>().cmd));
       break;
     case FUSE_FORGET:
       parts_->names.forget(raw(request.inode), arguments.get<fuse_forget_in>().nlookup);
@@ -447,7 +455,8 @@ void Session::initialize(Request request, Arguments& arguments) {
   }
   cache_.set_alone(options_.keeps_locks);
   cache_.names().begin(in.minor, options_.keeps_locks);
-  const fuse_init_out out = encode_init(in, options_.keeps_locks);
+  const fuse_init_out out =
+      encode_init(in, options_.keeps_locks, device_->syncfs_route() == SyncfsRoute::init_flag);
   parts_->data.set_kernel_keeps_locks(options_.keeps_locks);
   setxattr_is_extended_ = (out.flags & FUSE_SETXATTR_EXT) != 0;
   const bool direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0;

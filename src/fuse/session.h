@@ -58,6 +58,9 @@ class Session {
   bool is_connected();
   // What mappings have changed reaches the file system; abort() would lose it.
   Task<void> flush_mappings() { return cache_.flush_mappings(); }
+  // Makes everything durable, as syncfs(2) does where it reaches the daemon. Requires: start().
+  Task<Status> sync();
+  bool receives_syncfs() const { return device_->syncfs_route() != SyncfsRoute::none; }
   // Ends the connection at once; whatever the applications wait for fails.
   Status abort() { return device_->abort(); }
 

@@ -111,6 +111,13 @@ std::optional<bool> is_in_chown(std::uint32_t thread) {
   return call == SYS_fchown || call == SYS_fchownat;
 }
 
+std::optional<bool> discards_sync_errors(std::uint32_t thread) {
+  const std::string text(ProcFile(thread, "syscall").read());
+  if (text.starts_with('r')) return {};  // "running"
+  const long call = ::strtol(text.c_str(), nullptr, 10);
+  return call == SYS_sync || call == SYS_mount || call == SYS_fsconfig;
+}
+
 // Nothing while it runs.
 static std::optional<std::string> stack_of_sleeper(std::uint32_t thread) {
   if (ProcFile(thread, "syscall").read().starts_with('r')) return {};

@@ -62,6 +62,10 @@ std::optional<LookupPurpose> purpose_of_lookup(std::uint32_t thread);
 enum class Walk { goes_on, over, unseen };
 std::optional<Walk> walk_of(std::uint32_t thread);
 
+// Whether a thread that has sent FUSE_SYNCFS is in sync(2) or a remount, which do not return its
+// error; no, if that cannot be seen. Nothing: it is not asleep yet.
+std::optional<bool> discards_sync_errors(std::uint32_t thread);
+
 // Where a thread is that was sent a part of a directory's listing.
 enum class Lister {
   inside,            // It may be putting it into the kernel's caches.

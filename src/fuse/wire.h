@@ -7,6 +7,7 @@
 #pragma once
 
 #include <linux/fuse.h>
+#include <linux/ioctl.h>
 
 #include <cstdint>
 
@@ -23,6 +24,15 @@ constexpr std::int32_t notify_inc_epoch = 8;
 
 // Bit 36 of INIT's flags, since 7.39: mappings of files that are read and written directly.
 constexpr std::uint32_t direct_io_allow_mmap_2 = 1u << (36 - 32);
+
+// Linux 6.18, which speaks 7.45, sends FUSE_SYNCFS to every mount of type fuseblk.
+constexpr std::uint32_t minor_with_fuseblk_syncfs = 45;
+// FUSE_HAS_SYNCFS, bit 44 of INIT's flags since 7.47: a privileged daemon may ask for FUSE_SYNCFS.
+constexpr std::uint32_t minor_with_syncfs_flag = 47;
+constexpr std::uint32_t has_syncfs_2 = 1u << (44 - 32);
+
+// Plumeria's own ioctl(2), on any file or directory of a mount: what `plumeria sync` does.
+constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
 
 // Flags of WRITE and OPEN that tell to clear set-user-id and set-group-id bits.
 constexpr std::uint32_t write_kill_suidgid = 1u << 2;

@@ -48,7 +48,8 @@ Status PathToReopen::check() const {
   bool is_covered = false;
   std::array<char, 2 * PATH_MAX> line;
   for (mntent mount{}; ::getmntent_r(table, &mount, line.data(), line.size()) != nullptr;) {
-    if (std::string_view(mount.mnt_type) != "fuse.plumeria") continue;
+    const std::string_view type = mount.mnt_type;
+    if (type != "fuse.plumeria" && type != "fuseblk.plumeria") continue;
     const std::string point = std::filesystem::path(mount.mnt_dir) / "";
     is_covered |= (name_ + '/').starts_with(point) || (real_at_first_ + '/').starts_with(point);
   }

@@ -227,6 +227,7 @@ class Embedded(harness.Case):
             listed = pathlib.Path("/proc/locks").read_text(encoding="utf-8")
             self.assertRegex(listed, rf"FLOCK +ADVISORY +WRITE {os.getpid()} \S+:{inode} ")
 
+    @harness.stops_daemons
     def test_a_writer_closes_and_drops_its_locks_without_the_daemon(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         writer, other = self.hands(), self.hands()
@@ -281,6 +282,7 @@ class Embedded(harness.Case):
                 pass
         self.assertLess(server.status()["server"]["disk"]["requests"] - before, 2 * size)
 
+    @harness.stops_daemons
     def test_a_mount_follows_one_that_is_still_ending(self):
         server = self.world.serve(self.world.mkfs())
         second = self.world.mount(server, "m")

@@ -39,6 +39,7 @@ def seconds(length=SECONDS, enough=lambda: True):
         yield i
 
 
+@harness.stops_daemons
 class Order(harness.SharedCase):
     mount_count = 4
 

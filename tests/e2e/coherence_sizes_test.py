@@ -78,6 +78,7 @@ def seek_again_and_again(path, seconds):
             os.lseek(file.fileno(), 0, os.SEEK_HOLE)
 
 
+@harness.stops_daemons
 class Sizes(harness.SharedCase):
     def line_up(self, *calls):
         """Each call begins when those before it wait for the lock, which the second mount has."""

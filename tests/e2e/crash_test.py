@@ -487,6 +487,7 @@ class Crash(harness.Case):
         self.assertEqual((self.b / "dirty").read_text(), "not fsynced, and not lost")
         self.finish(self.a, self.b)
 
+    @harness.stops_daemons
     def test_freeze_the_server_for_longer_than_a_lease(self):
         self.pair()
         loads = [FsyncLoad(self.a / "la"), FsyncLoad(self.b / "lb")]
@@ -504,6 +505,7 @@ class Crash(harness.Case):
         self.finish(self.a, self.b)
 
     @harness.alone
+    @harness.stops_daemons
     def test_a_mount_frozen_past_its_lease_writes_nothing_afterwards(self):
         tried = []
 

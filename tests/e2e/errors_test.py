@@ -126,6 +126,7 @@ class Errors(harness.Case):
             self.assertIn(".SH EXIT STATUS", manual, command)
         self.assertIn("store format", run(PLUMERIA, "version").stdout)
 
+    @harness.stops_daemons
     def test_mount_points(self):
         store = self.world.mkfs()
         full = self.world.folder / "full"
@@ -153,6 +154,7 @@ class Errors(harness.Case):
         self.assertIn("had died", done.stderr)
         self.assertEqual(os.listdir(full), ["precious"])
 
+    @harness.stops_daemons
     def test_an_unmount_whose_server_is_away(self):
         server, a, b = self.world.served_pair()
         (a / "f").write_bytes(b"kept")

@@ -22,6 +22,7 @@ BEFORE = {
     "mkfs": [],
     "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],
     "umount": [MOUNTED],
+    "sync": [MOUNTED],
     "serve": [CERTIFICATES + STORE],
     "lockd": [SERVED],
     "fsck": [STORE],

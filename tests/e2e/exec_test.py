@@ -13,6 +13,7 @@ def list_first_part(folder):
     ctypes.CDLL(None).getdents64(os.open(folder, os.O_RDONLY), ctypes.create_string_buffer(99), 99)
 
 
+@harness.stops_daemons
 class Exec(harness.SharedCase):
     mount_count = 3
 

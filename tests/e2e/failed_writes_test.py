@@ -51,6 +51,7 @@ def append_until_refused(fd, record):
     raise AssertionError("the disk never was full")
 
 
+@harness.stops_daemons
 class FailedWrites(harness.Case):
     def pair(self, size):
         self.host = self.world.folder / "host"

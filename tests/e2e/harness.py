@@ -41,6 +41,7 @@ LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
 HANG_SECONDS = 30
 FUSE_CONNECTIONS = pathlib.Path("/sys/fs/fuse/connections")
+MOUNT_TYPES = ("fuse.plumeria", "fuseblk.plumeria")
 LOOPBACK = "127.0.0.1"
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
@@ -128,37 +129,39 @@ def listen_at(address):
 
 
 def mounts_below(folder):
-    """[(mount point, kind of file system, minor device number)], in the order of mounting."""
+    """[(mount point, kind of file system, device number)], in the order of mounting. The number
+    is encoded as in the kernel, and names a FUSE connection in FUSE_CONNECTIONS."""
     mounts = []
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as table:
         for line in table:
             fields = line.split()
             if fields[4].startswith(f"{str(folder).rstrip('/')}/"):
                 kind = fields[fields.index("-") + 1]
-                mounts.append((fields[4], kind, int(fields[2].split(":")[1])))
+                major, minor = map(int, fields[2].split(":"))
+                mounts.append((fields[4], kind, major << 20 | minor))
     return mounts
 
 
 def mount_table():
-    """{mount point: minor device number} of all Plumeria mounts."""
-    return {point: minor for point, kind, minor in mounts_below("/") if kind == "fuse.plumeria"}
+    """{mount point: connection} of all Plumeria mounts."""
+    return {point: number for point, kind, number in mounts_below("/") if kind in MOUNT_TYPES}
 
 
-def abort_connection(minor):
-    if not (FUSE_CONNECTIONS / str(minor)).exists():
+def abort_connection(connection):
+    if not (FUSE_CONNECTIONS / str(connection)).exists():
         subprocess.run(["mount", "-t", "fusectl", "fusectl", FUSE_CONNECTIONS], check=False,
                        capture_output=True)
     try:
-        (FUSE_CONNECTIONS / str(minor) / "abort").write_text("1")
+        (FUSE_CONNECTIONS / str(connection) / "abort").write_text("1")
     except OSError:
         pass
 
 
 def unmount_below(folder):
     """Takes everything that is mounted below a folder out of the tree; nothing of it can hang."""
-    for point, kind, minor in reversed(mounts_below(folder)):
-        if kind == "fuse.plumeria":
-            abort_connection(minor)
+    for point, kind, connection in reversed(mounts_below(folder)):
+        if kind in MOUNT_TYPES:
+            abort_connection(connection)
         subprocess.run(["umount", "-l", point], check=False, capture_output=True)
 
 
@@ -302,21 +305,21 @@ class Server(Process):
 class Mount(Process):
     def __init__(self, world, target, name, *options):
         self.path = world.folder / name
-        self.minor = None
+        self.connection = None
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         super().__init__(world, f"mount-{name}", "mount", target, self.path, "--foreground",
-                         *options)
+                         *world.mount_options, *options)
         self.wait_usable()
 
     def wait_usable(self):
         def usable():
             if not self.alive():
                 raise AssertionError(f"mount ended with {self.popen.returncode}\n{self.messages()}")
-            self.minor = mount_table().get(str(self.path))
+            self.connection = mount_table().get(str(self.path))
             try:
                 # The directory below answers, too, once a daemon that fails has unmounted.
-                return (self.minor is not None and os.statvfs(self.path) and
+                return (self.connection is not None and os.statvfs(self.path) and
                         str(self.path) in mount_table())
             except OSError:
                 return False
@@ -347,14 +350,22 @@ class Mount(Process):
 
     def abort(self):
         # The number of a connection that has ended is somebody else's by now.
-        if self.minor is None:
+        if self.connection is None:
             return
-        if self.alive() or mount_table().get(str(self.path)) == self.minor:
-            abort_connection(self.minor)
+        if self.alive() or mount_table().get(str(self.path)) == self.connection:
+            abort_connection(self.connection)
+
+
+def stops_daemons(test):
+    """Marks a test or a class that sends SIGSTOP to a mount or its server. Its mounts get the plain
+    type, because any sync(2) on the machine would wait for them otherwise."""
+    test.mount_options = ("-o", "nosyncfs")
+    return test
 
 
 class World:
-    def __init__(self, seconds):
+    def __init__(self, seconds, mount_options=()):
+        self.mount_options = mount_options
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="test-", dir=base_folder))
         os.environ["PLUMERIA_RUN"] = str(self.folder / "run")
         self.processes = []
@@ -410,8 +421,9 @@ class World:
             if process.alive():
                 process.popen.send_signal(signal.SIGCONT)
                 process.popen.kill()
-        for point, kind, _ in reversed(mounts_below(self.folder)):
-            if kind == "fuse.plumeria":
+        for point, kind, connection in reversed(mounts_below(self.folder)):
+            if kind in MOUNT_TYPES:
+                abort_connection(connection)  # Unmounting fuseblk waits for a daemon that lives.
                 subprocess.run(["umount", "-l", point], check=False, capture_output=True)
 
     def end_round(self):
@@ -537,6 +549,8 @@ def has_failed(test):
 
 
 class AnyCase(unittest.TestCase):
+    mount_options = ()  # see stops_daemons()
+
     def open(self, path, flags=os.O_RDWR, mode=0o644):
         """A descriptor that is closed at the end of the test."""
         fd = os.open(path, flags, mode)
@@ -562,7 +576,7 @@ class SharedCase(AnyCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.world = World(cls.seconds)
+        cls.world = World(cls.seconds, cls.mount_options)
         try:
             cls.server = cls.world.serve(cls.world.mkfs())
             caches = os.environ.get("PLUMERIA_NAME_CACHE", "auto,always").split(",") * 4
@@ -598,7 +612,8 @@ class Case(AnyCase):
     seconds = 120
 
     def setUp(self):
-        self.world = World(self.seconds)
+        test = getattr(self, self._testMethodName)
+        self.world = World(self.seconds, getattr(test, "mount_options", self.mount_options))
         self.addCleanup(self.close_world)
 
     def close_world(self):

@@ -24,8 +24,9 @@ mount -t tmpfs tmpfs /run/mount
 mkdir /run/mount/upper /run/mount/work
 mount -t overlay overlay \
   -o lowerdir=/usr/sbin,upperdir=/run/mount/upper,workdir=/run/mount/work /usr/sbin
-ln -s "$1" /usr/sbin/mount.fuse.plumeria
-ln -s "$1" /usr/sbin/umount.fuse.plumeria
+for name in mount.fuse umount.fuse mount.fuseblk umount.fuseblk; do
+  ln -s "$1" /usr/sbin/$name.plumeria
+done
 shift
 exec "$@"
 """
@@ -57,7 +58,8 @@ class Helper(harness.Case):
             for line in table:
                 source, point, kind, options, *_ = line.split()
                 if point == str(self.point):
-                    self.assertEqual((source, kind), (str(self.store), "fuse.plumeria"))
+                    self.assertEqual(source, str(self.store))
+                    self.assertIn(kind, harness.MOUNT_TYPES)
                     return options.split(",")
         return None
 
@@ -125,13 +127,22 @@ class Helper(harness.Case):
         self.assertNotIn(str(self.point), notes.read_text())
 
     def test_fstab(self):
+        self.use_fstab("defaults")
+
+    def test_fstab_with_the_plain_type(self):
+        self.use_fstab("nosyncfs")
+
+    def use_fstab(self, option):
         fstab = self.world.folder / "fstab"
         fstab.write_text(f"{self.store} {self.point} fuse.plumeria nofail,noexec,log={self.log},"
-                         "x-systemd.requires=network.target 0 0\n")
+                         f"{option},x-systemd.requires=network.target 0 0\n")
         environment = {"env": {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}}
         for _ in range(2):  # The second time everything is mounted already.
             run("mount", "-a", **environment)
             self.assertIn("noexec", self.options())
+        self.assertEqual(len(harness.mounts_below(self.world.folder)), 1)
+        if option == "nosyncfs":
+            self.assertFalse(self.world.status(self.point)["syncfs"])
         (self.point / "f").write_text("x")
         run("umount", self.point, **environment)
         self.world.fsck(self.store)
@@ -173,6 +184,7 @@ class Helper(harness.Case):
                                        (self.store, "x-a=b,_netdev,x-c", ",_netdev,x-a=b,x-c"),
                                        (address, "defaults", ",_netdev")):
             self.mount_by_fstab(source, options)
+            self.mount_by_fstab(source, options)  # `mount -a` finds it mounted.
             self.assertIn(f"{self.point} ROOT=/ OPTS=uhelper=fuse.plumeria{noted}\n",
                           pathlib.Path("/run/mount/utab").read_text())
             run("umount", self.point)

@@ -208,6 +208,7 @@ class Dirty:
             self.hands[name].do(synchronize, self.fd[name])
 
 
+@harness.stops_daemons
 class Lease(harness.Case):
     seconds = 150
 

@@ -67,6 +67,7 @@ class Lockd(harness.Case):
     def nobody_was_lost(self):
         self.assertEqual(self.server.status()["server"]["expired"], 0)
 
+    @harness.stops_daemons
     def test_a_page_that_goes_with_its_lock_while_lseek_asks_the_disk_is_no_hole(self):
         """Only with another lock server can a lock go while the disk's server is stopped."""
         self.has_share(self.start("other"))
@@ -113,6 +114,7 @@ class Lockd(harness.Case):
         self.work()
         self.nobody_was_lost()
 
+    @harness.stops_daemons
     def test_one_that_is_killed_or_stopped_takes_nothing_with_it(self):
         first, second = self.start("first"), self.start("second")
         self.has_share(first, second)

@@ -127,6 +127,7 @@ class MountTable(harness.Case):
         with open(other / "f", "rb") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
+    @harness.stops_daemons
     def test_a_daemon_that_still_writes_back_leaves_its_successor_alone(self):
         server = self.world.serve(self.world.mkfs("served"))
         pid_file = self.world.folder / "pid"

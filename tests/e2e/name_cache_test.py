@@ -97,6 +97,7 @@ class NameCache(harness.Case):
             os.rename(self.b / new, self.b / "shared/gone")
             self.assertFalse((self.a / new).exists())
 
+    @harness.stops_daemons
     def test_a_lookup_that_waits_for_a_stopped_mount_holds_no_other_up(self):
         self.pair("--name-cache", "always")
         stopped = self.world.mount(self.server, "c")

@@ -325,6 +325,7 @@ class ProgramsOfLockd(ProgramsCase):
         self.lose_it("is cut off", self.place.cut, self.place.join)
 
 
+@harness.stops_daemons
 class Mounts(NetworkCase):
     """The locks of two mounts are spread over three servers."""
     lease = 10.0

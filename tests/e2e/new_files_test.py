@@ -12,6 +12,7 @@ import harness
 CONTENT = bytes(range(250)) * 40
 
 
+@harness.stops_daemons
 class NewFiles(harness.SharedCase):
     @contextlib.contextmanager
     def being_made(self):

@@ -99,7 +99,7 @@ class Guard(harness.Case):
             harness.wait_until(has_died, 20, "the end of the connection")
             dead.detach()
             other = self.world.mount(self.world.mkfs("two"), "other")
-            self.assertEqual(other.minor, dead.minor, "the kernel gave it another number")
+            self.assertEqual(other.connection, dead.connection, "the kernel gave it another number")
             with open(other / "file", "wb") as file:
                 for _ in range(20):  # It would look every half second.
                     time.sleep(0.1)

@@ -24,7 +24,7 @@ class Run(harness.Case):
         return self.machine.sh(f"cd {TREE} && {place} ./run {' '.join(arguments)}", timeout=400)
 
     def mounts(self):
-        return re.findall(rf"(?m)^\S+ {DEMO}/(\S+) fuse.plumeria ",
+        return re.findall(rf"(?m)^\S+ {DEMO}/(\S+) fuse(?:blk)?\.plumeria ",
                           self.machine.sh("cat /proc/mounts"))
 
     def test_run_the_tour_stop_clean(self):

@@ -122,7 +122,7 @@ class Scale(harness.Case):
             gone = spread(FILES, lambda i: os.unlink(folders[i % 100] / f"file-{i}"))
             for folder in folders:
                 folder.rmdir()
-            os.sync()
+            harness.run("sync", "-f", self.world.folder, timeout=600)
             whole = os.open(mount.path, os.O_RDONLY)
             os.fsync(whole)
             os.close(whole)

@@ -88,6 +88,7 @@ class Surroundings(harness.Case):
         self.assertIn(b"is not opened again", os.pread(log, 9999, 0))
         run(PLUMERIA, "umount", point)
 
+    @harness.stops_daemons
     def test_sighup_beside_sigterm_gives_nothing_up(self):
         server = self.world.serve(self.world.mkfs("served"))
         mount = self.world.mount(server, "a")
@@ -181,6 +182,7 @@ class Surroundings(harness.Case):
         lister.kill()
         self.assertEqual(set(others.do(os.listdir, a / "d")), names)
 
+    @harness.stops_daemons
     def test_a_write_whose_page_goes_while_it_waits_for_its_source(self):
         """To map a descriptor that appends drops all pages; a reader brings the old one back."""
         _, a, b = self.world.served_pair()

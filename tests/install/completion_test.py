@@ -76,7 +76,7 @@ class Completion(unittest.TestCase):
             pathlib.Path(folder, "state.log").touch()
             for words, expected in (
                     (("mk",), ["mkfs"]),
-                    (("s",), ["serve", "snapshot", "status"]),
+                    (("s",), ["serve", "snapshot", "status", "sync"]),
                     (("snapshot", ""), ["create", "delete", "list", "mount"]),
                     (("snapshot", "li"), ["list"]),
                     (("snapshot", "list", "st"), ["store"]),
@@ -91,7 +91,7 @@ class Completion(unittest.TestCase):
                     (("mount", "--log", "st"), ["state.log", "store"]),
                     (("mount", "--log", "=", "sta"), ["state.log"]),
                     (("mount", "--log", "="), ["other", "state.log", "store", "syslog"]),
-                    (("mount", "-o", "nos"), ["nosuid"]),
+                    (("mount", "-o", "nos"), ["nosuid", "nosyncfs"]),
                     (("mount", "-o", "ro,noe"), ["ro,noexec"]),
                     (("mount", "--nice", ""), []),
                     (("logdump", "--block", "in"), ["inode:"]),

@@ -131,6 +131,8 @@ class Package(unittest.TestCase):
         files = {line.split()[5].removeprefix("."): line.split() for line in listing.splitlines()}
         wanted = {"/usr/bin/plumeria": "-rwxr-xr-x", "/usr/sbin/mount.fuse.plumeria": "-rwxr-xr-x",
                   "/usr/sbin/umount.fuse.plumeria": "-rwxr-xr-x",
+                  "/usr/sbin/mount.fuseblk.plumeria": "-rwxr-xr-x",
+                  "/usr/sbin/umount.fuseblk.plumeria": "-rwxr-xr-x",
                   "/usr/lib/systemd/system/plumeria-serve@.service": "-rw-r--r--",
                   "/usr/share/bash-completion/completions/plumeria": "-rw-r--r--",
                   "/usr/share/doc/plumeria/copyright": "-rw-r--r--",

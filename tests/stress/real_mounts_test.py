@@ -41,7 +41,8 @@ def run_stress(world, a, b, seconds, *options):
     print(f"PLUMERIA_SEED={seed}", flush=True)
     output = world.folder / "stress.log"
     if "--hangs-only" not in options:
-        os.sync()  # What others have left unwritten would get in the way of the store's syncs.
+        # What others have left unwritten would get in the way of the store's syncs.
+        harness.run("sync", "-f", world.folder)
     with open(output, "wb") as log:
         stress = subprocess.Popen(
             [STRESS, a.path, b.path, "--seconds", str(seconds), "--seed", str(seed),

@@ -48,10 +48,10 @@ host=
 
 # Only what is ours: the numbers of dead connections are given away again.
 abort_all() {
-  local minor
-  for minor in $(awk -v work="$work/" 'index($5, work) == 1 { sub(".*:", "", $3); print $3 }' \
-      /proc/self/mountinfo); do
-    [ -e $control/"$minor"/abort ] && echo 1 >$control/"$minor"/abort
+  local device connection
+  for device in $(awk -v work="$work/" 'index($5, work) == 1 { print $3 }' /proc/self/mountinfo); do
+    connection=$((${device%:*} << 20 | ${device#*:}))
+    [ -e $control/$connection/abort ] && echo 1 >$control/$connection/abort
   done
 }
 clean_up() {

@@ -1,0 +1,251 @@
+#!/usr/bin/env python3
+"""syncfs(2) and `plumeria sync` make everything durable, and what it takes to receive syncfs(2).
+
+Nothing here calls sync(2), which would wait for the mounts of all other tests.
+"""
+import ctypes
+import mmap
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import unittest
+
+import harness
+from harness import PLUMERIA, run
+
+KERNEL = tuple(map(int, re.match(r"(\d+)\.(\d+)", os.uname().release).groups()))
+CAN_SYNCFS = KERNEL >= (6, 18) and os.path.exists("/dev/loop-control")
+needs_syncfs = unittest.skipUnless(CAN_SYNCFS, "needs Linux 6.18 and loop devices")
+CONTENTS = {f"file-{number}": bytes([number + 1]) * (1 + 7000 * number) for number in range(30)}
+MTIME = 1_000_000_000
+
+
+def syncfs(fd):
+    if ctypes.CDLL(None, use_errno=True).syncfs(fd) != 0:
+        raise OSError(ctypes.get_errno(), "syncfs")
+
+
+def sync_f(path):
+    run("sync", "-f", path)
+
+
+def column(name, point):
+    return run("findmnt", "-no", name, "-M", point).stdout.strip()
+
+
+def loop_state(connection):
+    """The loop device and its sequence number, which changes when it is detached; None if the
+    mount has no such device."""
+    sequence = pathlib.Path(f"/sys/dev/block/{connection >> 20}:{connection & 0xfffff}/diskseq")
+    return (sequence, sequence.read_text()) if connection >> 20 else None
+
+
+def store_into_mapping(path):
+    """Leaves the mapping, and its dirty page, in the calling process."""
+    store_into_mapping.mapping = mmap.mmap(os.open(path, os.O_RDWR), 0)
+    store_into_mapping.mapping[:6] = b"mapped"
+
+
+class Syncfs(harness.Case):
+    def setUp(self):
+        super().setUp()
+        self.store = self.world.mkfs("store", "--lease", 2)
+
+    def survives(self, sync, target, *options):
+        """Data, sizes, times, names and mapped pages, when the daemon is killed after sync()."""
+        mount = self.world.mount(target, "m", *options)
+        os.mkdir(mount / "new")
+        (mount / "mapped").write_bytes(bytes(8192))
+        self.hands().do(store_into_mapping, mount / "mapped")
+        for name, content in CONTENTS.items():
+            (mount / "new" / name).write_bytes(content)
+        os.rename(mount / "new", mount / "renamed")
+        os.utime(mount / "renamed/file-1", (MTIME, MTIME))
+        sync(mount)
+        mount.kill()
+        again = self.world.mount(target, "again")
+        self.assertEqual({path.name: path.read_bytes() for path in (again / "renamed").iterdir()},
+                         CONTENTS)
+        self.assertEqual(os.stat(again / "renamed/file-1").st_mtime, MTIME)
+        self.assertEqual((again / "mapped").read_bytes()[:6], b"mapped")
+
+    def is_detached(self, loop):
+        if loop:
+            sequence, before = loop
+            self.eventually(lambda: sequence.read_text() != before, 30, "the loop device is free")
+
+    @needs_syncfs
+    def test_syncfs_of_an_embedded_mount(self):
+        self.survives(lambda mount: sync_f(mount.path), self.store)
+
+    @needs_syncfs
+    def test_syncfs_of_a_served_mount(self):
+        self.survives(lambda mount: sync_f(mount.path), self.world.serve(self.store))
+
+    @needs_syncfs
+    def test_syncfs_of_a_mount_that_was_read_only_at_first(self):
+        mount = self.world.mount(self.store, "m", "-o", "ro")
+        run(PLUMERIA, "mount", self.store, mount.path, "-o", "remount,rw")
+        (mount / "file").write_text("data")
+        sync_f(mount.path)
+        mount.kill()
+        self.assertEqual((self.world.mount(self.store, "again") / "file").read_text(), "data")
+
+    def test_the_command_with_the_default_type(self):
+        self.survives(lambda mount: run(PLUMERIA, "sync", mount.path), self.store)
+
+    def test_the_command_with_the_plain_type_and_a_path_inside(self):
+        self.survives(lambda mount: run(PLUMERIA, "sync", "file-2", cwd=mount / "renamed"),
+                      self.world.serve(self.store), "-o", "nosyncfs")
+
+    def test_the_command_of_a_user_who_cannot_reach_the_daemons_socket(self):
+        def sync(mount):
+            program = self.open(PLUMERIA, os.O_RDONLY)  # Its directory may be closed to others.
+            run(f"/proc/self/fd/{program}", "sync", "renamed", cwd=mount.path, pass_fds=[program],
+                user=harness.NOBODY, group=harness.NOBODY)
+        self.survives(sync, self.store, "-o", "nosyncfs")
+
+    def test_what_the_command_refuses(self):
+        mount = self.world.mount(self.store, "m")
+        for path, words in ((self.store, "not in a Plumeria"), (mount / "missing", "missing")):
+            done = run(PLUMERIA, "sync", path, check=False)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(words, done.stderr)
+        mount.kill()
+        done = run(PLUMERIA, "sync", mount.path, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("has died", done.stderr)
+
+    def test_with_nothing_unsynced_no_server_is_needed(self):
+        server = self.world.serve(self.store)
+        mount = self.world.mount(server, "m")
+        root = self.open(mount.path, os.O_RDONLY)
+        hands = self.hands()
+        (mount / "file").write_bytes(bytes(20_000))
+        run(PLUMERIA, "sync", mount.path)
+        server.kill()
+        hands.do(syncfs, root)
+        self.eventually(lambda: mount.status()["mount"]["lease"]["state"] == "suspended", 30,
+                        "the lease cannot be renewed")
+        hands.do(syncfs, root)
+        run(PLUMERIA, "sync", mount.path)
+
+    @needs_syncfs
+    def test_a_loss_is_kept_for_a_caller_that_can_be_told(self):
+        """A remount syncs too and, like sync(2), discards the error."""
+        server = self.world.serve(self.store)
+        mount = self.world.mount(server, "m")
+        root = self.open(mount.path, os.O_RDONLY)
+        hands = self.hands()
+        (mount / "mapped").write_bytes(bytes(8192))
+        syncfs(root)
+        hands.do(store_into_mapping, mount / "mapped")
+        mount.signal(signal.SIGSTOP)  # briefly, although sync(2) would wait: it has to be this type
+        try:
+            self.eventually(lambda: server.status()["server"]["recovered"] > 0, 30, "it is evicted")
+        finally:
+            mount.signal(signal.SIGCONT)
+        self.eventually(lambda: mount.status()["mount"]["rejoins"] > 0 and
+                        mount.status()["mount"]["files"]["changes_lost"], 30, "it joins again")
+        run(PLUMERIA, "mount", server.address, mount.path, "-o", "remount,noexec")
+        done = run(PLUMERIA, "sync", mount.path, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("lost", done.stderr)
+        run(PLUMERIA, "sync", mount.path)
+
+    def test_status_says_what_holds(self):
+        run(PLUMERIA, "snapshot", "create", self.store, "monday")
+        server = self.world.serve(self.store)
+        for name, options, expected in (("default", "rw", CAN_SYNCFS), ("plain", "nosyncfs", False),
+                                        ("past", "snapshot=monday", False)):
+            mount = self.world.mount(server, name, "-o", options)
+            self.assertEqual(mount.status()["syncfs"], expected)
+            self.assertEqual("only `plumeria sync`" in run(PLUMERIA, "status", mount.path).stdout,
+                             not expected)
+            if not expected:
+                self.assertEqual(column("FSTYPE", mount.path), "fuse.plumeria")
+
+    def test_df_names_the_store_and_reading_ahead_is_set(self):
+        odd = self.world.mkfs("a store, with: odd signs")
+        server = self.world.serve(self.store)
+        for name, source in (("embedded", str(odd)), ("served", server.address)):
+            mount = self.world.mount(source, name)
+            self.assertEqual(mount.status()["syncfs"], CAN_SYNCFS)
+            _, shown = run("df", "--output=source", mount.path).stdout.splitlines()
+            self.assertEqual(shown, source)
+            self.assertNotIn("more slowly", mount.messages())
+
+    def test_no_loop_device_is_left(self):
+        mount = self.world.mount(self.store, "m")
+        loop = loop_state(mount.connection)
+        mount.umount()
+        self.is_detached(loop)
+        mount = self.world.mount(self.store, "m")
+        loop = loop_state(mount.connection)
+        mount.kill()
+        mount.detach()
+        self.is_detached(loop)
+
+    def test_mounts_that_start_together_all_get_syncfs(self):
+        server = self.world.serve(self.store, lease=10)
+        points = [self.world.folder / f"m{number}" for number in range(6)]
+        for point in points:
+            point.mkdir()
+            harness.Process(self.world, point.name, "mount", server.address, point, "--foreground")
+        for point in points:
+            self.eventually(lambda p=point: run(PLUMERIA, "status", p, check=False).returncode == 0,
+                            60, "it is mounted")
+            self.assertEqual(self.world.status(point)["syncfs"], CAN_SYNCFS)
+
+    def in_namespace(self, script):
+        point = self.world.folder / "m"
+        point.mkdir()
+        return ["unshare", "-m", "sh", "-ec", script, "sh", PLUMERIA, self.store, point]
+
+    def test_without_loop_devices_it_mounts_silently(self):
+        done = run(*self.in_namespace("""
+            if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
+            "$1" mount "$2" "$3" --log /dev/null
+            findmnt -no FSTYPE -M "$3"
+            "$1" umount "$3"
+        """))
+        self.assertEqual((done.stdout, done.stderr), ("fuse.plumeria\n", ""))
+
+    def test_a_daemon_that_is_killed_as_the_last_process_of_its_namespace_ends(self):
+        """As when a container is killed. The kernel then unmounts on the daemon's own thread."""
+        command = self.in_namespace('exec "$1" mount "$2" "$3" --foreground')
+        daemon = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+        self.addCleanup(daemon.stderr.close)
+        self.addCleanup(daemon.kill)
+        while "mounted" not in daemon.stderr.readline():
+            self.assertIsNone(daemon.poll())
+        device = os.stat(f"/proc/{daemon.pid}/root{command[-1]}").st_dev
+        os.statvfs(f"/proc/{daemon.pid}/root{command[-1]}")
+        children = pathlib.Path(f"/proc/{daemon.pid}/task/{daemon.pid}/children")
+        watchdog = int(children.read_text())
+        os.kill(watchdog, signal.SIGKILL)
+        self.eventually(lambda: ") Z" in pathlib.Path(f"/proc/{watchdog}/stat").read_text(), 30,
+                        "the watchdog has ended")
+        daemon.kill()
+        try:
+            daemon.wait(30)
+        except subprocess.TimeoutExpired:
+            harness.abort_connection(os.major(device) << 20 | os.minor(device))
+            raise
+
+    def test_umount_gives_up_on_a_daemon_that_is_stopped(self):
+        mount = self.world.mount(self.store, "m")
+        mount.signal(signal.SIGSTOP)  # briefly, although sync(2) would wait: it has to be this type
+        try:
+            done = run(PLUMERIA, "umount", mount.path, "--timeout", 0.2, check=False, timeout=30)
+        finally:
+            mount.signal(signal.SIGCONT)
+        self.assertEqual(done.returncode, 1)
+        self.assertNotIn(str(mount.path), harness.mount_table())
+        self.assertEqual(mount.wait(), 0)
+
+
+if __name__ == "__main__":
+    harness.main()
