@@ -18,7 +18,7 @@ endif()
 add_layer(sim_cluster
   SOURCES ace_run.cc ace_sequence.cc cluster.cc file_workload.cc kernel_files.cc kernel_model.cc
     kernel_names.cc lock_order.cc name_workload.cc nemesis.cc operation_workload.cc reference.cc
-    run.cc snapshot_look.cc tree_run.cc workload.cc
+    rollback_run.cc run.cc snapshot_look.cc tree_run.cc workload.cc
   LINKS sim check clerk fs lockd mount net recovery serve wal)
 
 add_executable(plumeria-sim main.cc)
@@ -60,6 +60,9 @@ add_program_test(NAME sim.disk_errors_names
 add_program_test(NAME sim.disk_errors_files
   COMMAND plumeria-sim --quiet --fault disk --workload files --seeds 1-4
   TIER full LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+# An older copy of the store is served while mounts and lock servers wait.
+add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
+  LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
 # Generated sequences of operations with power cuts: all of one operation; then some of each pair and
 # a sample of three; then all of two.
 add_program_test(NAME sim.ace_of_one COMMAND plumeria-ace --length 1 --length 1 --mount served

@@ -72,8 +72,10 @@ struct Cluster::MountProcess {
   MountProcess(Cluster& cluster, Node& node, mount::MountOptions options, std::uint64_t seed)
       : kernel(node, cluster.options_.kernel, seed, applications) {
     transport = std::make_unique<SimTransport>(cluster.network_, node);
-    disk = std::make_unique<disk::RemoteDisk>(node.world(), *transport, server_name,
-                                              disk::RemoteDisk::Options{});
+    auto remote = std::make_unique<disk::RemoteDisk>(node.world(), *transport, server_name,
+                                                     disk::RemoteDisk::Options{});
+    options.seen_position = &remote->seen_position();
+    disk = std::move(remote);
     const net::PeerId lock_server = transport->connect(server_name);
     mount = std::make_unique<mount::Mount>(node.world(), *disk, *transport, lock_server, kernel,
                                            std::move(options));
@@ -187,7 +189,8 @@ void Cluster::start_server() {
   server_options.lease_duration = options_.lease;
   server_options.log_size = options_.log_size;
   server_options.geometry = options_.geometry;
-  server_options.incarnation = ++incarnation_;
+  server_options.incarnation = disk_.begin_incarnation();
+  server_options.history = &disk_.history();
   server_.process = std::make_unique<ServerProcess>(*this, *server_.node, server_options);
   ServerProcess* process = server_.process.get();
   process->tasks.spawn(run_server(process));

@@ -174,7 +174,6 @@ class Cluster {
   ServerSlot server_;
   std::vector<MountSlot> mounts_;
   std::vector<LockServerSlot> lock_servers_;
-  std::uint64_t incarnation_ = 0;
 };
 
 }  // namespace plumeria::sim

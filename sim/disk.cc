@@ -194,6 +194,7 @@ void SimDisk::apply_change(LeaseNumber lease, std::optional<Address> at,
   const bool cut = is_cut_here(at);
   if (!cut || random_.chance(1, 2)) apply();
   ++changes_;
+  if (!at) history_.advance(simulation_.now());  // Registers and snapshots are durable at once.
   if (on_change_ && at) on_change_(place_of(*at));
   if (!cut) return;
   planned_cut_.reset();
@@ -210,6 +211,7 @@ void SimDisk::power_cut() {
   }
   for (Node* node : known_nodes_) node_crashed(*node);  // What others have in flight here.
   settle_all_pending();
+  history_.power_cut();
   current_ = durable_;
   recount_blocks();
   waiting_fences_.clear();
@@ -367,6 +369,7 @@ void SimDisk::become_copy_of(const SimDisk& other) {
   last_snapshot_ = other.last_snapshot_;
   admitted_ = other.admitted_;
   fenced_ = other.fenced_;
+  history_ = other.history_;
   recount_blocks();
 }
 
@@ -380,6 +383,9 @@ void SimDisk::become_copy_after_power_cut(const SimDisk& other, Unflushed unflus
   fenced_ = other.fenced_;
   snapshots_ = other.snapshots_;
   last_snapshot_ = other.last_snapshot_;
+  std::erase_if(fence_has_returned_, [this](LeaseNumber one) { return !fenced_.contains(one); });
+  history_ = other.history_;
+  if (unflushed != Unflushed::kept) history_.power_cut();
   if (unflushed == Unflushed::kept) durable_ = other.current_;
   if (unflushed != Unflushed::by_chance) pending_.clear();
   settle_all_pending();

@@ -28,6 +28,7 @@
 
 #include "disk/disk.h"
 #include "sim/disk_image.h"
+#include "sim/store_history.h"
 #include "sim/world.h"
 
 namespace plumeria::sim {
@@ -72,6 +73,12 @@ class SimDisk {
 
   // A handle for the present life of `node`; to be destroyed with the node's other objects.
   std::unique_ptr<disk::VirtualDisk> open(Node& node, Attachment attachment = Attachment::machine);
+
+  // To be called by each server that starts; returns the number of its incarnation.
+  std::uint64_t begin_incarnation() {
+    return history_.begin(++last_incarnation_id_, simulation_.now());
+  }
+  const lock::StoreHistory& history() const { return history_; }
 
   // Power. A cut decides about everything unflushed at once.
   void power_cut();
@@ -194,6 +201,8 @@ class SimDisk {
   std::map<std::string, disk::Register, std::less<>> registers_;
   std::map<disk::SnapshotId, KeptSnapshot> snapshots_;
   std::uint64_t last_snapshot_ = 0;
+  SimHistory history_;
+  std::uint64_t last_incarnation_id_ = 0;  // Stands for a random number, so it is not copied.
   std::set<LeaseNumber> admitted_, fenced_;
   std::set<LeaseNumber> fence_has_returned_;  // for check_fence() alone
   std::map<std::uint64_t, InFlight> in_flight_;

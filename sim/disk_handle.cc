@@ -322,6 +322,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
       TRY_STATUS(disk.by_plan_or_chance(DiskOperation::flush));
       disk.make_durable(*last, segments);
       ++disk.flushes_;
+      disk.history_.advance(disk.simulation_.now());
       return {};
     });
     return run(DiskOperation::flush, std::move(operation));

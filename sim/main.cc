@@ -4,6 +4,7 @@
 //   plumeria-sim --seeds A-B                  many, until the first failure
 //   --workload files|names|tree|operations    default: by the seed
 //   --fault none|network|partition|…|all|disk default: by the seed, never disk
+//   --fault rollback                          an older copy of the store is served
 //   --calls N                                 of the workload tree; default: 400
 //   --lock-servers N                          beside the server; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
@@ -64,6 +65,10 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   if (!arguments.fault.empty()) options.trouble = *trouble_of(arguments.fault);
   if (arguments.embedded) options.embedded = true;
   if (arguments.mounts > 1) options.embedded = false;
+  if (options.trouble == Trouble::rollback) {
+    options.embedded = false;
+    if (options.workload == "tree") options.workload = "operations";
+  }
   // Comparing call by call makes no sense where calls may be lost.
   const bool keeps_all = options.trouble == Trouble::none || options.trouble == Trouble::network ||
                          options.trouble == Trouble::calm || options.trouble == Trouble::restart ||

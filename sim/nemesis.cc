@@ -34,6 +34,8 @@ const char* trouble_name(Trouble trouble) {
       return "disk";
     case Trouble::held_answer:
       return "held_answer";
+    case Trouble::rollback:
+      return "rollback";
   }
   return "?";
 }
@@ -47,6 +49,7 @@ std::optional<Trouble> trouble_of(const std::string& name) {
   std::vector<Trouble> named = all_troubles();
   named.push_back(Trouble::disk);
   named.push_back(Trouble::held_answer);
+  named.push_back(Trouble::rollback);
   for (const Trouble trouble : named) {
     if (name == trouble_name(trouble)) return trouble;
   }
@@ -130,6 +133,7 @@ void Nemesis::strike() {
     case Trouble::none:
     case Trouble::calm:
     case Trouble::all:
+    case Trouble::rollback:
       return;
   }
 }
@@ -373,6 +377,9 @@ void Nemesis::watch() {
     if (!cluster_.is_up(i)) continue;
     if (watched.life != cluster_.life(i)) watched = Watched{cluster_.life(i), 0, true, now};
     const mount::MountStatus status = cluster_.mount(i).status();
+    if (status.rolled_back) {
+      cluster_.simulation().violate(absl::StrCat("mount", i, " takes its store for an older copy"));
+    }
     if (status.rejoins != watched.rejoins && !status.rejoining) {
       rarely<"world: lease lost and joined again">();
       watched.rejoins = status.rejoins;

@@ -27,6 +27,7 @@ enum class Trouble {
   all,
   disk,         // errors of reads, writes and flushes, some or all, for a while; only by its name
   held_answer,  // a renewal's answer is the last thing that gets through; only by its name
+  rollback,     // an older copy of the store is served (sim/rollback_run.h); only by its name
 };
 std::optional<Trouble> trouble_of(const std::string& name);
 const char* trouble_name(Trouble trouble);

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "base/rare.h"
+#include "sim/rollback_run.h"
 #include "sim/snapshot_look.h"
 #include "sim/tree_run.h"
 #include "sim/workload.h"
@@ -209,15 +210,19 @@ RunReport run(const RunOptions& options) {
     workload = make_workload(options.workload, cluster);
     workload->prepare();
   }
-  Nemesis nemesis(cluster, workload.get(), options.trouble, simulation.stream("nemesis"),
-                  ClusterOptions{}.lease);
+  std::optional<Nemesis> nemesis;
+  if (options.trouble != Trouble::rollback) {
+    nemesis.emplace(cluster, workload.get(), options.trouble, simulation.stream("nemesis"),
+                    ClusterOptions{}.lease);
+  }
   if (workload) {
-    report.failure = run_clients(cluster, *workload, nemesis, options);
+    report.failure = nemesis ? run_clients(cluster, *workload, *nemesis, options)
+                             : run_rollback(cluster, *workload, simulation.stream("rollback"));
     report.calls = workload->calls();
   } else {
     TreeRunOptions tree;
     tree.calls = options.calls.value_or(tree.calls);
-    report.failure = run_tree(cluster, nemesis, simulation.stream("tree"), tree, &report.calls);
+    report.failure = run_tree(cluster, *nemesis, simulation.stream("tree"), tree, &report.calls);
   }
   collect_marks(cluster, report);
   if (report.failure.empty()) report.failure = stop_and_check(cluster);

@@ -46,7 +46,7 @@ struct RunReport {
 
 const std::vector<std::string>& workload_names();
 
-// Requires: a workload of that name.
+// Requires: a workload of that name; for Trouble::rollback, neither "tree" nor an embedded mount.
 RunReport run(const RunOptions& options);
 
 }  // namespace plumeria::sim

@@ -23,7 +23,8 @@ struct Clerk::State {
       : world(w),
         transport(t),
         options(std::move(o)),
-        servers(w, t, lead),
+        seen(options.seen_position != nullptr ? *options.seen_position : own_seen),
+        servers(w, t, lead, seen),
         locks(w, options, servers, [this] { rearm(); }),
         ranges(
             w, {.grants_max = options.locks_max, .unused_max = options.unused_max}, servers,
@@ -41,6 +42,7 @@ struct Clerk::State {
                                  std::source_location by, std::uint64_t request);
 
   void receive(net::PeerId from, ByteView bytes);
+  bool is_refused(const lock::Message& from_lead);
   void receive_of_lease(std::size_t server, const lock::Header& header, const lock::Item& item);
   void receive_of_epoch(std::size_t server, const lock::Item& item);
   void connected(net::PeerId peer);
@@ -53,6 +55,8 @@ struct Clerk::State {
   World world;
   net::Transport& transport;
   ClerkOptions options;
+  lock::SeenPosition own_seen;
+  lock::SeenPosition& seen;
   Alarm alarm{world.executor, [this] { tick(); }};
   LockServers servers;
   Locks locks;
@@ -74,6 +78,7 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
     return;
   }
   ++messages_received;
+  if (server == LockServers::lead && is_refused(*message)) return rearm();
   const lock::Header& header = message->header;
   for (const lock::Item& item : message->items) {
     if (server == LockServers::lead && session.receive(header, item)) continue;
@@ -85,6 +90,19 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
     receive_of_lease(server, header, item);
   }
   rearm();
+}
+
+// Notes the position of the lead's store, or ends the session if that store has gone back in time.
+bool Clerk::State::is_refused(const lock::Message& from_lead) {
+  for (const lock::Item& item : from_lead.items) {
+    if (std::holds_alternative<lock::RolledBack>(item)) seen.set_rolled_back();
+  }
+  if (seen.is_rolled_back()) {
+    session.rolled_back();
+    return true;
+  }
+  seen.update(from_lead.header.position);
+  return false;
 }
 
 // What is said of a lock counts in any epoch in which that server has it, all else in the newest.
@@ -141,6 +159,7 @@ void Clerk::State::ask_again() {
 // ---- Time ----
 
 void Clerk::State::tick() {
+  if (seen.is_rolled_back()) session.rolled_back();  // The disk may have been told first.
   if (session.is_over()) return;
   session.look_at_lease();
   servers.tick();

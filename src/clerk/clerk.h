@@ -51,6 +51,7 @@
 #include "lock/lease.h"
 #include "lock/name.h"
 #include "lock/program_name.h"
+#include "lock/store_history.h"
 #include "net/transport.h"
 
 namespace plumeria::clerk {
@@ -122,6 +123,8 @@ struct ClerkOptions {
   // with, so all of that class are asked for exclusively: docs/protocol.md, "Alone".
   std::optional<LockName> presence;
   LockObserver* observer = nullptr;  // outlives the clerk
+  // Shared with the disk of the same server; outlives the clerk. Null: the clerk has its own.
+  lock::SeenPosition* seen_position = nullptr;
 };
 
 // What joining tells.

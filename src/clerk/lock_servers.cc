@@ -67,8 +67,9 @@ std::vector<lock::Report> pages_of(const std::vector<lock::Hold>& holds,
 
 }  // namespace
 
-LockServers::LockServers(World world, net::Transport& transport, net::PeerId lead_peer)
-    : world_(world), transport_(transport) {
+LockServers::LockServers(World world, net::Transport& transport, net::PeerId lead_peer,
+                         const lock::SeenPosition& seen)
+    : world_(world), transport_(transport), seen_(seen) {
   servers_.emplace_back().peer = lead_peer;
 }
 
@@ -110,10 +111,11 @@ void LockServers::send_to(std::size_t place, const lock::Item& item) {
 void LockServers::flush() {
   flush_posted_ = false;
   program_requests_ = 0;
-  if (stopped_) return;
+  if (stopped_ || seen_.is_rolled_back()) return;
   for (Server& server : servers_) {
     if (server.outbox.empty()) continue;
-    const lock::Header header{lock::Direction::from_clerk, epoch_, lease_, server.instance};
+    const lock::Header header{lock::Direction::from_clerk, epoch_, lease_, server.instance,
+                              seen_.get()};
     for (Bytes& bytes : server.outbox.take(header)) {
       ++messages_sent_;
       transport_.send(server.peer, net::Channel::lock, std::move(bytes));

@@ -32,7 +32,9 @@ class LockServers {
  public:
   static constexpr std::size_t lead = 0;
 
-  LockServers(World world, net::Transport& transport, net::PeerId lead_peer);
+  // `seen` goes with every message.
+  LockServers(World world, net::Transport& transport, net::PeerId lead_peer,
+              const lock::SeenPosition& seen);
   ~LockServers();
   LockServers(const LockServers&) = delete;
   LockServers& operator=(const LockServers&) = delete;
@@ -97,6 +99,7 @@ class LockServers {
 
   World world_;
   net::Transport& transport_;
+  const lock::SeenPosition& seen_;
   std::vector<Server> servers_;
   lock::LeaseNumber lease_{};
   lock::Epoch epoch_{};

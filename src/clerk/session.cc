@@ -189,6 +189,14 @@ void Session::lose(std::string_view reason) {
   changed_.notify_all();
 }
 
+void Session::rolled_back() {
+  if (is_over()) return;
+  if (is_joined_) return lose(lock::rolled_back_text);
+  join_error_ = lock::rolled_back_text;
+  joining_ = false;
+  changed_.notify_all();
+}
+
 Task<Status> Session::wait_until_it_lasts() {
   while (!is_over() && !keeper_.lasts(now())) co_await changed_.next();
   co_return is_over() ? fail(why_over()) : Status();
@@ -215,7 +223,7 @@ Task<Status> Session::leave() {
     *over = true;
     changed_.notify_all();
   });
-  while (!left_ && !expired) co_await changed_.next();
+  while (!is_over() && !expired) co_await changed_.next();
   world_.executor.cancel(until);
   const bool told = left_;
   left_ = true;

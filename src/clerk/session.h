@@ -36,6 +36,8 @@ class Session {
   Task<Status> leave();
   void lose(std::string_view reason);
   Task<Status> wait_until_it_lasts();
+  // The store has gone back in time: the lease is lost, or the attempt to join fails.
+  void rolled_back();
 
   // Lost or left; then no call is begun any more, and each fails with this.
   bool is_over() const { return left_ || locks_.core().is_lost(); }

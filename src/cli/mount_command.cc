@@ -209,6 +209,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
     tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
                       "the size of a file; give the daemon these capabilities"));
   }
+  options.seen_position = mounted.source->seen_position();
   mounted.mount = std::make_unique<mount::Mount>(
       mounted.runtime.world(), mounted.source->disk(), mounted.source->transport(),
       mounted.source->lock_server(), mounted.session->kernel_cache(), std::move(options));

@@ -60,6 +60,7 @@ class EmbeddedSource final : public MountSource {
   void share_snapshots(net::Transport& transport) override {
     diskd::DiskServerOptions options;
     options.snapshots_only = true;
+    options.history = store_.disk.get();
     snapshots_.emplace(world_, transport, *store_.disk, store_.disk->incarnation(), options);
   }
   Task<Status> delete_snapshot(std::string name) override {
@@ -77,6 +78,7 @@ class EmbeddedSource final : public MountSource {
   void report_to(nlohmann::json& to) override {
     to["store"] = report(*store_.disk, store_.superblock);
     to["server"] = report(server_.status());
+    if (!reopen_error_.empty()) to["error"] = reopen_error_;
   }
 
  private:
@@ -92,17 +94,21 @@ class EmbeddedSource final : public MountSource {
     }
   }
   Task<void> reopen() {
-    std::string complaint;
     while (!is_ending_) {
       co_await sleep_for(world_, reopen_pause);
       const Status opened = co_await store_.disk->reopen();
       if (opened) {
+        reopen_error_.clear();
         log_warning(absl::StrCat(store_.disk->path(), " can be written again"));
         end_leases();
         co_return;
       }
-      const std::string why = opened.error().message();
-      if (why != std::exchange(complaint, why)) log_error(absl::StrCat("cannot go on yet: ", why));
+      std::string why = opened.error().message();
+      if (opened.error().code == Errc::stale) {
+        why = absl::StrCat(opened.error().what, "; put the right one back, or unmount");
+      }
+      if (why == std::exchange(reopen_error_, why)) continue;
+      log_error(absl::StrCat("cannot go on yet: ", why));
     }
   }
 
@@ -113,6 +119,7 @@ class EmbeddedSource final : public MountSource {
   std::optional<diskd::DiskServer> snapshots_;
   net::PeerId lock_server_{};
   bool is_ending_ = false;
+  std::string reopen_error_;  // of the last attempt, while the store is broken
   TaskScope reopening_;
 };
 
@@ -135,12 +142,14 @@ class RemoteSource final : public MountSource {
   disk::VirtualDisk& disk() override { return disk_; }
   net::Transport& transport() override { return transport_; }
   net::PeerId lock_server() override { return lock_server_; }
+  lock::SeenPosition* seen_position() override { return &disk_.seen_position(); }
   void report_to(nlohmann::json& to) override {
     const disk::RemoteDisk::Counters counters = disk_.counters();
     to["disk"] = report(counters);
     to["connection"] =
         absl::StrCat(address_, counters.connected ? ", connected" : ", not connected",
                      counters.connected ? "" : ": ", transport_.last_error(lock_server_));
+    if (disk_.seen_position().is_rolled_back()) to["connection"] = address_ + ", refused";
   }
 
  private:
@@ -188,6 +197,9 @@ class SnapshotSource final : public MountSource {
   disk::VirtualDisk& disk() override { return *view_; }
   net::Transport& transport() override { return loopback_.client(); }
   net::PeerId lock_server() override { return lock_server_; }
+  lock::SeenPosition* seen_position() override {
+    return remote_ == nullptr ? nullptr : &remote_->seen_position();
+  }
   void report_to(nlohmann::json& to) override {
     to["unchangeable"] = true;
     if (id_) to["snapshot"] = {{"id", static_cast<std::uint64_t>(*id_)}, {"name", name_}};

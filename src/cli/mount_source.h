@@ -30,6 +30,8 @@ class MountSource {
   virtual disk::VirtualDisk& disk() = 0;
   virtual net::Transport& transport() = 0;
   virtual net::PeerId lock_server() = 0;  // once started
+  // Of a disk that another process serves; else null.
+  virtual lock::SeenPosition* seen_position() { return nullptr; }
   // Lets others look at the store's snapshots, over `transport`, until it is stopped.
   virtual void share_snapshots(net::Transport&) {}
   // Also when the mount can write nothing, because no space is left but that of snapshots.

@@ -76,6 +76,9 @@ void mount_text(std::string& text, const json& mount) {
   line(text, "fence",
        absl::StrCat(number(mount["refused_writes"]), " writes refused, ", number(mount["rejoins"]),
                     " leases lost"));
+  if (mount.value("rolled_back", false)) {
+    line(text, "ERROR", absl::StrCat(lock::rolled_back_text, "; ", mount::rolled_back_advice));
+  }
 }
 
 std::string locks_text(const json& of) {
@@ -141,7 +144,9 @@ void store_text(std::string& text, const json& store) {
 
 json report(const mount::MountStatus& status) {
   const clerk::ClerkStatus& clerk = status.clerk;
-  const char* state = clerk.lost ? "lost" : clerk.suspended ? "suspended" : "live";
+  const char* state = clerk.lost || status.rolled_back ? "lost"
+                      : clerk.suspended                ? "suspended"
+                                                       : "live";
   return {
       {"label", status.label},
       {"store_label", status.store_label},
@@ -176,6 +181,7 @@ json report(const mount::MountStatus& status) {
         {"lost", status.lost_files},
         {"changes_lost", status.losses_of_changes > 0}}},
       {"rejoins", status.rejoins},
+      {"rolled_back", status.rolled_back},
       {"refused_writes", status.fenced_writes},
   };
 }
@@ -265,6 +271,7 @@ std::string to_text(const json& report) {
              : "only `plumeria sync` makes everything durable; sync(2) and syncfs(2) do not");
   }
   if (report.contains("connection")) line(text, "connection", report["connection"]);
+  if (report.contains("error")) line(text, "ERROR", report["error"]);
   if (report.contains("store")) store_text(text, report["store"]);
   if (report.contains("member")) member_text(text, report["member"]);
   if (report.contains("server")) server_text(text, report["server"]);

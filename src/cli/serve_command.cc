@@ -65,6 +65,7 @@ struct Service {
     serve::ServerOptions options;
     options.log_size = store.superblock.log_size;
     options.geometry = store.superblock.geometry;
+    options.history = store.disk.get();
     options.incarnation = store.disk->incarnation();
     options.lease_duration = std::chrono::milliseconds(store.superblock.lease_milliseconds);
     if (arguments.lease_seconds > 0) {

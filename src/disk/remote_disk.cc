@@ -67,6 +67,8 @@ void RemoteDisk::forget(LeaseNumber lease) {
 
 net::PeerId RemoteDisk::server() const { return state_->server; }
 
+lock::SeenPosition& RemoteDisk::seen_position() { return state_->seen; }
+
 Task<void> RemoteDisk::stop() {
   while (state_->flushing_in_background || !state_->calls.empty()) {
     co_await state_->call_ended.next();
@@ -96,6 +98,10 @@ Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedB
   const std::uint64_t reads = is_read ? request.length : 0;
   const std::uint64_t cost = cost_min + payload.size() + reads;
   co_await window.acquire(cost);
+  if (seen.is_rolled_back()) {
+    window.release(cost);
+    co_return rollback_answer();
+  }
   Promise<Answer> promise(world.executor);
   Future<Answer> future = promise.future();
   Call fresh;

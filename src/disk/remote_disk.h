@@ -14,6 +14,9 @@
 //             until it has flushed, except for `logged`.
 // Failure     If the server refuses one of those that it gets again, data that were acknowledged
 //             are gone: every later flush fails with that error (until forget(lease)).
+// Rollback    A server whose store lacks a durable change that this client has seen opens no
+// session
+//             (lock/store_history.h). From then on nothing is sent, and calls fail with Errc::io.
 // Waiting     By default calls wait for the server for ever: a mount pauses while it is away.
 //             Bytes in flight and bytes kept are bounded; beyond the bound callers wait, and a
 //             flush is sent on our own.
@@ -28,6 +31,7 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "disk/write_and_flush.h"
+#include "lock/store_history.h"
 #include "net/transport.h"
 
 namespace plumeria::disk {
@@ -63,6 +67,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   void forget(LeaseNumber lease) override;
   Counters counters() const;
   net::PeerId server() const;
+  // To be shared with the clerk that uses the same server; lives as long as this disk.
+  lock::SeenPosition& seen_position();
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
   Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,

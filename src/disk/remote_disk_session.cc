@@ -24,6 +24,7 @@ void RemoteDisk::State::connection(bool connected) {
 }
 
 void RemoteDisk::State::ask_for_session() {
+  if (seen.is_rolled_back()) return end_after_rollback();
   phase = Phase::opening;
   nonce = world.random.next();
   asked = world.clock.now();
@@ -31,12 +32,14 @@ void RemoteDisk::State::ask_for_session() {
   wire::Open open;
   open.nonce = nonce;
   open.wanted = session;
+  open.seen = seen.get();
   transport.send(server, Channel::disk, encode(open));
   arm_timer();
 }
 
 void RemoteDisk::State::opened(const wire::Opened& message) {
   if (phase != Phase::opening || message.nonce != nonce) return;
+  seen.update(message.position);
   if (message.session == session) return continue_session();
   if (session.incarnation != 0 && message.session.incarnation != session.incarnation) {
     ++counters.restarts;
@@ -121,10 +124,28 @@ void RemoteDisk::State::become_ready() {
   ready_again.notify_all();
 }
 
+RemoteDisk::State::Answer RemoteDisk::State::rollback_answer() const {
+  Answer answer;
+  answer.reply.error = Error{Errc::io, absl::StrCat(address, ": ", lock::rolled_back_text)};
+  return answer;
+}
+
+// Nothing is sent any more, and all calls fail.
+void RemoteDisk::State::end_after_rollback() {
+  phase = Phase::disconnected;
+  under_way.clear();
+  replays.clear();
+  replays_to_send.clear();
+  for (auto& [order, call] : std::exchange(calls, {})) call.promise->set(rollback_answer());
+  call_ended.notify_all();
+}
+
 // ---- messages
 
 void RemoteDisk::State::receive(ByteView message) {
   const auto type = wire::type_of(message);
+  if (type == wire::MessageType::rolled_back && message.size() == 1) seen.set_rolled_back();
+  if (seen.is_rolled_back()) return end_after_rollback();
   if (type == wire::MessageType::reply) {
     ByteView payload;
     auto reply = wire::decode_reply(message, &payload);
@@ -148,6 +169,7 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   if (reply.session != session) return;  // Of a session before.
   const auto found = under_way.find(reply.number);
   if (found == under_way.end()) return;  // It came twice.
+  seen.update(reply.position);
   last_reply = world.clock.now();
   answered_up_to = std::max(answered_up_to, found->second->sent);
   const std::uint64_t order = found->second->order;
@@ -203,6 +225,7 @@ void RemoteDisk::State::arm_timer() {
 
 void RemoteDisk::State::tick() {
   timer_armed = false;
+  if (seen.is_rolled_back()) return end_after_rollback();  // The clerk may have been told first.
   const TimePoint now = world.clock.now();
   give_up_old_calls();
   if (phase == Phase::opening && now - asked >= ask_patience) {

@@ -80,6 +80,8 @@ struct RemoteDisk::State {
   bool may_replay(const Retained::Change& change) const;
   void replay_answered(const Call& call, const Reply& reply);
   void become_ready();
+  void end_after_rollback();
+  Answer rollback_answer() const;
 
   // Messages (there too).
   void receive(ByteView message);
@@ -98,6 +100,7 @@ struct RemoteDisk::State {
 
   Phase phase = Phase::disconnected;
   wire::SessionId session;
+  lock::SeenPosition seen;
   std::uint64_t nonce = 0;
   TimePoint asked{};
   Duration ask_patience{};

@@ -59,19 +59,21 @@ Reader body_of(ByteView message) { return Reader(message.empty() ? message : mes
 }  // namespace
 
 Bytes encode(const Open& message) {
-  Writer writer(25);
+  Writer writer(57);
   writer.put(MessageType::open);
   writer.put(message.nonce);
   put(writer, message.wanted);
+  put_position(writer, message.seen);
   return writer.take();
 }
 
 Bytes encode(const Opened& message) {
-  Writer writer(26);
+  Writer writer(58);
   writer.put(MessageType::opened);
   writer.put(message.nonce);
   put(writer, message.session);
   writer.put(static_cast<std::uint8_t>(message.resumed));
+  put_position(writer, message.position);
   return writer.take();
 }
 
@@ -94,13 +96,14 @@ Bytes encode(const Request& message) {
 }
 
 Bytes encode(const Reply& message) {
-  Writer writer(64);
+  Writer writer(96);
   writer.put(MessageType::reply);
   put(writer, message.session);
   writer.put(message.number);
   writer.put(message.error ? code_of(message.error->code) : std::uint8_t{0});
   writer.put(message.first);
   writer.put(message.second);
+  put_position(writer, message.position);
   writer.put_text(message.error ? std::string_view(message.error->what).substr(0, error_text_max)
                                 : std::string_view());
   return writer.take();
@@ -114,10 +117,16 @@ Bytes encode(const NoSession& message) {
   return writer.take();
 }
 
+Bytes encode(const RolledBack&) {
+  Writer writer(1);
+  writer.put(MessageType::rolled_back);
+  return writer.take();
+}
+
 std::optional<MessageType> type_of(ByteView message) {
   if (message.empty()) return std::nullopt;
   const auto type = static_cast<MessageType>(message[0]);
-  if (type < MessageType::open || type > MessageType::no_session) return std::nullopt;
+  if (type < MessageType::open || type > MessageType::rolled_back) return std::nullopt;
   return type;
 }
 
@@ -126,6 +135,7 @@ std::optional<Open> decode_open(ByteView message) {
   Open open;
   open.nonce = reader.get<std::uint64_t>();
   open.wanted = get_session(reader);
+  open.seen = lock::get_position(reader);
   if (!reader.finished()) return std::nullopt;
   return open;
 }
@@ -136,6 +146,7 @@ std::optional<Opened> decode_opened(ByteView message) {
   opened.nonce = reader.get<std::uint64_t>();
   opened.session = get_session(reader);
   opened.resumed = reader.get<std::uint8_t>() != 0;
+  opened.position = lock::get_position(reader);
   if (!reader.finished() || opened.session.number == 0) return std::nullopt;
   return opened;
 }
@@ -175,6 +186,7 @@ std::optional<Reply> decode_reply(ByteView message, ByteView* payload) {
   const auto code = reader.get<std::uint8_t>();
   reply.first = reader.get<std::uint64_t>();
   reply.second = reader.get<std::uint64_t>();
+  reply.position = lock::get_position(reader);
   std::string text = reader.get_text();
   *payload = reader.get_raw(reader.left());
   if (!reader.ok()) return std::nullopt;

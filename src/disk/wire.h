@@ -5,6 +5,7 @@
 //   server → client   opened   the session; `resumed` if it is the one asked for
 //                     reply    the result of one request
 //                     no_session  the server does not know the session of a request
+//                     rolled_back  no session: the store lacks what the client has seen
 //
 // Sessions are numbered by the server, within one incarnation of the store, and never come back. So
 // a late duplicate of `open` makes a session that nobody uses, and late duplicates of requests find
@@ -21,6 +22,7 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "disk/disk.h"
+#include "lock/store_history.h"
 
 namespace plumeria::disk::wire {
 
@@ -30,6 +32,7 @@ enum class MessageType : std::uint8_t {
   request = 3,
   reply = 4,
   no_session = 5,
+  rolled_back = 6,
 };
 
 enum class Operation : std::uint8_t {
@@ -68,11 +71,13 @@ struct SessionId {
 struct Open {
   std::uint64_t nonce = 0;  // comes back in Opened
   SessionId wanted;
+  lock::StorePosition seen{};  // the newest that the client knows
 };
 struct Opened {
   std::uint64_t nonce = 0;
   SessionId session;
   bool resumed = false;
+  lock::StorePosition position{};
 };
 struct Request {
   SessionId session;
@@ -96,17 +101,20 @@ struct Reply {
   // next extents: offset, length (0: none); allocated: bytes; registers: version, 0; a new
   // snapshot: its id, 0.
   std::uint64_t first = 0, second = 0;
+  lock::StorePosition position{};  // after the operation
 };
 struct NoSession {
   SessionId session;              // the one that was named
   std::uint64_t incarnation = 0;  // of the server
 };
+struct RolledBack {};
 
 Bytes encode(const Open& message);
 Bytes encode(const Opened& message);
 Bytes encode(const Request& message);  // the payload follows it
 Bytes encode(const Reply& message);    // the payload follows it
 Bytes encode(const NoSession& message);
+Bytes encode(const RolledBack& message);
 
 std::optional<MessageType> type_of(ByteView message);
 std::optional<Open> decode_open(ByteView message);

@@ -118,6 +118,9 @@ struct DiskServer::State {
   void send_answer(PeerId to, Bytes head, SharedBytes payload);
   void drop_idle();
   void make_room();
+  lock::StorePosition position() const {
+    return options.history == nullptr ? lock::StorePosition() : options.history->position();
+  }
   void garbage(PeerId from, std::string_view what) {
     transport.disconnect(from, std::string("disk: ").append(what));
   }
@@ -197,6 +200,10 @@ void DiskServer::State::refuse_guest(PeerId guest, const Request& request) {
 }
 
 void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
+  if (options.history != nullptr && !options.history->contains(message.seen)) {
+    log_warning("a mount has used a later state of this store than this copy has; it is refused");
+    return transport.send(from, Channel::disk, encode(disk::wire::RolledBack{}));
+  }
   auto found = clients.end();
   bool resumed = false;
   if (message.wanted.incarnation == incarnation) {
@@ -221,6 +228,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   opened.nonce = message.nonce;
   opened.session = SessionId{incarnation, found->first};
   opened.resumed = resumed;
+  opened.position = position();
   transport.send(from, Channel::disk, encode(opened));
 }
 
@@ -259,6 +267,7 @@ Task<void> DiskServer::State::execute(Request request, SharedBytes payload) {
   Answer answer = co_await perform(std::move(request), std::move(payload));
   answer.reply.session = SessionId{incarnation, session};
   answer.reply.number = number;
+  answer.reply.position = position();
   Client& client = clients.at(session);  // It is not dropped while something is under way.
   Bytes head = encode(answer.reply);
   // Answers with data are not kept: to read again is harmless.

@@ -16,6 +16,7 @@
 
 #include "base/world.h"
 #include "disk/disk.h"
+#include "lock/store_history.h"
 #include "net/transport.h"
 
 namespace plumeria::diskd {
@@ -29,6 +30,8 @@ struct DiskServerOptions {
   std::uint64_t bytes_max = 256u << 20;  // per session: memory of requests under way
   std::size_t queued_max = 256u << 20;   // bytes of answers that a client has not read
   Duration session_idle_max = 600s;      // then a session whose client is gone is dropped
+  // Of the disk; outlives the server. Null: no client is refused for what it has seen.
+  const lock::StoreHistory* history = nullptr;
 };
 
 struct DiskServerStatus {

@@ -84,7 +84,7 @@ Client::Term::Term(Client& client, std::uint64_t term)
       transport(client.loop_, client.random_,
                 {.retry_max = reconnect_pause_max, .tls = client.options_.tls}),
       guarded(client.monitor_, transport),
-      lead(transport.connect(client.address_)),
+      lead(transport.connect_to_store(client.address_, client.store_identity_)),
       clerk(World{client.loop_, client.random_, client.monitor_}, guarded, lead,
             clerk_options(client.options_.label)) {
   clerk.set_handler(&client);
@@ -106,6 +106,7 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
   const Result<clerk::Membership> joined = co_await joining;
   // The term goes with the client if nobody answers: its clerk is being used at this moment.
   term_ = std::move(term);
+  store_identity_ = term_->transport.identity_of(term_->lead);
   if (!joined) {
     log_warning(joined.error().message());
     const bool is_foreign =

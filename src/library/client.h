@@ -145,6 +145,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   // Under the monitor:
   std::unique_ptr<Term> term_;  // null before the first lease, and between two
   std::uint64_t last_term_ = 0, last_call_ = 0;
+  std::uint64_t store_identity_ = 0;  // of the first lease; later ones are of the same store
   bool is_closing_ = false;
   Event changed_{monitor_};
   absl::btree_map<std::uint64_t, std::shared_ptr<Call>> calls_;

@@ -146,7 +146,26 @@ std::vector<Item> server_items() {
           FileLockAnswer{CallNumber{3}, FileLockResult::deadlock, some_file_lock, CallNumber{4}},
           Pong{},
           Roll{3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}, 30s},
-          Dismissed{8, "out of reach"}};
+          Dismissed{8, "out of reach"},
+          RolledBack{9}};
+}
+
+TEST(MessagesTest, TheHeaderCarriesThePositionOfTheStore) {
+  Outbox outbox;
+  outbox.add(Ping{});
+  const Header header{.position = {1, 2, 4, 3}};
+  EXPECT_EQ(decode_message(outbox.take(header).at(0), Direction::from_clerk)->header, header);
+}
+
+TEST(SeenPositionTest, ALateMessageDoesNotTakeItBack) {
+  SeenPosition seen;
+  seen.update({.incarnation = 1, .id = 9, .count = 7});
+  seen.update({.incarnation = 1, .id = 9, .count = 6});
+  EXPECT_EQ(seen.get().count, 7u);
+  seen.update({.incarnation = 2, .id = 5, .count = 1});
+  seen.update({.incarnation = 1, .id = 9, .count = 8});
+  seen.update({});
+  EXPECT_EQ(seen.get(), (StorePosition{2, 5, 1, 0}));
 }
 
 TEST(ProgramNameTest, TableAndNameTogetherAreTheLock) {

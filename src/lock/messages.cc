@@ -13,8 +13,8 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t magic = 0x314b4c50;  // "PLK1"
-constexpr std::uint16_t layout_version = 6;
-constexpr std::size_t header_size = 32;
+constexpr std::uint16_t layout_version = 7;
+constexpr std::size_t header_size = 64;
 constexpr std::size_t usual_item_size = 128;  // so that most are encoded with one allocation
 constexpr std::size_t text_size_max = program_name_max;  // bytes of a name, label or reason
 constexpr std::size_t hold_size = 35;                    // with a range
@@ -58,6 +58,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Pong>) return 77;
   if constexpr (std::is_same_v<T, Roll>) return 78;
   if constexpr (std::is_same_v<T, Dismissed>) return 79;
+  if constexpr (std::is_same_v<T, RolledBack>) return 80;
 }
 constexpr std::uint8_t first_of_server = 64;
 
@@ -283,6 +284,8 @@ void fields(Coder& coder, T& item) {
     coder.field(item.layout), coder.field(item.leases), coder.field(item.program_deadline);
   } else if constexpr (std::is_same_v<I, Dismissed>) {
     coder.field(item.instance), coder.field(item.why);
+  } else if constexpr (std::is_same_v<I, RolledBack>) {
+    coder.field(item.id);
   } else if constexpr (std::is_same_v<I, Named>) {
     coder.field(item.name), coder.field(item.called.table), coder.field(item.called.name);
   } else if constexpr (std::is_same_v<I, Grant>) {
@@ -377,6 +380,10 @@ std::vector<Bytes> Outbox::take(const Header& header) {
     body.patch(8, header.epoch);
     body.patch(16, header.lease);
     body.patch(24, header.server);
+    body.patch(32, header.position.incarnation);
+    body.patch(40, header.position.id);
+    body.patch(48, header.position.count);
+    body.patch(56, header.position.synced);
     messages.push_back(body.take());
   }
   bodies_.clear();
@@ -399,6 +406,7 @@ Result<Message> decode_message(ByteView bytes, Direction from) {
   message.header.epoch = reader.get<Epoch>();
   message.header.lease = reader.get<LeaseNumber>();
   message.header.server = reader.get<std::uint64_t>();
+  message.header.position = get_position(reader);
   if (!reader.ok() || message.header.direction != from) {
     return fail(Errc::corrupt, "lock message with a wrong header");
   }
@@ -470,6 +478,7 @@ std::string to_string(const Item& item) {
                           " leases=", i.leases.size());
     }
     std::string operator()(const Dismissed& i) { return absl::StrCat("dismissed: ", i.why); }
+    std::string operator()(const RolledBack&) { return "rolled back"; }
     std::string operator()(const Joined& i) {
       return absl::StrCat("joined lease=", raw(i.lease), " slot=", i.slot);
     }

@@ -21,6 +21,7 @@
 #include "lock/name.h"
 #include "lock/program_name.h"
 #include "lock/range.h"
+#include "lock/store_history.h"
 #include "lock/view.h"
 
 namespace plumeria::lock {
@@ -227,6 +228,11 @@ struct Dismissed {
   std::string why;  // empty: as it wished
   friend bool operator==(const Dismissed&, const Dismissed&) = default;
 };
+// From the lead, as its only answer to a message whose position its store does not contain.
+struct RolledBack {
+  std::uint64_t id = 0;  // of that position
+  friend bool operator==(const RolledBack&, const RolledBack&) = default;
+};
 enum class FileLockResult : std::uint8_t { ok = 1, again = 2, deadlock = 3, interrupted = 4 };
 struct FileLockAnswer {
   CallNumber call{};
@@ -240,13 +246,14 @@ struct FileLockAnswer {
 using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
-                          Condemn, Pong, Roll, Dismissed>;
+                          Condemn, Pong, Roll, Dismissed, RolledBack>;
 
 struct Header {
   Direction direction = Direction::from_clerk;
   Epoch epoch{};
   LeaseNumber lease{};
   std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the lead
+  StorePosition position{};  // from the lead: of its store; to it: the newest that was seen
   friend bool operator==(const Header&, const Header&) = default;
 };
 struct Message {

@@ -29,8 +29,18 @@ Groups::Groups(World world, net::Transport& transport, Duration revoke_deadline,
     : world_(world),
       transport_(transport),
       condemn_(std::move(condemn)),
+      revoke_deadline_(revoke_deadline),
       locks_({.revoke_deadline = revoke_deadline}),
       reports_(revoke_deadline) {}
+
+void Groups::reset() {
+  sessions_.clear();
+  own_groups_.reset();
+  locks_.forget(~own_groups_);
+  for (const LeaseNumber lease : reports_.leases()) gone(lease);
+  reports_ = ReportTable(revoke_deadline_);
+  epoch_ = Epoch::none;
+}
 
 void Groups::install(Epoch epoch, const lock::Layout& layout, std::size_t own) {
   flush();  // What was decided so far belongs to the epoch before.
@@ -206,10 +216,15 @@ void Groups::send_to_all(const lock::Item& item) {
   for (const auto& [lease, session] : sessions_) send(lease, item);
 }
 
+lock::Header Groups::header_for(LeaseNumber lease) const {
+  return {lock::Direction::from_server, epoch_, lease, instance_,
+          history_ == nullptr ? lock::StorePosition() : history_->position()};
+}
+
 void Groups::send_to_peer(PeerId to, LeaseNumber lease, const lock::Item& item) {
   lock::Outbox outbox;
   outbox.add(item);
-  for (Bytes& bytes : outbox.take({lock::Direction::from_server, epoch_, lease, instance_})) {
+  for (Bytes& bytes : outbox.take(header_for(lease))) {
     transport_.send(to, net::Channel::lock, std::move(bytes));
   }
 }
@@ -221,8 +236,7 @@ void Groups::flush() {
     const auto found = sessions_.find(lease);
     if (found == sessions_.end()) continue;
     Session& session = found->second;
-    for (Bytes& bytes :
-         session.outbox.take({lock::Direction::from_server, epoch_, lease, instance_})) {
+    for (Bytes& bytes : session.outbox.take(header_for(lease))) {
       if (session.peer != PeerId::none && !silent_) {
         transport_.send(session.peer, net::Channel::lock, std::move(bytes));
       }

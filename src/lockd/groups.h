@@ -32,6 +32,10 @@ class Groups {
   // `revoke_deadline` is condemned.
   Groups(World world, net::Transport& transport, Duration revoke_deadline, Condemn condemn);
   void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
+  // Of the lead: the store whose position goes with every message.
+  void set_history(const lock::StoreHistory* history) { history_ = history; }
+  // Forgets all leases and locks, and the epoch, without a message to anybody.
+  void reset();
 
   // From this epoch on this process is server number `own` of the layout. Nothing is granted in
   // groups that it gains before all leases that it knows have reported, or are gone.
@@ -80,6 +84,7 @@ class Groups {
   };
   void report(LeaseNumber from, const lock::Report& report);
   void finish_rebuild();
+  lock::Header header_for(LeaseNumber lease) const;
   std::string describe(LockName name) const;
   bool is_about_ours(Epoch epoch, LockName name) const;
   void carry_out(const Decisions& decisions);
@@ -88,6 +93,8 @@ class Groups {
   World world_;
   net::Transport& transport_;
   Condemn condemn_;
+  const Duration revoke_deadline_;
+  const lock::StoreHistory* history_ = nullptr;
   Epoch epoch_{};
   lock::Layout layout_;
   std::size_t own_ = 0;

@@ -61,6 +61,7 @@ struct Member::State {
   void turn_page(Epoch epoch, const lock::Roll& page);
   void adopt(Epoch epoch);
   void dismissed(const std::string& why);
+  void start_over();
   void send_to_lead(const lock::Item& item);
   void offer();
   void ask_for_news();
@@ -74,6 +75,7 @@ struct Member::State {
   MemberOptions options;
   Groups groups;
   std::uint64_t instance = 0;  // a new one after each dismissal
+  lock::SeenPosition seen;
 
   std::uint64_t roll_version = 0;
   lock::Roll roll;  // the pages that have come of a newer one
@@ -114,6 +116,11 @@ void Member::State::receive(PeerId from, ByteView bytes) {
 void Member::State::receive_from_lead(const lock::Message& message) {
   unanswered = 0;
   for (const lock::Item& item : message.items) {
+    if (const auto* refusal = std::get_if<lock::RolledBack>(&item)) {
+      if (refusal->id == seen.get().id) start_over();
+      return;
+    }
+    seen.update(message.header.position);
     if (const auto* page = std::get_if<lock::Roll>(&item)) {
       turn_page(message.header.epoch, *page);
     } else if (const auto* dismissal = std::get_if<lock::Dismissed>(&item)) {
@@ -203,10 +210,26 @@ void Member::State::dismissed(const std::string& why) {
   changed.notify_all();
 }
 
+// The store has gone back in time, so the epochs and leases known here are of a lost future. This
+// server forgets them and offers itself as a new one.
+void Member::State::start_over() {
+  rarely<"lock server: this member starts over after a rollback">();
+  log_warning(absl::StrCat(lock::rolled_back_text, "; this lock server drops all its locks and ",
+                           "joins anew"));
+  groups.reset();
+  seen = {};
+  roll_version = 0;
+  roll_epoch = Epoch::none;
+  instance = world.random.next() | 1;
+  left = leaves;
+  changed.notify_all();
+  offer();
+}
+
 void Member::State::send_to_lead(const lock::Item& item) {
   lock::Outbox outbox;
   outbox.add(item);
-  for (Bytes& bytes : outbox.take({lock::Direction::from_clerk, Epoch::none, LeaseNumber::none})) {
+  for (Bytes& bytes : outbox.take({.position = seen.get()})) {
     transport.send(lead, net::Channel::lock, std::move(bytes));
   }
 }

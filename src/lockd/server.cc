@@ -66,6 +66,7 @@ void LockServer::State::serve() {
   CHECK(term.own_lease() != LeaseNumber::none && !begun);
   begun = true;
   groups.set_program_deadline(options.program_deadline);
+  groups.set_history(options.history);
   leases.inherit();
   transport.on_message(net::Channel::lock,
                        [this](PeerId from, ByteView message) { receive(from, message); });
@@ -90,6 +91,11 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return transport.disconnect(from, guest_refusal);
   }
   if (header.server != 0) return;  // Meant for one that was at this address before.
+  // Before all else: the lease and epoch of such a client mean something different here.
+  if (options.history != nullptr && !options.history->contains(header.position)) {
+    rarely<"lock server: a client has seen what the store lacks">();
+    return groups.send_to_peer(from, header.lease, lock::RolledBack{header.position.id});
+  }
   if (header.epoch > groups.epoch()) {
     term.check();
     return;

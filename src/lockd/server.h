@@ -19,6 +19,7 @@
 #include "disk/disk.h"
 #include "lock/layout.h"
 #include "lock/lease.h"
+#include "lock/store_history.h"
 #include "lockd/listing.h"
 #include "net/transport.h"
 
@@ -42,6 +43,8 @@ struct LockServerOptions {
   Duration program_deadline{};     // the same for locks of programs, on all servers; zero: none
   bool in_process = false;         // this server's clerks live and die with it (embedded mount)
   bool of_snapshot = false;        // nobody has a lease of this disk, whatever its view says
+  // Of the disk; outlives the server. Null: no client is refused for what it has seen.
+  const lock::StoreHistory* history = nullptr;
 };
 
 struct LeaseStatus {

@@ -57,9 +57,13 @@ struct Mount::State : clerk::RevokeHandler {
         front(w.executor, k) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
+    if (options.seen_position != nullptr) {
+      options.seen_position->on_rolled_back([this] { rolled_back(); });
+    }
   }
   // A pin that goes with a part could begin a revoke, which uses all of them.
   ~State() override {
+    if (options.seen_position != nullptr) options.seen_position->on_rolled_back({});
     if (session) session->clerk->abandon_calls();
   }
 
@@ -86,6 +90,10 @@ struct Mount::State : clerk::RevokeHandler {
   Task<Result<std::unique_ptr<Session>>> new_session(Duration give_up_after);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
+  void rolled_back();
+  bool is_rolled_back() const {
+    return options.seen_position != nullptr && options.seen_position->is_rolled_back();
+  }
   void abandon(lock::LeaseNumber lease, const Error& why);
   Task<void> end_session();
   Task<void> rejoin();
@@ -111,6 +119,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   clerk_options.label = options.label;
   clerk_options.observer = options.lock_observer;
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
+  clerk_options.seen_position = options.seen_position;
   clerk_options.presence = fs::owners_lock;
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
@@ -267,12 +276,25 @@ void Mount::State::cannot_write(const Error& error) {
   });
 }
 
+// The mount does not join again. Inode numbers and generations that the kernel knows may be given
+// to other files of the copy, and open files and working directories would then lead to those.
+void Mount::State::rolled_back() {
+  rarely<"mount: the store has gone back in time">();
+  disk_error = Error{Errc::io, lock::rolled_back_text};
+  log_error(absl::StrCat(options.label, ": ", lock::rolled_back_text, "; ", rolled_back_advice));
+  front.refuse_all(*disk_error);
+  if (knows_file_system()) session->clerk->declare_lost(lock::rolled_back_text);
+}
+
 // Others need not wait until it has run out: it is fenced, and its log replayed. Requires: nothing
 // that was cached under it is served any more. Is the message lost, it runs out.
 void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
+  if (is_rolled_back()) return;
+  lock::Header header{.lease = lease};
+  if (options.seen_position != nullptr) header.position = options.seen_position->get();
   lock::Outbox outbox;
   outbox.add(lock::Abandon{why.message()});
-  for (Bytes& bytes : outbox.take({lock::Direction::from_clerk, lock::Epoch{}, lease})) {
+  for (Bytes& bytes : outbox.take(header)) {
     transport.send(lock_server, net::Channel::lock, std::move(bytes));
   }
 }
@@ -304,12 +326,13 @@ Task<void> Mount::State::rejoin() {
   co_await end_session();
   std::string complaint;
   Duration pause = 1s;
-  while (!stopping) {
+  while (!stopping && !is_rolled_back()) {
     auto fresh = co_await new_session(disk_error ? join_on_broken_disk : options.join_timeout);
     if (fresh) {
       session = std::move(*fresh);
       Status started = co_await session->file_system->start();
-      if (started && session->clerk->status().lost) started = fail(Errc::lost, "the new lease");
+      if (started && (session->clerk->status().lost || is_rolled_back()))
+        started = fail(Errc::lost, "the new lease");
       if (started) break;
       log_error(absl::StrCat(options.label, ": ", started.error().message()));
       session->file_system->lose();
@@ -326,7 +349,7 @@ Task<void> Mount::State::rejoin() {
     }
     if (disk_error) pause = std::min(2 * pause, join_pause_max);
   }
-  if (session == nullptr) co_return;
+  if (session == nullptr) co_return co_await forget_rest(forgot_all);
   const std::set<fs::HandleId> released = front.take_released();
   std::erase_if(handles, [&](const fs::Handle& handle) { return released.contains(handle.id); });
   session->file_system->adopt(handles, lost_files);
@@ -348,7 +371,7 @@ Task<void> Mount::State::forget_rest(bool forgot_all) {
     rarely<"mount: the kernel forgets late after a lost lease">();
     forgot_all = co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
   }
-  if (loss != losses || stopping) co_return;
+  if (loss != losses || stopping || is_rolled_back()) co_return;
   front.accept_mapped();
   rejoining = false;
 }
@@ -365,7 +388,7 @@ Task<Status> Mount::start() {
   if (!session) co_return fail(std::move(session).error());
   state_->session = std::move(*session);
   CO_TRY_STATUS(co_await state_->session->file_system->start());
-  if (state_->session->clerk->status().lost) {
+  if (state_->session->clerk->status().lost || state_->is_rolled_back()) {
     co_return fail(Errc::lost, "the lease ended before the mount was up");
   }
   // Without its root directory the mount could only answer each call with EIO.
@@ -454,6 +477,7 @@ MountStatus Mount::status() const {
   status.rejoins = state_->rejoins;
   status.losses_of_changes = state_->earlier_losses_of_changes;
   status.rejoining = state_->rejoining;
+  status.rolled_back = state_->is_rolled_back();
   status.fenced_writes = state_->disk.fenced();
   if (!state_->knows_file_system()) return status;
   const Session& session = *state_->session;

@@ -7,6 +7,9 @@
 //             handles that held file locks fail too (docs/protocol.md, "A lost lease"). The mount
 //             then joins again with a new lease and a new slot by itself; clean files go on.
 //             operations() stays valid throughout.
+// Rollback    When the store has gone back in time (lock/store_history.h), the lease is lost and
+// the
+//             mount does not join again: every call fails with Errc::io until it is unmounted.
 // Threads     The executor's.
 #pragma once
 
@@ -36,6 +39,8 @@ struct MountOptions {
   double trim_log_above = wal::trim_above_default;
   bool gives_back_at_once = false;               // see fs::FileSystemOptions
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
+  // Of a disk that another process serves (RemoteDisk::seen_position); outlives the mount.
+  lock::SeenPosition* seen_position = nullptr;
 };
 
 struct MountStatus {
@@ -47,6 +52,7 @@ struct MountStatus {
   std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses some
   bool rejoining = false;           // a lease was lost, and what belongs to it is not all gone yet
   std::uint64_t fenced_writes = 0;  // that the disk refused because the lease was over
+  bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
 };
 
 class Mount {
@@ -82,6 +88,10 @@ class Mount {
   struct State;
   std::unique_ptr<State> state_;
 };
+
+// What to do about a mount whose store has gone back in time, for messages to people.
+constexpr const char* rolled_back_advice =
+    "this mount writes nothing to it and fails every call; unmount it and mount it again";
 
 // Writes a new, empty file system onto a disk that holds none: superblock, root directory. `label`
 // is for people.

@@ -1,6 +1,7 @@
 add_layer(os
   SOURCES address.cc asio_transport.cc certificates.cc child_command.cc connection.cc far_parts.cc
-    frame.cc guest_threads.cc host_file.cc host_path.cc host_store.cc host_store_far.cc
+    frame.cc guest_threads.cc history_file.cc
+    host_file.cc host_path.cc host_store.cc host_store_far.cc
     host_store_opening.cc huge_heap.cc
     host_store_records.cc host_store_snapshots.cc kept_ranges.cc kept_snapshot.cc
     local_sockets.cc monitor.cc nested_executor.cc peer_user.cc process_tree.cc real_world.cc

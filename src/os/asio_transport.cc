@@ -282,10 +282,13 @@ void AsioTransport::State::accepted(Socket socket) {
 
 // ---- connecting
 
-PeerId AsioTransport::connect(std::string_view address) {
+PeerId AsioTransport::connect(std::string_view address) { return connect_to_store(address, 0); }
+
+PeerId AsioTransport::connect_to_store(std::string_view address, std::uint64_t identity) {
   const PeerId id{++state_->last_peer};
   State::Peer& peer = state_->peers[id];
   peer.address = peer.description = std::string(address);
+  peer.identity = identity;
   peer.retry = state_->options.retry_min;
   state_->executor.post([weak = std::weak_ptr<State>(state_), id] {
     if (const auto state = weak.lock()) state->begin_attempt(id);
@@ -540,6 +543,11 @@ AsioTransport::Contact AsioTransport::contact(PeerId id) const {
   const State::Peer& peer = found->second;
   if (peer.connection && peer.connection->is_established()) return Contact::standing;
   return peer.is_foreign ? Contact::foreign : Contact::none;
+}
+
+std::uint64_t AsioTransport::identity_of(PeerId id) const {
+  const auto found = state_->peers.find(id);
+  return found == state_->peers.end() ? 0 : found->second.identity;
 }
 
 std::string AsioTransport::describe(PeerId peer) const {

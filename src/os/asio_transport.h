@@ -74,6 +74,11 @@ class AsioTransport final : public net::Transport {
   };
   Contact contact(net::PeerId peer) const;
 
+  // Of the store that connect() has met at the peer's address; 0 before that.
+  std::uint64_t identity_of(net::PeerId peer) const;
+  // As connect(), for a client that has met the store of this identity before; 0: none.
+  net::PeerId connect_to_store(std::string_view address, std::uint64_t identity);
+
   // Who it is, for messages to people: "127.0.0.1:5123", "unix".
   std::string describe(net::PeerId peer) const;
 

@@ -128,7 +128,8 @@ HostStore::State::State(RealExecutor& e, ThreadPool& p, std::string store_path, 
       options(o),
       directory(std::move(d)),
       snapshots(std::move(s)),
-      files(path, o.read_only, choose_open_files_max(o.open_files_max)) {
+      files(path, o.read_only, choose_open_files_max(o.open_files_max),
+            [this] { return directory.still_there().has_value(); }) {
   if (!options.read_only) far = FarParts(longest_file(path));
 }
 
@@ -393,14 +394,14 @@ Task<Status> HostStore::State::sync_dirty() {
   const auto synced_folders = dirty_folders;
   const bool all = std::exchange(too_many_dirty, false);
   if (all || synced_files.size() + synced_folders.size() > files_synced_singly) {
-    Task<Status> syncing = pool.run([at = &directory] { return at->sync_host_file_system(); });
+    Task<Status> syncing = run_and_count([at = &directory] { return at->sync_host_file_system(); });
     CO_TRY_STATUS(co_await std::move(syncing));
     for (const auto& [folder, version] : synced_folders) folder_is_durable(folder, version);
     co_return Status();
   }
   std::vector<Task<Status>> syncs;
   for (const auto& [segment, file] : synced_files) {
-    syncs.push_back(pool.run([file = file] { return sync_segment(*file, file->path); }));
+    syncs.push_back(run_and_count([file = file] { return sync_segment(*file, file->path); }));
   }
   for (const auto& [folder, version] : synced_folders) {
     syncs.push_back(folder_syncs.sync(folder));
@@ -430,7 +431,7 @@ Task<Status> HostStore::State::sync_file(Segment segment) {
   CO_TRY_STATUS(directory.still_there());
   CO_TRY(const SegmentFilePointer file, files.find(segment));
   if (!file) co_return Status();
-  Task<Status> syncing = pool.run([file] { return sync_segment(*file, file->path); });
+  Task<Status> syncing = run_and_count([file] { return sync_segment(*file, file->path); });
   co_return co_await std::move(syncing);
 }
 
@@ -438,7 +439,7 @@ Task<Status> HostStore::State::sync_folder(int folder) {
   const auto changed = dirty_folders.find(folder);
   if (changed == dirty_folders.end()) co_return Status();
   const std::uint64_t version = changed->second;
-  Task<Status> syncing = pool.run(
+  Task<Status> syncing = run_and_count(
       [folder_path = segment_folder(path, folder)] { return sync_directory(folder_path); });
   CO_TRY_STATUS(co_await std::move(syncing));
   folder_is_durable(folder, version);

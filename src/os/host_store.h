@@ -33,11 +33,12 @@
 
 #include "disk/admission.h"
 #include "disk/disk.h"
+#include "lock/store_history.h"
 #include "os/real_world.h"
 
 namespace plumeria::os {
 
-class HostStore final : public disk::VirtualDisk {
+class HostStore final : public disk::VirtualDisk, public lock::StoreHistory {
  public:
   struct Options {
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
@@ -71,7 +72,7 @@ class HostStore final : public disk::VirtualDisk {
 
   // After that: opens the store anew in its place, in a new incarnation. What no flush has covered
   // may be gone, and who relies on it has to find out as after a power cut. After an error it is as
-  // broken as before.
+  // broken as before. Errc::stale: another store or an older copy is there, and was not changed.
   Task<Status> reopen();
 
   // Whether the user before closed it with everything flushed. If not, all logs must be replayed.
@@ -80,6 +81,9 @@ class HostStore final : public disk::VirtualDisk {
   std::uint64_t incarnation() const;
   // A random number that the store got when it was made.
   std::uint64_t identity() const;
+  // Of a store that was opened for writing (os/history_file.h).
+  lock::StorePosition position() const override;
+  bool contains(const lock::StorePosition& position) const override;
   const std::string& path() const;
   // A file of its own that is damaged by half, which does no harm; or empty.
   const std::string& half_damaged() const;
@@ -131,8 +135,10 @@ class HostStore final : public disk::VirtualDisk {
   Task<Result<std::uint64_t>> update_register(std::string name, std::uint64_t expected, Bytes value,
                                               disk::LeaseNumber lease);
   explicit HostStore(std::unique_ptr<State> state);
+  // `previous`: the state that reopen() replaces, or null.
   static Result<std::unique_ptr<State>> open_state(RealExecutor& executor, ThreadPool& pool,
-                                                   std::string path, Options options);
+                                                   std::string path, Options options,
+                                                   const State* previous);
   std::unique_ptr<State> state_;
   std::vector<std::unique_ptr<State>> former_;  // before reopen(): calls may still end in them
 };

@@ -56,14 +56,25 @@ void HostStore::remove(const std::string& path) { StoreDirectory::unmake(path); 
 
 Result<std::unique_ptr<HostStore>> HostStore::open(RealExecutor& executor, ThreadPool& pool,
                                                    std::string path, Options options) {
-  TRY(std::unique_ptr<State> state, open_state(executor, pool, std::move(path), options));
+  TRY(std::unique_ptr<State> state, open_state(executor, pool, std::move(path), options, nullptr));
   return std::unique_ptr<HostStore>(new HostStore(std::move(state)));
 }
 
 Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& executor,
                                                                 ThreadPool& pool, std::string path,
-                                                                Options options) {
+                                                                Options options,
+                                                                const State* previous) {
   TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only, options.salvage));
+  std::unique_ptr<HistoryFile> history;
+  if (!options.read_only) {
+    TRY(history, HistoryFile::read(path));
+  }
+  if (previous != nullptr && directory.identity() != previous->directory.identity()) {
+    return fail(Errc::stale, absl::StrCat(path, " holds another store now"));
+  }
+  if (previous != nullptr && !history->contains(previous->history->position())) {
+    return fail(Errc::stale, absl::StrCat(path, ": ", lock::rolled_back_text));
+  }
   if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, directory, options));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
@@ -72,6 +83,7 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
     // store that was left in peace for what a power cut may have torn.
     TRY_STATUS(snapshots.write_decisions());
     TRY_STATUS(directory.begin_incarnation());
+    TRY_STATUS(history->begin(directory.incarnation()));
     // The data of large files may be many, so not at each attempt while the disk takes no writes.
     for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
       (void)drop_cached_in(segment_folder(path, folder), true);
@@ -83,11 +95,18 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(RealExecutor& ex
   options.had_broken = true;  // before reopen()
   auto state = std::make_unique<State>(executor, pool, std::move(path), options,
                                        std::move(directory), std::move(snapshots));
+  state->history = std::move(history);
   const auto& registers = state->directory.registers;
   if (const auto table = registers.find(far_parts_register); table != registers.end()) {
     TRY(state->far, FarParts::decode(table->second.content.value));
   }
   return state;
+}
+
+lock::StorePosition HostStore::position() const { return state_->history->position(); }
+
+bool HostStore::contains(const lock::StorePosition& position) const {
+  return state_->history->contains(position);
 }
 
 Task<Status> HostStore::reopen() {
@@ -98,18 +117,16 @@ Task<Status> HostStore::reopen() {
   while (!old.under_way.empty()) co_await old.change_ended.next();
   while (old.keeping) co_await old.keep_ended.next();
   while (old.flushing) co_await old.flush_ended.next();  // Last: one may begin, and use the lock.
-  const std::uint64_t identity = old.directory.identity();
   old.directory.release();
-  CO_TRY(std::unique_ptr<State> fresh, open_state(old.executor, old.pool, old.path, old.options));
-  if (fresh->directory.identity() != identity) {
-    co_return fail(Errc::io, absl::StrCat(path(), " holds another store now"));
-  }
+  CO_TRY(std::unique_ptr<State> fresh,
+         open_state(old.executor, old.pool, old.path, old.options, &old));
   fresh->broken_handler = std::move(old.broken_handler);
   // Else a file that is removed later keeps its space, and descriptors run out.
   old.dirty_files.clear();
   old.files.forget_all();
   old.snapshots.close_list();
   old.directory.close_files();
+  old.history->close();
   former_.push_back(std::exchange(state_, std::move(fresh)));
   co_return Status();
 }

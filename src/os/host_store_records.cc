@@ -42,14 +42,15 @@ Task<Result<std::uint64_t>> HostStore::update_register(std::string name, std::ui
   const auto shared = std::make_shared<const Bytes>(std::move(value));
   if (version > 0) {
     SlotFile* file = &found->second.file;
-    Task<Status> writing = state.pool.run([file, shared] { return file->write(*shared); });
+    Task<Status> writing = state.run_and_count([file, shared] { return file->write(*shared); });
     CO_TRY_STATUS(co_await writing);
     found->second.content = disk::Register{version + 1, *shared};
     co_return version + 1;
   }
-  Task<Result<SlotFile>> making =
-      state.pool.run([directory = state.path + "/registers", file_name = register_file_name(name),
-                      shared] { return SlotFile::create(directory, file_name, *shared, 1); });
+  Task<Result<SlotFile>> making = state.run_and_count(
+      [directory = state.path + "/registers", file_name = register_file_name(name), shared] {
+        return SlotFile::create(directory, file_name, *shared, 1);
+      });
   Result<SlotFile> made = co_await making;
   if (!made) co_return fail(made.error());
   StoredRegister created{*std::move(made), disk::Register{1, *shared}};

@@ -188,7 +188,8 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
 Task<Status> HostStore::State::write_snapshot_list(Bytes encoded) {
   if (broken) co_return fail(*broken);
   const auto list = std::make_shared<const Bytes>(std::move(encoded));
-  Task<Status> writing = pool.run([files = &snapshots, list] { return files->write_list(*list); });
+  Task<Status> writing =
+      run_and_count([files = &snapshots, list] { return files->write_list(*list); });
   const Status written = co_await writing;
   co_return written ? written : break_down(written.error());
 }

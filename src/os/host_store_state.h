@@ -14,6 +14,7 @@
 #include "base/async.h"
 #include "base/number.h"
 #include "os/far_parts.h"
+#include "os/history_file.h"
 #include "os/host_store.h"
 #include "os/segment_files.h"
 #include "os/segment_index.h"
@@ -115,6 +116,16 @@ struct HostStore::State {
   Result<SegmentFilePointer> find(Segment segment);
   Result<SegmentFilePointer> find_or_make(Segment segment);
 
+  // Runs `make_durable` in the pool. If it succeeds, the history counts it there.
+  template <class Function>
+  Task<std::invoke_result_t<Function&>> run_and_count(Function make_durable) {
+    return pool.run([make_durable = std::move(make_durable), counter = history.get()] {
+      auto result = make_durable();
+      if (result) counter->advance();
+      return result;
+    });
+  }
+
   Task<Status> flush();
   Task<Status> sync_dirty();
   Task<Status> sync_segments(std::vector<Segment> segments);
@@ -171,6 +182,7 @@ struct HostStore::State {
   const std::string path;
   const Options options;
   StoreDirectory directory;
+  std::unique_ptr<HistoryFile> history;  // null if read-only
   SnapshotFiles snapshots;
   SharedSyncs<Segment> segment_syncs{executor, [this](Segment one) { return sync_file(one); }};
   SharedSyncs<int> folder_syncs{executor, [this](int one) { return sync_folder(one); }};

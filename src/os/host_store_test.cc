@@ -451,6 +451,97 @@ TEST_F(HostStoreTest, AFileFromBeforeABreakdownIsNotKeptOpen) {
   EXPECT_EQ(descriptors(), with_no_segment);
 }
 
+class HistoryTest : public HostStoreTest {
+ protected:
+  lock::StorePosition write_durably(HostStore& store) {
+    CHECK(write(store, {Segment{2}, 0}, Bytes(10, std::byte{1})).has_value());
+    CHECK(wait(store.flush_segments({Segment{2}})).has_value());
+    return store.position();
+  }
+  void make_copy() { std::filesystem::copy(path, copy, std::filesystem::copy_options::recursive); }
+  std::unique_ptr<HostStore> open_copy() { return *HostStore::open(executor, pool, copy, {}); }
+  // Writes in place, as the host does.
+  static void overwrite(const std::string& file, const std::string& with) {
+    std::fstream(file, std::ios::in | std::ios::out) << std::ifstream(with).rdbuf();
+  }
+
+  const std::string copy = directory / "copy";
+};
+
+TEST_F(HistoryTest, ACopyOfAStoreInUseContainsWhatWasDurableBeforeItAndNoMore) {
+  auto store = create_with_me();
+  const lock::StorePosition before = write_durably(*store);
+  make_copy();
+  const lock::StorePosition after = write_durably(*store);
+  for (int opening = 0; opening < 2; ++opening) {
+    const auto restored = open_copy();
+    EXPECT_TRUE(restored->contains(before));
+    EXPECT_FALSE(restored->contains(after));
+  }
+}
+
+TEST_F(HistoryTest, RegistersAndSnapshotsAreDurableChanges) {
+  auto store = create_with_me();
+  ASSERT_TRUE(wait(store->write_register("a", 0, Bytes(1), me)));
+  const std::uint64_t created = store->position().count;
+  EXPECT_GT(created, 0u);
+  ASSERT_TRUE(wait(store->write_register("a", 1, Bytes(1), me)));
+  const std::uint64_t updated = store->position().count;
+  EXPECT_GT(updated, created);
+  ASSERT_TRUE(wait(store->create_snapshot("a", WallTime{1}, me)));
+  EXPECT_GT(store->position().count, updated);
+}
+
+TEST_F(HistoryTest, ACopyThatHasGoneItsOwnWayContainsNoLaterIncarnation) {
+  create_with_me();
+  make_copy();
+  const lock::StorePosition later = (*open())->position();
+  for (int opening = 0; opening < 3; ++opening) {
+    const auto restored = open_copy();
+    write_durably(*restored);
+    EXPECT_FALSE(restored->contains(later));
+  }
+}
+
+TEST_F(HistoryTest, ACountThatAPowerCutHasTakenIsNoRollbackAlsoInALaterCopy) {
+  auto store = create_with_me();
+  const std::string durable = directory / "durable";
+  std::filesystem::copy(path + "/history", durable);
+  lock::StorePosition seen = write_durably(*store);
+  seen.synced = 0;  // as it is unless this has taken a second
+  store.reset();
+  overwrite(path + "/history", durable);
+  EXPECT_TRUE((*open())->contains(seen));
+  make_copy();
+  EXPECT_TRUE(open_copy()->contains(seen));
+  seen.synced = seen.count;
+  EXPECT_FALSE((*open())->contains(seen));
+}
+
+TEST_F(HistoryTest, AStoreWithoutTheFileOpensAndContainsNoPosition) {
+  const lock::StorePosition seen = create_with_me()->position();
+  std::filesystem::remove(path + "/history");
+  const auto store = *open();
+  EXPECT_FALSE(store->contains(seen));
+  EXPECT_TRUE(store->contains({}));
+  EXPECT_NE(store->position().id, 0u);
+}
+
+TEST_F(HistoryTest, AnOlderCopyInItsPlaceIsNeitherWrittenNorReopened) {
+  ASSERT_TRUE(wait(create_with_me()->close()));
+  make_copy();
+  auto store = *open();
+  std::filesystem::rename(path, directory / "elsewhere");
+  std::filesystem::rename(copy, path);
+  ASSERT_FALSE(write(*store, {Segment{1ull << 63}, 0}, Bytes(10, std::byte{1})));
+  EXPECT_EQ(wait(store->reopen()).error().code, Errc::stale);
+  EXPECT_FALSE(std::filesystem::exists(segment_path(path, Segment{1ull << 63})));
+  EXPECT_TRUE((*open({.read_only = true}))->was_clean());
+  std::filesystem::rename(path, copy);
+  std::filesystem::rename(directory / "elsewhere", path);
+  EXPECT_TRUE(wait(store->reopen()));
+}
+
 TEST_F(HostStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
   {
     auto store = create_with_me();

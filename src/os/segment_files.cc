@@ -105,6 +105,7 @@ Result<SegmentFilePointer> SegmentFiles::open(disk::Segment segment, int flags) 
   auto file = std::make_shared<SegmentFile>();
   file->segment = segment;
   file->path = segment_path(store_, segment);
+  if (!is_in_place_()) return fail(Errc::no_entry, file->path);
   TRY(file->file, open_file(file->path, flags));
   struct stat status {};
   if (fstat(file->file.get(), &status) != 0) return fail(host_error(errno, "stat", file->path));

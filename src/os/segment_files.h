@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <list>
 #include <memory>
 #include <mutex>
@@ -41,8 +42,14 @@ Status sync_segment(SegmentFile& file, const std::string& path);
 
 class SegmentFiles {
  public:
-  SegmentFiles(std::string store, bool read_only, std::size_t open_files_max)
-      : store_(std::move(store)), read_only_(read_only), open_files_max_(open_files_max) {}
+  // While `is_in_place` is false, the path `store` may lead to a copy of the store, so files that
+  // are not open already are treated as if the directory had been removed.
+  SegmentFiles(std::string store, bool read_only, std::size_t open_files_max,
+               std::function<bool()> is_in_place)
+      : store_(std::move(store)),
+        read_only_(read_only),
+        open_files_max_(open_files_max),
+        is_in_place_(std::move(is_in_place)) {}
 
   // Null if the segment has no file.
   Result<SegmentFilePointer> find(disk::Segment segment);
@@ -71,6 +78,7 @@ class SegmentFiles {
   const std::string store_;
   const bool read_only_;
   const std::size_t open_files_max_;
+  const std::function<bool()> is_in_place_;
   absl::flat_hash_map<disk::Segment, Entry> entries_;  // never iterated
   std::list<disk::Segment> recent_;                    // the one used last comes first
 };

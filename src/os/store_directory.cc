@@ -178,8 +178,9 @@ Status StoreDirectory::make(const std::string& path) {
 
 void StoreDirectory::unmake(const std::string& path) {
   std::error_code ignored;
-  for (const char* name : {"store", "store.new", "state", "state.new", "leases", "leases.new",
-                           "lock", "lock.new", "registers", "segments", "snapshots"}) {
+  for (const char* name :
+       {"store", "store.new", "state", "state.new", "leases", "leases.new", "lock", "lock.new",
+        "history", "history.new", "registers", "segments", "snapshots"}) {
     std::filesystem::remove_all(absl::StrCat(path, "/", name), ignored);
   }
 }

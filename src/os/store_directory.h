@@ -5,6 +5,7 @@
 //   lock          flock(2)ed while the store is open; names the holder
 //   state         slot file: incarnation, clean or not
 //   leases        slot file: disk::Admission
+//   history       os/history_file.h
 //   registers/    a slot file each; its sequence number is the register's version
 //   snapshots/    os/snapshot_files.h; not before the first one
 //   segments/     regions/ for shared regions, 00/ … ff/ for data segments by their lowest byte

@@ -42,7 +42,8 @@ struct Server::State : lockd::Recoverer {
                     {.lease_duration = o.lease_duration,
                      .program_deadline = o.program_deadline,
                      .in_process = o.in_process,
-                     .of_snapshot = o.of_snapshot}),
+                     .of_snapshot = o.of_snapshot,
+                     .history = o.history}),
         replaying(w.executor) {}
 
   Task<Status> start();
@@ -99,7 +100,8 @@ Task<Status> Server::State::start() {
   if (!dead.empty()) CO_TRY_STATUS(co_await lock_server.mark_recovered(std::move(dead)));
 
   if (!options.in_process) {
-    disk_server.emplace(world, transport, disk, options.incarnation, diskd::DiskServerOptions{});
+    disk_server.emplace(world, transport, disk, options.incarnation,
+                        diskd::DiskServerOptions{.history = options.history});
   }
   lock_server.serve();
   co_return Status{};

@@ -45,6 +45,8 @@ struct ServerOptions {
   bool in_process = false;
   // The disk is a view of a snapshot: the leases that it tells of are not waited for.
   bool of_snapshot = false;
+  // Of the disk; outlives the server. Clients that have seen what it lacks are refused.
+  const lock::StoreHistory* history = nullptr;
 };
 
 struct ServerStatus {

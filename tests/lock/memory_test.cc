@@ -233,7 +233,8 @@ class ReportSizeTest : public MemoryTest {
   std::uint64_t bytes_of_first_page(int locks, std::uint64_t ranges_each) {
     sim::Node& node = simulation_.add_node("clerk");
     sim::SimTransport transport(network_, node);
-    clerk::LockServers servers(node.world(), transport, transport.connect("lockd"));
+    const lock::SeenPosition seen;
+    clerk::LockServers servers(node.world(), transport, transport.connect("lockd"), seen);
     servers.follow(LeaseNumber{1}, epoch, lock::layout_of_one(epoch));
     simulation_.run_for(1s);
     std::vector<lock::Hold> holds;
