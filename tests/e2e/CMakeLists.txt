@@ -3,7 +3,7 @@
 # What README.md promises. Single tests of these programs are marked as slow or timed (harness.py).
 set(quick basic coherence_data coherence_locks coherence_model coherence_names coherence_order
   crash durability errors lease lock_command lock_library local_users operations posix power_cut
-  security snapshot space tools xattrs)
+  rollback security slow_disk snapshot space syncfs tools xattrs)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full broken_disk claims commands damage examples exec failed_writes failing_calls fio harness
   helper lockd mount_table moved_trees new_files races scripts serial share stress_ng surroundings)

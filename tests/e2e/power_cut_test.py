@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import random
+import subprocess
 import threading
 import time
 from unittest import mock
@@ -40,6 +41,7 @@ class Promises:
         self.files, self.snapshots = {}, {}
         self.unsure_file = self.unsure_snapshot = None  # of the step that is under way
         self.steps = 0
+        self.command = None  # the last `plumeria snapshot`
 
     def replace(self, folder, name):
         content = self.chance.randbytes(self.chance.choice(SIZES))
@@ -66,10 +68,12 @@ class Promises:
         name = self.chance.choice(sorted(self.snapshots)) if deletes else f"s{self.steps}"
         self.unsure_snapshot = name
         self.snapshots.setdefault(name, dict(self.files))
-        done = run(PLUMERIA, "snapshot", "delete" if deletes else "create", folder, name,
-                   check=False)
-        if done.returncode != 0:
-            raise OSError(done.stderr)
+        self.command = subprocess.Popen(
+            [PLUMERIA, "snapshot", "delete" if deletes else "create", folder, name],
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+        said = self.command.communicate()[1]
+        if self.command.returncode != 0:
+            raise OSError(said)
         if deletes:
             del self.snapshots[name]
 
@@ -129,7 +133,10 @@ class PowerCut(harness.Case):
             disk.cut_power()
             for process in processes:
                 process.kill()
-            worker.join()
+            while worker.is_alive():
+                if promises.command:
+                    promises.command.kill()  # It would wait for the server to come back.
+                worker.join(0.1)
             processes[0].detach()
             disk.power_on()
             processes = start(store)

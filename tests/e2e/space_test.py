@@ -275,6 +275,7 @@ class OtherHost(harness.Case):
 
 
 class InodeSize(harness.Case):
+    @harness.slow
     def test_an_inode_takes_what_mkfs_was_told(self):
         for size in (512, 2048):
             server, a, b = self.world.served_pair("--inode-size", str(size), "--log-size", "4M",
