@@ -53,6 +53,7 @@ struct GuestPolicy {
   bool operator()(const lock::Pong&) const { return false; }
   bool operator()(const lock::Roll&) const { return false; }
   bool operator()(const lock::Dismissed&) const { return false; }
+  bool operator()(const lock::RolledBack&) const { return false; }
 };
 
 inline bool guest_may_send(const lock::Item& item) { return std::visit(GuestPolicy(), item); }
