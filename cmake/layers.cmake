@@ -3,7 +3,7 @@
 # Which tests this build folder has. The product's own ("") has all of them; asan those of code that
 # needs no kernel; tsan those of folders with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
-set(PLUMERIA_FOLDERS_WITH_THREADS os bench disk diskd fuse cli)
+set(PLUMERIA_FOLDERS_WITH_THREADS os store bench disk diskd fuse cli)
 
 # Everything that the tests of this build folder run, and what those of the first tier do.
 add_custom_target(test_programs)
@@ -84,7 +84,7 @@ function(add_program_test)
 endfunction()
 
 # add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target] [TIER tier]
-#                [ALONE] [BUILDS target…] …): a Python program on tests/e2e/harness.py. Its tests
+#                [ALONE] [BUILDS target…] …): a Python program on tests/e2e/harness. Its tests
 # that are marked `timed` or `alone` become a second test, NAME.timed, which runs alone. Other
 # arguments are those of add_program_test().
 function(add_mount_test)
@@ -95,7 +95,7 @@ function(add_mount_test)
   cmake_path(ABSOLUTE_PATH ARG_SCRIPT)
   set(common BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} TIMEOUT 14400 ${ARG_UNPARSED_ARGUMENTS}
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
-    ${ARG_ENVIRONMENT})
+    PYTHONPATH=${CMAKE_SOURCE_DIR}/tests/e2e ${ARG_ENVIRONMENT})
   if(ARG_ALONE)
     add_program_test(NAME ${ARG_NAME} TIER full ALONE ${common} python3 ${ARG_SCRIPT})
     return()

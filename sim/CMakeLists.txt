@@ -1,11 +1,14 @@
 # The simulated world alone (time, disk, network): what the unit tests of the layers run on.
 add_layer(sim
-  SOURCES disk.cc disk_handle.cc disk_image.cc history.cc network.cc shared_state.cc tree_history.cc
-    which_run.cc whole_history.cc world.cc
+  SOURCES checkers/history.cc checkers/shared_state.cc checkers/tree_history.cc
+    checkers/whole_history.cc world/disk.cc world/disk_handle.cc world/disk_image.cc
+    world/network.cc world/which_run.cc world/world.cc
   LINKS base disk format lock net absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_commit(sim)
-add_unit_tests(sim SOURCES contract_test.cc disk_test.cc history_test.cc network_test.cc tell_run.cc
-  tree_history_test.cc whole_history_test.cc world_test.cc)
+add_unit_tests(sim
+  SOURCES checkers/history_test.cc checkers/tree_history_test.cc checkers/whole_history_test.cc
+    world/contract_test.cc world/disk_test.cc world/network_test.cc world/tell_run.cc
+    world/world_test.cc)
 
 if(NOT PLUMERIA_VARIANT)
   add_program_test(NAME sim.failure LABELS sim BUILDS sim_test
@@ -16,10 +19,12 @@ endif()
 
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
-  SOURCES ace_run.cc ace_sequence.cc cluster.cc file_workload.cc kernel_files.cc kernel_model.cc
-    kernel_names.cc lock_order.cc name_workload.cc nemesis.cc operation_workload.cc reference.cc
-    rollback_run.cc run.cc snapshot_look.cc tree_run.cc workload.cc
-  LINKS sim check clerk fs lockd mount net recovery serve wal)
+  SOURCES checkers/lock_order.cc checkers/reference.cc cluster/cluster.cc cluster/kernel_files.cc
+    cluster/kernel_model.cc cluster/kernel_names.cc cluster/nemesis.cc cluster/rollback_run.cc
+    cluster/run.cc cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
+    workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
+    workloads/tree_run.cc workloads/workload.cc
+  LINKS sim fsck clerk fs lockd mount net recovery serve wal)
 
 add_executable(plumeria-sim main.cc)
 target_link_libraries(plumeria-sim PRIVATE planted_faults sim_cluster)
@@ -28,12 +33,14 @@ add_executable(plumeria-ace ace_main.cc)
 target_link_libraries(plumeria-ace PRIVATE sim_cluster)
 
 add_unit_tests(sim_cluster
-  SOURCES ace_test.cc alone_test.cc damage_test.cc directory_cycle_test.cc disk_error_test.cc
-    full_disk_test.cc keep_test.cc limits_test.cc lock_order_test.cc logged_data_test.cc
-    look_ahead_test.cc loss_test.cc nameless_test.cc power_cut_test.cc privileges_test.cc
-    repair_test.cc reserved_space_test.cc reuse_test.cc
-    run_test.cc snapshot_test.cc tell_run.cc times_test.cc waits_test.cc write_back_test.cc
-    sync_test.cc
+  SOURCES checkers/lock_order_test.cc cluster/run_test.cc scenarios/ace_test.cc
+    scenarios/alone_test.cc scenarios/damage_test.cc scenarios/directory_cycle_test.cc
+    scenarios/disk_error_test.cc scenarios/full_disk_test.cc scenarios/keep_test.cc
+    scenarios/limits_test.cc scenarios/logged_data_test.cc scenarios/look_ahead_test.cc
+    scenarios/loss_test.cc scenarios/nameless_test.cc scenarios/power_cut_test.cc
+    scenarios/privileges_test.cc scenarios/repair_test.cc scenarios/reserved_space_test.cc
+    scenarios/reuse_test.cc scenarios/snapshot_test.cc scenarios/sync_test.cc
+    scenarios/times_test.cc scenarios/waits_test.cc scenarios/write_back_test.cc world/tell_run.cc
   COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)

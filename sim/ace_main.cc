@@ -1,5 +1,5 @@
 // plumeria-ace: all, or many, generated sequences of file-system operations with power cuts
-// (sim/ace_run.h, sim/ace_sequence.h).
+// (sim/workloads/ace_run.h, sim/workloads/ace_sequence.h).
 //
 //   --length N [--each M | --sample M] [--seed S] [--cuts one|many] [--mount embedded|served]
 //       All sequences of that length; or M for each combination of operations, or M of all, that
@@ -17,9 +17,9 @@
 #include <vector>
 
 #include "base/log.h"
-#include "sim/ace_run.h"
-#include "sim/which_run.h"
-#include "sim/world.h"
+#include "sim/workloads/ace_run.h"
+#include "sim/world/which_run.h"
+#include "sim/world/world.h"
 
 namespace plumeria::sim::ace {
 namespace {

@@ -30,8 +30,8 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/rare.h"
-#include "sim/run.h"
-#include "sim/which_run.h"
+#include "sim/cluster/run.h"
+#include "sim/world/which_run.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,8 +1,9 @@
 # Levels from the bottom up; a folder links lower levels only.
-foreach(layer base format net lock disk os diskd lockd clerk wal recovery cache check fs mount serve library fuse cli)
+foreach(layer base format net lock disk os store diskd lockd clerk wal recovery cache
+    fsck fs mount serve library fuse cli)
   add_subdirectory(${layer})
 endforeach()
 # The simulator, where the sanitizers spend their time, uses none of these.
 if(PLUMERIA_SANITIZE)
-  runs_briefly(bench cli daemon fuse os plumeria plumeria-lock)
+  runs_briefly(bench cli daemon fuse os plumeria plumeria-lock store)
 endif()

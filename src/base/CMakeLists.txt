@@ -6,6 +6,7 @@ add_layer(base
 set_source_files_properties(no_fault.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_library(planted_faults OBJECT planted_fault.cc)
 target_link_libraries(planted_faults PUBLIC plumeria_options)
-add_unit_tests(base SOURCES async_test.cc bytes_test.cc frame_pool_test.cc number_set_test.cc
-    packed_map_test.cc rare_test.cc task_test.cc
+add_unit_tests(base
+  SOURCES async_test.cc bytes_test.cc frame_pool_test.cc number_set_test.cc packed_map_test.cc
+    rare_test.cc task_test.cc
   LINKS absl::btree absl::flat_hash_map)

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "base/alarm.h"
-#include "base/manual_executor.h"
+#include "base/test_executor.h"
 
 namespace plumeria {
 namespace {

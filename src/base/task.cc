@@ -1,6 +1,6 @@
 #include "base/task.h"
 
-#include "base/errand.h"
+#include "base/task_context.h"
 
 namespace plumeria {
 namespace {

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "base/async.h"
-#include "base/manual_executor.h"
 #include "base/result.h"
+#include "base/test_executor.h"
 
 namespace plumeria {
 namespace {

@@ -9,10 +9,10 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "clerk/file_lock_calls.h"
+#include "clerk/lease_client.h"
 #include "clerk/lock_servers.h"
 #include "clerk/locks.h"
 #include "clerk/ranges.h"
-#include "clerk/session.h"
 #include "lock/messages.h"
 
 namespace plumeria::clerk {

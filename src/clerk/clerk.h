@@ -90,7 +90,7 @@ class RevokeHandler {
 using lock::FileLock;  // State lives at the lock server.
 
 // Told what happens to locks: for tests and checkers. Whose locks these are
-// base/errand.h tells.
+// base/task_context.h tells.
 class LockObserver {
  public:
   // By the server; no operation uses it yet.

@@ -20,7 +20,7 @@
 #include <vector>
 
 #include "base/time.h"
-#include "clerk/habits.h"
+#include "clerk/access_history.h"
 #include "clerk/linger.h"
 #include "lock/messages.h"
 #include "lock/name.h"

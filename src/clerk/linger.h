@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "base/time.h"
-#include "clerk/habits.h"
+#include "clerk/access_history.h"
 #include "lock/name.h"
 
 namespace plumeria::clerk {

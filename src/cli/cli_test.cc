@@ -7,8 +7,8 @@
 #include <fstream>
 #include <thread>
 
-#include "cli/admin.h"
-#include "cli/report.h"
+#include "cli/admin/admin.h"
+#include "cli/output/status_report.h"
 #include "cli/runtime.h"
 #include "lock/view.h"
 

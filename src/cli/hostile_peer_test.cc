@@ -13,15 +13,15 @@
 #include <string>
 
 #include "base/log.h"
-#include "check/check.h"
 #include "clerk/clerk.h"
 #include "disk/remote_disk.h"
 #include "disk/wire.h"
+#include "fsck/scan/check.h"
 #include "lock/messages.h"
 #include "mount/mount.h"
-#include "os/asio_transport.h"
-#include "os/host_store.h"
+#include "os/net/asio_transport.h"
 #include "serve/server.h"
+#include "store/directory/directory_store.h"
 
 namespace plumeria::cli {
 namespace {
@@ -49,7 +49,7 @@ class HostilePeerTest : public testing::Test {
     previous_sink_ = set_log_sink([](Severity, std::string_view) {});
     std::string pattern = testing::TempDir() + "plumeria-hostile-XXXXXX";
     folder_ = ::mkdtemp(pattern.data());
-    store_ = *os::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
     CHECK(wait(format()));
     serve::ServerOptions options{.lease_duration = 1s, .log_size = log_size};
     options.incarnation = store_->incarnation();
@@ -227,7 +227,7 @@ class HostilePeerTest : public testing::Test {
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
-  std::unique_ptr<os::HostStore> store_;
+  std::unique_ptr<stores::HostStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   std::optional<serve::Server> server_;
   std::optional<os::AsioTransport> hostile_;
@@ -289,7 +289,7 @@ TEST_F(HostilePeerTest, NothingThatIsSaidHarmsTheServerOrOtherClients) {
   hostile_.reset();
   run_for(2s);  // What the hostile one has joined with is over.
   EXPECT_TRUE(wait(server_->stop()));
-  const auto report = wait(check::run(world(), *store_, {}));
+  const auto report = wait(fsck::run(world(), *store_, {}));
   ASSERT_TRUE(report) << report.error().message();
   EXPECT_THAT(report->problems, testing::IsEmpty());
 }

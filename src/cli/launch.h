@@ -1,9 +1,9 @@
-// A daemon (os/daemon.h) with the flags, messages and exit codes of this program.
+// A daemon (os/process/daemon.h) with the flags, messages and exit codes of this program.
 #pragma once
 
 #include "base/result.h"
 #include "cli/command.h"
-#include "os/daemon.h"
+#include "os/process/daemon.h"
 
 namespace plumeria::cli {
 

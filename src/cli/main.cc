@@ -8,8 +8,8 @@
 
 #include "cli/command.h"
 #include "cli/security.h"
-#include "os/signals.h"
-#include "os/this_process.h"
+#include "os/process/signals.h"
+#include "os/process/this_process.h"
 
 namespace {
 

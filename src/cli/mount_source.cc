@@ -7,12 +7,12 @@
 
 #include "base/async.h"
 #include "base/log.h"
-#include "check/superblocks.h"
-#include "cli/report.h"
+#include "cli/output/status_report.h"
 #include "cli/store.h"
 #include "disk/remote_disk.h"
 #include "disk/snapshot_view.h"
 #include "diskd/server.h"
+#include "fsck/scan/superblocks.h"
 #include "lock/messages.h"
 #include "mount/snapshot.h"
 #include "net/loopback.h"
@@ -183,7 +183,7 @@ class SnapshotSource final : public MountSource {
       id_ = snapshot.id;
     }
     view_.emplace(*below_, id_);
-    CO_TRY(const format::Superblock superblock, co_await check::read_superblock(*view_));
+    CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(*view_));
     serve::ServerOptions options = options_of_embedded(superblock);
     options.of_snapshot = true;
     server_.emplace(world_, *view_, loopback_.server(), options);

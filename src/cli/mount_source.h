@@ -6,13 +6,13 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "cli/contact.h"
+#include "cli/admin/contact.h"
+#include "cli/admin/snapshot_place.h"
 #include "cli/runtime.h"
-#include "cli/snapshot_place.h"
 #include "disk/disk.h"
 #include "disk/remote_disk.h"
 #include "net/transport.h"
-#include "os/asio_transport.h"
+#include "os/net/asio_transport.h"
 
 namespace plumeria::cli {
 

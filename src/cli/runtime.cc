@@ -4,10 +4,10 @@
 #include <absl/strings/str_cat.h>
 
 #include "fuse/mount_table.h"
-#include "os/asio_transport.h"
-#include "os/host_file.h"
-#include "os/host_path.h"
-#include "os/this_process.h"
+#include "os/file/host_file.h"
+#include "os/file/host_path.h"
+#include "os/net/asio_transport.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::cli {
 namespace {

@@ -8,9 +8,9 @@
 #include <string_view>
 
 #include "base/world.h"
-#include "os/host_store.h"
-#include "os/real_world.h"
-#include "os/signals.h"
+#include "os/loop/real_world.h"
+#include "os/process/signals.h"
+#include "store/directory/directory_store.h"
 
 namespace plumeria::cli {
 

@@ -3,9 +3,9 @@
 #include <cstdlib>
 #include <memory>
 
-#include "os/address.h"
-#include "os/host_path.h"
-#include "os/this_process.h"
+#include "os/file/host_path.h"
+#include "os/net/address.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::cli {
 namespace {

@@ -7,7 +7,7 @@
 #include <CLI/CLI.hpp>
 
 #include "cli/command.h"
-#include "os/asio_transport.h"
+#include "os/net/asio_transport.h"
 
 namespace plumeria::cli {
 

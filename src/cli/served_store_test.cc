@@ -7,12 +7,12 @@
 #include <filesystem>
 #include <string>
 
-#include "disk/contract_test.h"
 #include "disk/remote_disk.h"
+#include "disk/test_contract.h"
 #include "diskd/server.h"
-#include "os/asio_transport.h"
-#include "os/host_store.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
+#include "os/net/asio_transport.h"
+#include "store/directory/directory_store.h"
 
 namespace plumeria::cli {
 namespace {
@@ -25,7 +25,7 @@ class ServedHarness final : public disk::ContractHarness {
   explicit ServedHarness(Duration cut_every) : cut_every_(cut_every) {
     std::string pattern = testing::TempDir() + "plumeria-served-XXXXXX";
     folder_ = ::mkdtemp(pattern.data());
-    store_ = *os::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
     server_.emplace(World{executor_, random_, executor_}, server_transport_, *store_,
                     store_->incarnation(), diskd::DiskServerOptions{});
     server_transport_.on_connection(net::Channel::lock, [this](net::PeerId peer, bool connected) {
@@ -62,7 +62,7 @@ class ServedHarness final : public disk::ContractHarness {
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 3};
-  std::unique_ptr<os::HostStore> store_;
+  std::unique_ptr<stores::HostStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   os::AsioTransport client_transport_{executor_, random_, {.retry_min = 1ms, .retry_max = 2ms}};
   net::PeerId client_{};

@@ -3,16 +3,16 @@
 #include <utility>
 
 #include "base/async.h"
-#include "check/superblocks.h"
 #include "format/layout.h"
+#include "fsck/scan/superblocks.h"
 #include "lock/server_end.h"
 #include "lock/view.h"
-#include "os/store_directory.h"
+#include "store/directory/control_files.h"
 
 namespace plumeria::cli {
 
 // The first lease is in the view before it writes anything else, and before it is fenced.
-Task<Status> check_view(os::HostStore& disk) {
+Task<Status> check_view(stores::HostStore& disk) {
   CO_TRY(const disk::Register view, co_await disk.read_register(lock::view_register));
   CO_TRY(const disk::Register end, co_await disk.read_register(lock::server_end_register));
   const bool was_used = end.version > 0 || disk.is_fenced(lock::LeaseNumber{1});
@@ -29,11 +29,11 @@ constexpr Duration store_look_again = 10ms;
 
 }  // namespace
 
-Result<std::unique_ptr<os::HostStore>> open_when_free(Runtime& runtime, const std::string& path,
-                                                      const os::HostStore::Options& options) {
+Result<std::unique_ptr<stores::HostStore>> open_when_free(
+    Runtime& runtime, const std::string& path, const stores::HostStore::Options& options) {
   const TimePoint begun = runtime.executor.now();
   for (;;) {
-    auto store = os::HostStore::open(runtime.executor, runtime.pool, path, options);
+    auto store = stores::HostStore::open(runtime.executor, runtime.pool, path, options);
     if (store || store.error().code != Errc::in_use) return store;
     const bool ends = store.error().what.find(os::ending_mark) != std::string::npos;
     const Duration waited = runtime.executor.now() - begun;
@@ -48,7 +48,7 @@ Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool rea
   TRY(store.disk,
       open_when_free(runtime, path, {.read_only = read_only, .had_broken = had_broken}));
   TRY_STATUS(runtime.executor.run_until_done(check_view(*store.disk)));
-  auto superblock = runtime.executor.run_until_done(check::read_superblock(*store.disk));
+  auto superblock = runtime.executor.run_until_done(fsck::read_superblock(*store.disk));
   if (!superblock) {
     Error error = superblock.error();
     error.what = path + (error.what.empty() ? "" : ": " + error.what);

@@ -22,7 +22,7 @@
 //             acknowledged, because the lock may be with somebody else by then.
 // Errors      Errc::io, no_space, fenced, unavailable (gave up), corrupt, shut_down. A failed write
 // may have happened in part. Threads     All calls from the executor's thread; tasks complete on
-// it. Tests       disk/contract_test.h runs over every implementation.
+// it. Tests       disk/test_contract.h runs over every implementation.
 #pragma once
 
 #include <absl/strings/str_cat.h>

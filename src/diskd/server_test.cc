@@ -4,8 +4,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "disk/contract_test.h"
 #include "disk/remote_disk.h"
+#include "disk/test_contract.h"
 #include "disk/wire.h"
 #include "diskd/test_world.h"
 #include "net/loopback.h"

@@ -1,11 +1,13 @@
 add_layer(format
-  SOURCES block.cc contents.cc directory.cc geometry.cc inode.cc log_chunk.cc log_record.cc piece.cc
-    superblock.cc xattrs.cc
+  SOURCES alloc_group.cc block.cc contents.cc directory.cc geometry.cc inode.cc log_chunk.cc
+    log_record.cc superblock.cc xattrs.cc
   LINKS base absl::strings)
 
 # The examples in docs/format.md are tested.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/format.md)
 file(READ ${CMAKE_SOURCE_DIR}/docs/format.md FORMAT_DOCUMENT)
 configure_file(document.h.in ${CMAKE_BINARY_DIR}/generated/format/document.h @ONLY)
-add_unit_tests(format SOURCES directory_test.cc document_test.cc log_chunk_test.cc log_record_test.cc piece_test.cc xattrs_test.cc)
+add_unit_tests(format
+  SOURCES alloc_group_test.cc directory_test.cc document_test.cc log_chunk_test.cc
+    log_record_test.cc xattrs_test.cc)
 target_include_directories(format_test PRIVATE ${CMAKE_BINARY_DIR}/generated)

@@ -1,8 +1,8 @@
 #include "format/contents.h"
 
+#include "format/alloc_group.h"
 #include "format/directory.h"
 #include "format/inode.h"
-#include "format/piece.h"
 #include "format/xattrs.h"
 
 namespace plumeria::format {

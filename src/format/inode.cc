@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "format/alloc_group.h"
 #include "format/directory.h"
 #include "format/geometry.h"
-#include "format/piece.h"
 
 namespace plumeria::format {
 namespace {

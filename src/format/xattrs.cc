@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "format/alloc_group.h"
 #include "format/directory.h"
-#include "format/piece.h"
 
 namespace plumeria::format {
 namespace {

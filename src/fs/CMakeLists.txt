@@ -1,6 +1,8 @@
 add_layer(fs
-  SOURCES acl.cc allocator.cc attributes.cc data.cc data_steps.cc directory.cc file_locks.cc
-    file_system.cc files.cc free_space.cc link_drops.cc logged_data.cc look_ahead.cc losses.cc
-    names.cc new_blocks.cc orphans.cc rename.cc space.cc xattr_blocks.cc xattrs.cc
+  SOURCES alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc data/data_steps.cc
+    data/fallocate.cc data/files.cc data/logged_data.cc data/losses.cc data/new_blocks.cc
+    file_locks.cc file_system.cc namespace/directory.cc namespace/link_drops.cc
+    namespace/look_ahead.cc namespace/names.cc namespace/orphans.cc namespace/rename.cc xattr/acl.cc
+    xattr/xattr_blocks.cc xattr/xattrs.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
-add_unit_tests(fs SOURCES acl_test.cc)
+add_unit_tests(fs SOURCES xattr/acl_test.cc)

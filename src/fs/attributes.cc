@@ -3,11 +3,11 @@
 
 #include <algorithm>
 
-#include "fs/data.h"
-#include "fs/data_steps.h"
+#include "fs/data/data.h"
+#include "fs/data/data_steps.h"
+#include "fs/data/fallocate.h"
 #include "fs/file_system.h"
-#include "fs/space.h"
-#include "fs/xattr_blocks.h"
+#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {

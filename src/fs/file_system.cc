@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "base/run_all.h"
-#include "fs/data.h"
+#include "fs/data/data.h"
 
 namespace plumeria::fs {
 namespace {

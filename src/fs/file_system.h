@@ -15,15 +15,15 @@
 #include <set>
 #include <vector>
 
-#include "fs/allocator.h"
+#include "fs/alloc/allocator.h"
 #include "fs/core.h"
-#include "fs/directory.h"
-#include "fs/logged_data.h"
-#include "fs/look_ahead.h"
-#include "fs/new_blocks.h"
+#include "fs/data/logged_data.h"
+#include "fs/data/new_blocks.h"
+#include "fs/namespace/directory.h"
+#include "fs/namespace/look_ahead.h"
+#include "fs/namespace/orphans.h"
 #include "fs/operations.h"
-#include "fs/orphans.h"
-#include "fs/xattr_blocks.h"
+#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 

@@ -19,7 +19,7 @@
 #include "base/bytes.h"
 #include "base/result.h"
 #include "fuse/syncfs_route.h"
-#include "os/host_file.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 

@@ -23,7 +23,7 @@
 #include <vector>
 
 #include "fuse/wire.h"
-#include "os/local_sockets.h"
+#include "os/net/local_sockets.h"
 
 namespace plumeria::fuse {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "base/result.h"
 #include "base/time.h"
-#include "os/host_file.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 

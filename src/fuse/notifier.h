@@ -28,7 +28,7 @@
 #include "base/async.h"
 #include "base/bytes.h"
 #include "fuse/device.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::fuse {
 

@@ -11,7 +11,7 @@
 #include <map>
 
 #include "clerk/pin.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::fuse {
 

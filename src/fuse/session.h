@@ -19,8 +19,8 @@
 #include "fuse/kernel_cache.h"
 #include "fuse/replies.h"
 #include "fuse/request_numbers.h"
-#include "os/huge_heap.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
+#include "os/process/huge_heap.h"
 
 namespace plumeria::fuse {
 

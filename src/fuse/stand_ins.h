@@ -20,7 +20,7 @@
 #include <vector>
 
 #include "base/number.h"
-#include "format/piece.h"
+#include "format/alloc_group.h"
 #include "fs/operations.h"
 
 namespace plumeria::fuse {

@@ -13,7 +13,7 @@
 #include "fuse/kernel_cache.h"
 #include "fuse/replies.h"
 #include "fuse/request.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::fuse {
 

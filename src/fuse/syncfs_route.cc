@@ -13,7 +13,7 @@
 #include <cerrno>
 
 #include "fuse/try_thread.h"
-#include "os/host_file.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 namespace {

@@ -14,7 +14,7 @@
 #include "base/task.h"
 #include "fs/operations.h"
 #include "fuse/thread_state.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::fuse {
 

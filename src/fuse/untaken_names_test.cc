@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::fuse::untaken_names_test {
 namespace {

@@ -1,9 +1,9 @@
 # The lock service for programs: libplumeria-lock. What it needs of the layers below is compiled once
 # more, for a shared library whose symbols are its own: the product itself does not pay for that.
 set(own_sources c_api.cc client.cc)
-set(sources ${own_sources} ../os/address.cc ../os/asio_transport.cc ../os/connection.cc ../os/frame.cc
-  ../os/guest_threads.cc ../os/host_file.cc ../os/host_path.cc ../os/monitor.cc ../os/peer_user.cc
-  ../os/real_world.cc ../os/this_process.cc ../os/tls.cc)
+set(sources ${own_sources} ../os/net/address.cc ../os/net/asio_transport.cc ../os/net/connection.cc ../os/net/frame.cc
+  ../os/loop/library_threads.cc ../os/file/host_file.cc ../os/file/host_path.cc ../os/loop/monitor.cc ../os/net/peer_user.cc
+  ../os/loop/real_world.cc ../os/process/this_process.cc ../os/net/tls.cc)
 foreach(layer base clerk lock net)
   get_target_property(layer_sources ${layer} SOURCES)
   list(TRANSFORM layer_sources PREPEND ../${layer}/)
@@ -33,7 +33,7 @@ endif()
 configure_file(plumeria-lock.pc.in plumeria-lock.pc @ONLY)
 
 add_executable(library_test library_test.cc)
-target_link_libraries(library_test PRIVATE plumeria-lock os serve GTest::gmock GTest::gtest_main)
+target_link_libraries(library_test PRIVATE plumeria-lock os serve store GTest::gmock GTest::gtest_main)
 runs_briefly(library_test)
 add_program_test(NAME unit.library COMMAND library_test VARIANTS release asan tsan LABELS unit
   BUILDS library_test)

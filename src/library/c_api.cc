@@ -8,8 +8,8 @@
 
 #include "base/log.h"
 #include "library/client.h"
-#include "os/guest_threads.h"
-#include "os/this_process.h"
+#include "os/loop/library_threads.h"
+#include "os/process/this_process.h"
 
 using plumeria::library::Client;
 using plumeria::library::Held;

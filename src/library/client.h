@@ -1,6 +1,6 @@
 // A program's part in the lock service: what lies behind include/plumeria/lock.h.
 //
-// One clerk under a monitor (os/monitor.h), so that a lock that this program has already is
+// One clerk under a monitor (os/loop/monitor.h), so that a lock that this program has already is
 // acquired and released on the caller's own thread. What has to wait is a *call*, served by a
 // coroutine on the loop's thread; a second thread runs the program's callbacks, so that they can
 // take their time while the lease is renewed.
@@ -24,10 +24,10 @@
 #include "clerk/clerk.h"
 #include "clerk/program_pin.h"
 #include "lock/program_name.h"
-#include "os/asio_transport.h"
-#include "os/guest_threads.h"
-#include "os/monitor.h"
-#include "os/real_world.h"
+#include "os/loop/library_threads.h"
+#include "os/loop/monitor.h"
+#include "os/loop/real_world.h"
+#include "os/net/asio_transport.h"
 
 namespace plumeria::library {
 

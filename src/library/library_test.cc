@@ -16,10 +16,10 @@
 #include <plumeria/lock.hpp>
 #include <thread>
 
-#include "os/asio_transport.h"
-#include "os/host_store.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
+#include "os/net/asio_transport.h"
 #include "serve/server.h"
+#include "store/directory/directory_store.h"
 
 namespace plumeria::library {
 namespace {
@@ -63,7 +63,7 @@ class Service {
 
  private:
   void run() {
-    store_ = *os::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
     serve::ServerOptions options;
     options.lease_duration = lease;
     options.log_size = 1u << 20;
@@ -85,7 +85,7 @@ class Service {
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
   os::AsioTransport transport_{executor_, random_, {}};
-  std::unique_ptr<os::HostStore> store_;
+  std::unique_ptr<stores::HostStore> store_;
   std::optional<serve::Server> server_;
   std::thread thread_;
 };

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "base/number.h"
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 
 namespace plumeria::lockd::file_lock_table_test {
 namespace {

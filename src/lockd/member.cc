@@ -14,8 +14,8 @@
 #include "base/rare.h"
 #include "lock/messages.h"
 #include "lockd/groups.h"
-#include "lockd/guests.h"
 #include "lockd/member_table.h"
+#include "lockd/unprivileged.h"
 
 namespace plumeria::lockd {
 

@@ -13,10 +13,10 @@
 #include "lock/messages.h"
 #include "lock/view.h"
 #include "lockd/groups.h"
-#include "lockd/guests.h"
 #include "lockd/leases.h"
 #include "lockd/members.h"
 #include "lockd/term.h"
+#include "lockd/unprivileged.h"
 
 namespace plumeria::lockd {
 

@@ -1,7 +1,7 @@
 #include <sys/stat.h>
 
+#include "format/alloc_group.h"
 #include "format/inode.h"
-#include "format/piece.h"
 #include "format/superblock.h"
 #include "mount/mount.h"
 

@@ -9,11 +9,11 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "cache/block_cache.h"
-#include "check/superblocks.h"
 #include "fs/file_system.h"
+#include "fsck/scan/superblocks.h"
 #include "lock/messages.h"
 #include "mount/counting_disk.h"
-#include "mount/front.h"
+#include "mount/reconnecting_proxy.h"
 
 namespace plumeria::mount {
 
@@ -383,7 +383,7 @@ Mount::Mount(World world, disk::VirtualDisk& disk, net::Transport& transport,
 Mount::~Mount() = default;
 
 Task<Status> Mount::start() {
-  CO_TRY(state_->superblock, co_await check::read_superblock(state_->disk));
+  CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
   auto session = co_await state_->new_session(state_->options.join_timeout);
   if (!session) co_return fail(std::move(session).error());
   state_->session = std::move(*session);

@@ -6,7 +6,7 @@
 #include <map>
 
 #include "base/fault.h"
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 #include "format/log_record.h"
 #include "wal/log.h"
 #include "wal/log_reader.h"

@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "base/async.h"
-#include "base/manual_executor.h"
-#include "base/seeded_random.h"
+#include "base/test_executor.h"
+#include "base/test_random.h"
 #include "disk/disk.h"
 
 namespace plumeria::wal {

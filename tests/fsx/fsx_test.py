@@ -2,7 +2,7 @@
 """plumeria-fsx (random calls on one file, compared with a model) on an embedded mount, on a served
 one, and on two mounts of one store that take turns.
 
-Environment, besides that of tests/e2e/harness.py: PLUMERIA_FSX (the program), PLUMERIA_SEED.
+Environment, besides that of tests/e2e/harness: PLUMERIA_FSX (the program), PLUMERIA_SEED.
 """
 import os
 import pathlib

@@ -22,10 +22,10 @@ endfunction()
 
 set(fuzz_objects)
 foreach(source base/bytes base/check base/checksum base/no_fault base/log base/result disk/admission disk/wire
-    cli/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
-    os/frame format/block format/contents
-    format/directory format/inode format/log_chunk format/log_record format/piece format/superblock
-    format/xattrs fs/acl os/far_parts)
+    cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
+    os/net/frame format/block format/contents
+    format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock
+    format/xattrs fs/xattr/acl store/directory/overflow_files)
   fuzz_object(src/${source}.cc object)
   list(APPEND fuzz_objects ${object})
 endforeach()

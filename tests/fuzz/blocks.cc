@@ -8,7 +8,7 @@
 #include "format/log_chunk.h"
 #include "format/superblock.h"
 #include "format/xattrs.h"
-#include "fs/acl.h"
+#include "fs/xattr/acl.h"
 #include "fuzz.h"
 
 namespace plumeria::fuzz {

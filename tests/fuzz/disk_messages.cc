@@ -2,7 +2,7 @@
 #include "disk/admission.h"
 #include "disk/wire.h"
 #include "fuzz.h"
-#include "os/far_parts.h"
+#include "store/directory/overflow_files.h"
 
 namespace plumeria::fuzz {
 
@@ -15,8 +15,8 @@ void run(ByteView bytes) {
   (void)decode_segment_max(bytes);
   (void)decode_segments(bytes);
   (void)decode_snapshots(bytes);
-  if (const auto parts = os::FarParts::decode(bytes)) {
-    const auto again = os::FarParts::decode(parts->encode());
+  if (const auto parts = stores::FarParts::decode(bytes)) {
+    const auto again = stores::FarParts::decode(parts->encode());
     CHECK(again && again->encode() == parts->encode());
   }
   (void)disk::Admission::decode(bytes);

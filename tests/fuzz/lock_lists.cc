@@ -1,7 +1,7 @@
 // The questions and answers of `locks` and `who`, on the channel for administration.
 #include <absl/strings/str_replace.h>
 
-#include "cli/lock_report.h"
+#include "cli/output/lock_report.h"
 #include "fuzz.h"
 
 namespace plumeria::fuzz {

@@ -19,18 +19,18 @@ import sys
 LEVELS = {
     "base": 0,
     "format": 1, "net": 1, "lock": 1,
-    "disk": 2,
-    "os": 3, "diskd": 3, "lockd": 3, "clerk": 3,
+    "disk": 2, "os": 2,
+    "store": 3, "diskd": 3, "lockd": 3, "clerk": 3,
     "wal": 4,
     "cache": 5, "recovery": 5,
-    "fs": 6, "check": 6,
+    "fs": 6, "fsck": 6,
     "mount": 7, "serve": 7,
     "fuse": 8, "library": 8, "sim": 8,
     "cli": 9,
     "tests": 10,
 }
 # Folders whose business is the operating system.
-WORLDLY = {"os", "fuse", "tests"}
+WORLDLY = {"os", "store", "fuse", "tests"}
 # Folders that put parts together for a real process. They alone may include `os` besides, and these
 # headers; they make no call of their own. Their unit tests run in the real world, as tests/ does.
 PROGRAMS = {
@@ -149,7 +149,7 @@ def check_levels(root, files):
             elif to != folder and LEVELS[to] >= LEVELS[folder]:
                 yield (f"{where}:{number}: {folder} (level {LEVELS[folder]}) includes "
                        f"{to} (level {LEVELS[to]})")
-            elif to == "os" and folder not in WORLDLY and folder not in PROGRAMS:
+            elif to in ("os", "store") and folder not in WORLDLY and folder not in PROGRAMS:
                 yield f"{where}:{number}: {folder} must not know the operating system"
 
 

@@ -2,7 +2,7 @@
 add_executable(lock_service_test main.cc core_world.cc file_lock_order_test.cc groups_test.cc
   lease_test.cc memory_test.cc random_test.cc range_test.cc
   servers_test.cc service_random_test.cc service_test.cc service_world.cc transcript_test.cc
-  ${CMAKE_SOURCE_DIR}/sim/tell_run.cc)
+  ${CMAKE_SOURCE_DIR}/sim/world/tell_run.cc)
 target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim GTest::gmock GTest::gtest)
 set_source_files_properties(transcript_test.cc
   PROPERTIES COMPILE_DEFINITIONS PLUMERIA_LOCK_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
@@ -23,7 +23,7 @@ add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Dea
 # The figures of docs/benchmarks.md. The test only shows that the small cases still run.
 find_package(benchmark REQUIRED)
 add_executable(lock_benchmark revocation_benchmark.cc service_benchmark.cc)
-target_link_libraries(lock_benchmark PRIVATE clerk lockd os benchmark::benchmark)
+target_link_libraries(lock_benchmark PRIVATE clerk lockd os store benchmark::benchmark)
 add_program_test(NAME lock.benchmark
   COMMAND lock_benchmark "--benchmark_filter=sticky|:420/|/10/" --benchmark_min_time=0.05
   TIER full LABELS lock BUILDS lock_benchmark)

@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 #include "clerk/file_lock_client.h"
 #include "lockd/file_lock_table.h"
 

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "lockd/listing.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 namespace plumeria::lockd::groups_test {
 namespace {

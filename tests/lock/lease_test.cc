@@ -1,7 +1,7 @@
 // The two cores of one lease together. Whatever was sent may come at any time, often or never.
 #include <gtest/gtest.h>
 
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 #include "clerk/lease_keeper.h"
 #include "lockd/lease_table.h"
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/fault.h"
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 #include "core_world.h"
 #include "flags.h"
 

@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/number.h"
-#include "base/seeded_random.h"
+#include "base/test_random.h"
 #include "clerk/range_core.h"
 #include "flags.h"
 #include "lockd/lock_table.h"

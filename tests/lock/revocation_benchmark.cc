@@ -14,7 +14,7 @@
 #include "base/check.h"
 #include "base/number.h"
 #include "lockd/lock_table.h"
-#include "os/asio_transport.h"
+#include "os/net/asio_transport.h"
 
 namespace plumeria::lock_test::revocation_benchmark {
 namespace {

@@ -18,9 +18,9 @@
 #include "clerk/clerk.h"
 #include "clerk/ranges.h"
 #include "lockd/server.h"
-#include "os/asio_transport.h"
-#include "os/host_store.h"
-#include "os/real_world.h"
+#include "os/loop/real_world.h"
+#include "os/net/asio_transport.h"
+#include "store/directory/directory_store.h"
 
 namespace plumeria::lock_test::service_benchmark {
 namespace {
@@ -54,7 +54,7 @@ class Service final : public lockd::Recoverer {
  public:
   explicit Service(std::int64_t clerks) {
     CHECK(::mkdtemp(folder_.data()) != nullptr);
-    store_ = os::HostStore::create(executor_, pool_, folder_ + "/store", {}).value();
+    store_ = stores::HostStore::create(executor_, pool_, folder_ + "/store", {}).value();
     start_server();
     const std::string address = transport_.listen("127.0.0.1:0").value();
     for (std::int64_t i = 0; i < clerks; ++i) {
@@ -111,7 +111,7 @@ class Service final : public lockd::Recoverer {
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
   os::AsioTransport transport_{executor_, random_, {.connections_max = 20'000}};
-  std::unique_ptr<os::HostStore> store_;
+  std::unique_ptr<stores::HostStore> store_;
   std::optional<lockd::LockServer> server_;
 
  public:

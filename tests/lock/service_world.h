@@ -17,9 +17,9 @@
 #include "clerk/ranges.h"
 #include "lockd/member.h"
 #include "lockd/server.h"
-#include "sim/disk.h"
-#include "sim/network.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/network.h"
+#include "sim/world/world.h"
 
 namespace plumeria::lock_test {
 

@@ -73,7 +73,7 @@ int run(int argc, char** argv) {
   sigaddset(&ending, SIGUSR1);  // print what waits
   pthread_sigmask(SIG_BLOCK, &ending, nullptr);
 
-  (void)::setpriority(PRIO_PROCESS, 0, -10);  // as the product's daemon (os/daemon.h)
+  (void)::setpriority(PRIO_PROCESS, 0, -10);  // as the product's daemon (os/process/daemon.h)
   os::RealExecutor executor;
   os::RealRandom random;
   World world{executor, random, executor};

@@ -2,7 +2,7 @@
 """plumeria-coherence-stress over two real mounts of one served store: no stale byte, no stall,
 nothing left asleep in the kernel, and the store is whole afterwards.
 
-Environment, besides that of tests/e2e/harness.py: PLUMERIA_COHERENCE_STRESS (the program),
+Environment, besides that of tests/e2e/harness: PLUMERIA_COHERENCE_STRESS (the program),
 PLUMERIA_STRESS_SECONDS, PLUMERIA_SEED.
 """
 import os

@@ -22,8 +22,8 @@
 #include <utility>
 
 #include "base/bytes.h"
-#include "os/host_file.h"
-#include "os/real_world.h"
+#include "os/file/host_file.h"
+#include "os/loop/real_world.h"
 
 namespace plumeria::os {
 namespace {

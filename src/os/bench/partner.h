@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/result.h"
-#include "os/host_file.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::os {
 

@@ -1,0 +1,100 @@
+// Who reads a directory that another mount has filled does not wait for each file.
+#include <absl/strings/str_cat.h>
+#include <gtest/gtest.h>
+
+#include "sim/cluster/cluster.h"
+#include "sim/scenarios/test_write_file.h"
+
+namespace plumeria::sim::look_ahead_test {
+namespace {
+
+Task<Status> make_files(Kernel* kernel, std::uint64_t count) {
+  CO_TRY_STATUS(co_await kernel->mkdir("d", 0755));
+  for (std::uint64_t i = 0; i < count; ++i) {
+    CO_TRY_STATUS(co_await write_file(kernel, absl::StrCat("d/", i), Bytes(i)));
+  }
+  co_return Status();
+}
+
+Task<std::uint64_t> add_sizes(Kernel* kernel, std::uint64_t first, std::uint64_t end) {
+  std::uint64_t sum = 0;
+  for (std::uint64_t i = first; i < end; ++i) {
+    const auto found = co_await kernel->stat(absl::StrCat("d/", i));
+    if (found) sum += found->size;
+  }
+  co_return sum;
+}
+
+TEST(LookAheadTest, AWalkThroughADirectoryOfAnotherMountIsNotManyWaits) {
+  constexpr std::uint64_t few = 2, files = 600;
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  const Status made = cluster.run(0, make_files(&cluster.kernel(0), files));
+  ASSERT_TRUE(made) << made.error().message();
+  const auto now = [&cluster] { return cluster.simulation().now(); };
+  const Duration begun = now();
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, few)), 1u);
+  const Duration of_few = now() - begun;
+  const Duration then = now();
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), few, files)), files * (files - 1) / 2 - 1);
+  EXPECT_LT(now() - then, of_few * 20);  // 300 times as long if each has to wait
+  // What was fetched ahead is no less coherent.
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).truncate("d/599", 5000)));
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 599, files)), 5000u);
+}
+
+Task<std::uint64_t> count_absent(Kernel* kernel, std::uint64_t first, std::uint64_t end) {
+  std::uint64_t absent = 0;
+  for (std::uint64_t i = first; i < end; ++i) {
+    const auto found = co_await kernel->stat(absl::StrCat("d/absent", i));
+    if (!found && found.error().code == Errc::no_entry) ++absent;
+  }
+  co_return absent;
+}
+
+TEST(LookAheadTest, ADirectoryThatAnotherMountChangedIsReadAgainInAFewSteps) {
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  const Status made = cluster.run(0, make_files(&cluster.kernel(0), 3000));
+  ASSERT_TRUE(made) << made.error().message();
+  const auto time_to_look = [&cluster](std::uint64_t first, std::uint64_t end) {
+    const Duration begun = cluster.simulation().now();
+    EXPECT_EQ(cluster.run(1, count_absent(&cluster.kernel(1), first, end)), end - first);
+    return cluster.simulation().now() - begun;
+  };
+  time_to_look(0, 1);  // the lock
+  const Duration reading = time_to_look(1, 300);
+  // There are some 50 blocks of names. Read one after the other, they take as long as all else.
+  EXPECT_LT(reading, time_to_look(301, 600) * 3 / 2);
+}
+
+// What cannot be read ahead is read by whoever asks for it.
+TEST(LookAheadTest, ADiskThatFailsMeanwhileLeavesNothingWrong) {
+  constexpr std::uint64_t files = 600;
+  Cluster cluster({.mounts = 2});
+  cluster.start();
+  const Status made = cluster.run(0, make_files(&cluster.kernel(0), files));
+  ASSERT_TRUE(made) << made.error().message();
+  ASSERT_TRUE(cluster.run(0, cluster.kernel(0).sync()));
+  cluster.disk().set_error_rates(/*reads=*/300'000, 0, 0);
+  const std::uint64_t sum = files * (files - 1) / 2;
+  EXPECT_LT(cluster.run(1, add_sizes(&cluster.kernel(1), 0, files)), sum);
+  cluster.disk().set_error_rates(0, 0, 0);
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, files)), sum);
+}
+
+// The other mount hangs while it gives up what is fetched.
+TEST(LookAheadTest, AMountThatEndsDoesNotWaitForWhatItFetches) {
+  Cluster cluster({.mounts = 2, .lease = 10s});
+  cluster.start();
+  const Status made = cluster.run(0, make_files(&cluster.kernel(0), 100));
+  ASSERT_TRUE(made) << made.error().message();
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, 2)), 1u);
+  cluster.pause_mount(0);
+  const Duration begun = cluster.simulation().now();
+  EXPECT_TRUE(cluster.stop_mount(1));
+  EXPECT_LT(cluster.simulation().now() - begun, Duration(1s));
+}
+
+}  // namespace
+}  // namespace plumeria::sim::look_ahead_test

@@ -1,0 +1,24 @@
+// A whole file through the simulated kernel, for tests.
+#pragma once
+
+#include <string>
+#include <utility>
+
+#include "base/check.h"
+#include "sim/cluster/kernel_model.h"
+
+namespace plumeria::sim {
+
+// Makes the file if there is none, and does not sync.
+inline Task<Status> write_file(Kernel* kernel, std::string path, Bytes content,
+                               std::uint64_t offset = 0) {
+  OpenFlags flags;
+  flags.writable = flags.create = true;
+  const std::uint64_t size = content.size();
+  CO_TRY(const Descriptor file, co_await kernel->open(path, flags, 0644));
+  CO_TRY(const std::uint64_t written, co_await kernel->pwrite(file, offset, std::move(content)));
+  CHECK(written == size);
+  co_return co_await kernel->close(file);
+}
+
+}  // namespace plumeria::sim

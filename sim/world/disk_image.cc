@@ -1,0 +1,109 @@
+#include "sim/world/disk_image.h"
+
+#include <algorithm>
+
+namespace plumeria::sim {
+
+std::byte* DiskImage::own(Block& block) {
+  if (!block) {
+    block = std::make_shared<Block::element_type>();
+  } else if (block.use_count() > 1) {
+    block = std::make_shared<Block::element_type>(*block);
+  }
+  return block->data();
+}
+
+const DiskImage::Blocks& DiskImage::blocks_of(Segment segment) const {
+  static const Blocks none;
+  const auto found = segments_.find(segment);
+  return found == segments_.end() ? none : found->second;
+}
+
+Bytes DiskImage::read(Address from, std::uint64_t length) const {
+  Bytes bytes(length);
+  const Blocks& all = blocks_of(from.segment);
+  const std::uint64_t end = from.offset + length;
+  for (auto block = all.lower_bound(from.offset / block_size);
+       block != all.end() && block->first * block_size < end; ++block) {
+    const std::uint64_t start = block->first * block_size;
+    const std::uint64_t first = std::max(from.offset, start);
+    std::copy_n(block->second->data() + (first - start), std::min(end, start + block_size) - first,
+                bytes.data() + (first - from.offset));
+  }
+  return bytes;
+}
+
+void DiskImage::write(Address to, ByteView data) {
+  for (std::uint64_t offset = to.offset; !data.empty();) {
+    const std::uint64_t inside = offset % block_size;
+    const std::size_t part = std::min<std::uint64_t>(data.size(), block_size - inside);
+    std::copy_n(data.begin(), part, own(segments_[to.segment][offset / block_size]) + inside);
+    data = data.subspan(part);
+    offset += part;
+  }
+}
+
+void DiskImage::clear(Address from, std::uint64_t length) {
+  const auto segment = segments_.find(from.segment);
+  if (segment == segments_.end()) return;
+  Blocks& all = segment->second;
+  const std::uint64_t end = end_of_range(from.offset, length);
+  for (auto block = all.lower_bound(from.offset / block_size);
+       block != all.end() && block->first * block_size < end;) {
+    const std::uint64_t start = block->first * block_size;
+    const std::uint64_t first = std::max(from.offset, start) - start;
+    const std::uint64_t last = std::min(end - start, block_size);
+    if (first == 0 && last == block_size) {
+      block = all.erase(block);
+    } else {
+      std::byte* bytes = own(block->second);
+      std::fill(bytes + first, bytes + last, std::byte{0});
+      ++block;
+    }
+  }
+  if (all.empty()) segments_.erase(segment);
+}
+
+std::optional<disk::Extent> DiskImage::next_extent(Segment segment, std::uint64_t from) const {
+  const Blocks& all = blocks_of(segment);
+  auto block = all.lower_bound(from / block_size);
+  if (block == all.end()) return std::nullopt;
+  const std::uint64_t start = std::max(from, block->first * block_size);
+  std::uint64_t next = block->first;
+  for (; block != all.end() && block->first == next; ++block) ++next;
+  return disk::Extent{start, next * block_size - start};
+}
+
+std::vector<Segment> DiskImage::list_segments(Segment first, std::size_t limit) const {
+  std::vector<Segment> found;
+  for (auto at = segments_.lower_bound(first); at != segments_.end() && found.size() < limit;
+       ++at) {
+    found.push_back(at->first);
+  }
+  return found;
+}
+
+std::vector<std::uint64_t> DiskImage::blocks(Address from, std::uint64_t length) const {
+  std::vector<std::uint64_t> numbers;
+  const Blocks& all = blocks_of(from.segment);
+  const std::uint64_t end = end_of_range(from.offset, length);
+  for (auto block = all.lower_bound(from.offset / block_size);
+       block != all.end() && block->first * block_size < end; ++block) {
+    numbers.push_back(block->first);
+  }
+  return numbers;
+}
+
+bool DiskImage::has_block(Segment segment, std::uint64_t number) const {
+  return blocks_of(segment).contains(number);
+}
+
+std::uint64_t DiskImage::block_count(Segment segment) const { return blocks_of(segment).size(); }
+
+std::uint64_t DiskImage::block_count() const {
+  std::uint64_t count = 0;
+  for (const auto& [segment, all] : segments_) count += all.size();
+  return count;
+}
+
+}  // namespace plumeria::sim

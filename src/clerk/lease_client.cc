@@ -1,0 +1,237 @@
+#include "clerk/lease_client.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/number.h"
+
+namespace plumeria::clerk {
+
+namespace {
+
+constexpr Duration join_again_after = 250ms;
+constexpr Duration leave_again_after = 100ms;
+
+}  // namespace
+
+Session::Session(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
+                 Ranges& ranges, FileLockCalls& file_locks, Callback rearm)
+    : world_(world),
+      options_(options),
+      servers_(servers),
+      locks_(locks),
+      ranges_(ranges),
+      file_locks_(file_locks),
+      rearm_(std::move(rearm)),
+      changed_(world.executor) {}
+
+// ---- Joining ----
+
+Task<Result<Membership>> Session::join(Duration give_up_after) {
+  CHECK(!joining_ && !is_joined_);
+  if (instance_ == 0) instance_ = world_.random.next() | 1;
+  joining_ = true;
+  send_join();
+  rearm_();
+  std::weak_ptr<bool> guard = alive_;
+  const TimerId until = world_.executor.at(now() + give_up_after, [this, guard] {
+    if (guard.expired()) return;
+    joining_ = false;
+    changed_.notify_all();
+  });
+  while (joining_) co_await changed_.next();
+  world_.executor.cancel(until);
+  if (is_joined_) co_return membership_;
+  std::string why = join_error_;
+  if (why.empty()) why = servers_.lead_error();
+  if (why.empty()) why = "it does not answer";
+  co_return fail(Errc::unavailable, absl::StrCat("lock service: ", why));
+}
+
+void Session::send_join() {
+  lock::Join join;
+  join.instance = instance_;
+  join.sent = now();
+  join.label = options_.label;
+  join.has_log = options_.has_log;
+  servers_.send(join);
+  again_at_ = now() + join_again_after;
+}
+
+void Session::joined(const lock::Header& header, const lock::Joined& answer) {
+  if (!is_joined_ && joining_) {
+    is_joined_ = true;
+    joining_ = false;
+    membership_.lease = answer.lease;
+    membership_.slot = answer.slot;
+    servers_.follow(answer.lease, header.epoch, answer.layout);
+    // Every other server waits for this, and so does a lead that was restarted while we joined.
+    servers_.report({}, {});
+    changed_.notify_all();
+  }
+  if (header.lease != membership_.lease || header.epoch != servers_.epoch()) return;
+  renewed(answer.sent, answer.terms, answer.wall);
+}
+
+// ---- The lease ----
+
+bool Session::receive(const lock::Header& header, const lock::Item& item) {
+  if (const auto* answer = std::get_if<lock::Joined>(&item)) {
+    if (answer->instance == instance_) joined(header, *answer);
+    return true;
+  }
+  if (const auto* refused = std::get_if<lock::JoinRefused>(&item)) {
+    if (refused->instance == instance_ && !is_joined_) join_error_ = refused->why;
+    return true;
+  }
+  const bool ours = has(header.lease) && header.epoch >= servers_.epoch();
+  if (const auto* change = std::get_if<lock::Rejoin>(&item)) {
+    if (ours && header.epoch > servers_.epoch()) rejoin(header.epoch, change->layout);
+    return true;
+  }
+  if (std::get_if<lock::Left>(&item) != nullptr) {
+    if (ours && leaving_) left_ = true;
+    changed_.notify_all();
+    return true;
+  }
+  if (const auto* over = std::get_if<lock::Lost>(&item)) {
+    // After an earlier leave() whose answer was lost, nothing is lost with the lease.
+    if (ours && leaving_) left_ = true;
+    if (ours && !leaving_) lose(over->why);
+    changed_.notify_all();
+    return true;
+  }
+  return false;
+}
+
+void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall) {
+  const bool first = membership_.lease_duration == Duration::zero();
+  membership_.lease_duration = terms.duration;
+  if (sent <= now()) learn_offset(sent, wall);
+  const bool was_usable = keeper_.usable(now());
+  const bool resumed = keeper_.renewed(now(), sent, terms);
+  ranges_.renewed();
+  changed_.notify_all();
+  // Also without a suspension: the first answer may have been too old, and this one just behind it.
+  const bool becomes_usable = !was_usable && keeper_.usable(now());
+  if (!first && !resumed && !becomes_usable) return;
+  if (resumed) log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " goes on"));
+  locks_.set_usable(keeper_.usable(now()));
+}
+
+// The server read its clock between our sending and the answer, which bounds the offset from both
+// sides. What may be right already stays (none at first, and on the server's own machine), so that
+// files are not stamped with a future that comes from the length of a round trip.
+void Session::learn_offset(TimePoint sent, WallTime wall) {
+  const std::int64_t trip = (now() - sent).count();
+  const std::int64_t least = raw(wall) - raw(world_.clock.wall());
+  membership_.wall_offset = std::clamp(membership_.wall_offset, least, least + trip);
+}
+
+void Session::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
+  servers_.flush();  // To whom it was meant for. What they do not heed is repeated.
+  servers_.follow(membership_.lease, epoch, layout);
+  log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " joins epoch ", raw(epoch),
+                        " of ", servers_.count(), " lock servers"));
+  servers_.send(lock::Renew{now()});
+  if (leaving_) return;
+  std::vector<lock::Hold> holds = locks_.rejoin();
+  ranges_.core().list(holds);
+  servers_.report(holds, file_locks_.held());
+}
+
+void Session::connected() {
+  if (joining_) send_join();
+  if (is_joined_) servers_.send(lock::Renew{now()});
+}
+
+void Session::look_at_lease() {
+  if (!is_joined_ || is_over()) return;
+  const LeaseKeeper::Due due = keeper_.tick(now());
+  if (due.reconnect) servers_.reconnect_lead("renewals of the lease are not answered");
+  if (due.renew) servers_.send(lock::Renew{now()});
+  if (!due.suspend) return;
+  log_warning(absl::StrCat("clerk: lease ", raw(membership_.lease),
+                           " could not be renewed: suspended until the lock service answers"));
+  locks_.suspend(keeper_.deadline());
+}
+
+void Session::repeat() {
+  if (now() < again_at_) return;
+  again_at_ = TimePoint::max();
+  if (joining_) {
+    send_join();
+  } else if (leaving_) {
+    send_leave();
+  }
+}
+
+// ---- Its end ----
+
+Error Session::why_over() const {
+  if (left_) return Error{Errc::shut_down, "the clerk has left the lock service"};
+  return Error{Errc::lost, lost_reason_};
+}
+
+void Session::lose(std::string_view reason) {
+  if (locks_.core().is_lost()) return;
+  lost_reason_ = absl::StrCat("lease ", raw(membership_.lease), ": ", std::string(reason));
+  log_error(absl::StrCat("clerk: ", lost_reason_, "; its locks are gone"));
+  again_at_ = TimePoint::max();
+  servers_.stop();
+  file_locks_.lose(why_over());
+  ranges_.end(why_over());
+  locks_.lose(why_over(), reason);
+  changed_.notify_all();
+}
+
+void Session::rolled_back() {
+  if (is_over()) return;
+  if (is_joined_) return lose(lock::rolled_back_text);
+  join_error_ = lock::rolled_back_text;
+  joining_ = false;
+  changed_.notify_all();
+}
+
+Task<Status> Session::wait_until_it_lasts() {
+  while (!is_over() && !keeper_.lasts(now())) co_await changed_.next();
+  co_return is_over() ? fail(why_over()) : Status();
+}
+
+void Session::send_leave() {
+  servers_.send(lock::Leave{});
+  again_at_ = now() + leave_again_after;
+}
+
+Task<Status> Session::leave() {
+  if (locks_.core().is_lost()) co_return fail(why_over());
+  if (!is_joined_ || left_) co_return Status{};
+  leaving_ = true;
+  servers_.drop_reports();
+  send_leave();
+  rearm_();
+  // Whoever cannot be told finds out when the lease has run out.
+  std::weak_ptr<bool> guard = alive_;
+  bool expired = false;
+  bool* over = &expired;
+  const TimerId until = world_.executor.at(now() + membership_.lease_duration, [this, guard, over] {
+    if (guard.expired()) return;
+    *over = true;
+    changed_.notify_all();
+  });
+  while (!is_over() && !expired) co_await changed_.next();
+  world_.executor.cancel(until);
+  const bool told = left_;
+  left_ = true;
+  servers_.stop();
+  ranges_.end(why_over());
+  locks_.end(why_over());
+  if (told) co_return Status{};
+  co_return fail(Errc::unavailable, "lock service: it does not answer; the lease will run out");
+}
+
+}  // namespace plumeria::clerk

@@ -1,0 +1,196 @@
+#include "cli/admin/admin.h"
+
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "base/async.h"
+#include "base/checksum.h"
+#include "base/log.h"
+#include "cli/admin/contact.h"
+#include "cli/security.h"
+#include "fuse/mount_table.h"
+#include "os/net/local_sockets.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr Duration patience_at_end = 2s;
+constexpr std::size_t question_max = 1000;     // bytes; what is longer is none of ours
+constexpr std::size_t piece_size = 64u << 10;  // A message of this size is continued by the next.
+constexpr std::size_t answer_max = 64u << 20;
+
+void send_json(net::Transport& transport, net::PeerId to, const nlohmann::json& value) {
+  // A name may be no UTF-8.
+  const std::string text = value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  for (std::size_t at = 0; at <= text.size(); at += piece_size) {
+    const std::string_view piece = std::string_view(text).substr(at, piece_size);
+    transport.send(to, net::Channel::admin, to_bytes(as_bytes(piece)), {});
+  }
+}
+
+struct Quiet {
+  ~Quiet() { set_log_sink(before); }
+  const LogSink before = set_log_sink([](Severity, std::string_view) {});
+};
+
+constexpr std::string_view unix_prefix = "unix:";
+
+nlohmann::json parse(ByteView text) {
+  return nlohmann::json::parse(as_text(text), nullptr, /*allow_exceptions=*/false);
+}
+
+}  // namespace
+
+std::string admin_address(std::string_view path) {
+  return absl::StrFormat("unix:%s/%016x.sock", os::socket_folder(), checksum(as_bytes(path)));
+}
+
+std::string admin_address_of_connection(std::uint32_t connection) {
+  return admin_address(absl::StrCat("connection ", connection));
+}
+
+std::string admin_address_of_mount(const std::string& path) {
+  const auto mount = fuse::find_mount(path);
+  return admin_address_of_connection(mount ? mount->connection : 0);
+}
+
+void take_over(const std::string& address) {
+  os::remove_socket(address.substr(unix_prefix.size()));
+}
+
+AdminServer::AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,
+                         absl::AnyInvocable<nlohmann::json(const nlohmann::json&)> locks)
+    : transport_(transport), status_(std::move(status)), locks_(std::move(locks)) {
+  transport_.on_message(net::Channel::admin,
+                        [this](net::PeerId from, ByteView message) { answer(from, message); });
+}
+
+AdminServer::~AdminServer() { transport_.on_message(net::Channel::admin, {}); }
+
+void AdminServer::listen_for(os::AsioTransport& transport, const std::string& path,
+                             const std::string& address) {
+  os::make_socket_folder();
+  auto listening = transport.listen(address);
+  if (!listening) {
+    log_warning(
+        absl::StrCat("`plumeria status ", path, "` will not work: ", listening.error().message()));
+  }
+}
+
+void AdminServer::answer(net::PeerId to, ByteView question) {
+  const nlohmann::json asked = parse(question.first(std::min(question.size(), question_max)));
+  std::string what;
+  if (asked.is_object() && asked.contains("ask") && asked["ask"].is_string()) what = asked["ask"];
+  if (what == "status") {
+    send_json(transport_, to, status_());
+  } else if (what == "locks" && locks_) {
+    send_json(transport_, to, locks_(asked));
+  } else if (what == "end") {
+    waiting_for_end_.push_back(to);
+    send_json(transport_, to, {{"waiting", true}});
+  } else if (const auto handler = handlers_.find(what); handler != handlers_.end()) {
+    tasks_.spawn(answer_later(to, handler->second(asked)));
+  } else {
+    transport_.disconnect(to, "an unknown question on the admin channel");
+  }
+}
+
+void AdminServer::answer_with(std::string question, Handler handler) {
+  handlers_.emplace(std::move(question), std::move(handler));
+}
+
+Task<void> AdminServer::answer_later(net::PeerId to, Task<nlohmann::json> answer) {
+  const nlohmann::json result = co_await answer;
+  send_json(transport_, to, result);
+}
+
+Task<void> AdminServer::ended(World world, Status status) {
+  nlohmann::json result = nlohmann::json::object();
+  if (!status) result["error"] = status.error().message();
+  for (const net::PeerId peer : waiting_for_end_) send_json(transport_, peer, result);
+  const auto under_way = [this] {
+    return std::any_of(waiting_for_end_.begin(), waiting_for_end_.end(),
+                       [this](net::PeerId peer) { return transport_.queued(peer) > 0; });
+  };
+  const TimePoint last = world.clock.now() + patience_at_end;
+  do {
+    co_await sleep_for(world, 1ms);
+  } while (under_way() && world.clock.now() < last);
+  waiting_for_end_.clear();
+}
+
+AdminClient::AdminClient(std::string address)
+    : address_(std::move(address)), transport_(executor_, random_, secured({})) {
+  transport_.on_message(net::Channel::admin,
+                        [this](net::PeerId, ByteView piece) { receive(piece); });
+  transport_.on_connection(net::Channel::admin, [this](net::PeerId, bool connected) {
+    is_gone_ = was_connected_;
+    was_connected_ = was_connected_ || connected;
+    executor_.stop();
+  });
+}
+
+void AdminClient::receive(ByteView piece) {
+  begun_ += as_text(piece);
+  if (piece.size() == piece_size && begun_.size() < answer_max) return;
+  answers_.push_back(std::exchange(begun_, {}));
+  executor_.stop();
+}
+
+void AdminClient::wait_for_news(TimePoint until) {
+  const TimerId timer = executor_.at(until, [this] { executor_.stop(); });
+  executor_.run();
+  executor_.cancel(timer);
+}
+
+// One refusal is enough: who waits for a server to come asks again.
+Status AdminClient::connect(TimePoint until) {
+  if (address_.starts_with(unix_prefix)) {
+    TRY_STATUS(os::probe_socket(address_.substr(unix_prefix.size())));  // Spares waiting for it.
+  }
+  peer_ = transport_.connect(address_);
+  while (!was_connected_) {
+    const std::string why = transport_.last_error(peer_);
+    if (!why.empty() || executor_.now() >= until) return fail(unreachable(address_, why));
+    wait_for_news(std::min(until, executor_.now() + 20ms));
+  }
+  return {};
+}
+
+Result<nlohmann::json> AdminClient::next_answer(TimePoint until, bool is_first) {
+  while (answers_.empty() && !is_gone_ && executor_.now() < until) wait_for_news(until);
+  if (answers_.empty() && is_first) return fail(unreachable(address_, ""));
+  if (answers_.empty() && !is_gone_) return fail(Errc::again, address_ + " has not finished");
+  if (answers_.empty()) return fail(Errc::unavailable, absl::StrCat(address_, " went away"));
+  Result<nlohmann::json> answer = parse(as_bytes(answers_.front()));
+  answers_.pop_front();
+  if (answer->is_discarded()) return fail(Errc::version, absl::StrCat(address_, ": answer"));
+  return answer;
+}
+
+Result<nlohmann::json> AdminClient::ask(
+    const nlohmann::json& question, Duration patience,
+    const std::function<bool(const nlohmann::json&)>& wants_more) {
+  const Quiet quiet;  // What goes wrong is told once, in the result.
+  const TimePoint until = executor_.now() + patience;
+  if (!was_connected_) {
+    TRY_STATUS(connect(until));
+  }
+  send_json(transport_, peer_, question);
+  for (bool is_first = true;; is_first = false) {
+    Result<nlohmann::json> answer = next_answer(until, is_first);
+    if (!answer || !wants_more || !wants_more(*answer)) return answer;
+  }
+}
+
+Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& question,
+                           Duration patience,
+                           std::function<bool(const nlohmann::json&)> wants_more) {
+  return AdminClient(address).ask(question, patience, wants_more);
+}
+
+}  // namespace plumeria::cli

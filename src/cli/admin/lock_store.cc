@@ -1,0 +1,43 @@
+#include "cli/admin/lock_store.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <cstdlib>
+
+#include "cli/admin/snapshot_place.h"
+#include "cli/command.h"
+#include "cli/runtime.h"
+
+namespace plumeria::cli {
+
+void add_lock_options(CLI::App& command, std::string& store, std::string& table) {
+  command
+      .add_option("--store", store,
+                  "its folder, or HOST:PORT of `plumeria serve` (default: the environment's "
+                  "PLUMERIA_STORE)")
+      ->type_name("STORE|HOST:PORT");
+  command.add_option("--table", table, "which names these are")
+      ->check(not_empty())
+      ->type_name("TABLE")
+      ->capture_default_str();
+}
+
+Result<std::string> lock_store(const std::string& named) {
+  std::string address = named;
+  const char* variable = std::getenv("PLUMERIA_STORE");
+  if (address.empty() && variable != nullptr) address = variable;
+  if (address.empty()) {
+    return fail(Errc::invalid,
+                "no store: give its HOST:PORT with --store, or set PLUMERIA_STORE to it");
+  }
+  TRY(const Target target, resolve(address));
+  if (target.is_address) return target.text;
+  TRY(const SnapshotPlace place, find_snapshot_place(target.text));
+  if (place.kind == SnapshotPlace::Kind::server) return place.address;
+  return fail(Errc::invalid,
+              absl::StrCat(target.text,
+                           " is not served, and has no lock service without `plumeria serve`"
+                           " (if another user serves it, give its HOST:PORT)"));
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,59 @@
+#include "cli/admin/snapshot_place.h"
+
+#include <absl/strings/str_cat.h>
+
+#include "cli/admin/admin.h"
+#include "cli/runtime.h"
+#include "fuse/mount_table.h"
+
+namespace plumeria::cli {
+
+namespace {
+
+constexpr Duration place_patience = 5s;
+
+using Kind = SnapshotPlace::Kind;
+
+SnapshotPlace server_at(const std::string& address) {
+  return SnapshotPlace{Kind::server, address, address};
+}
+
+// A mount names what it mounts.
+Result<SnapshotPlace> of_mount(const std::string& directory) {
+  auto status = ask(admin_address_of_mount(directory), "status", place_patience);
+  if (!status) {
+    const bool is_silent = status.error().code == Errc::unavailable;
+    return fail(is_silent ? no_answer_of_mount(directory) : std::move(status).error());
+  }
+  // Not from the answer, which cannot carry a path that is no UTF-8.
+  const std::string source = fuse::find_mount(directory).value_or(fuse::MountEntry()).source;
+  if (status->contains("snapshot") || source.empty()) {
+    return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
+  }
+  if (status->contains("unchangeable")) return SnapshotPlace{Kind::unused_store, source, ""};
+  if (!status->contains("store")) return server_at(source);
+  return SnapshotPlace{Kind::mount_of_store, source, admin_address(source)};
+}
+
+}  // namespace
+
+Result<SnapshotPlace> find_snapshot_place(const std::string& text) {
+  TRY(const Target target, resolve(text));
+  if (target.is_address) return server_at(target.text);
+  if (fuse::is_mounted(target.text)) return of_mount(target.text);
+  const std::string address = admin_address(target.text);
+  const auto status = ask(address, "status", place_patience);
+  if (status && status->contains("mount")) {
+    return SnapshotPlace{Kind::mount_of_store, target.text, address};
+  }
+  if (status) return SnapshotPlace{Kind::server, target.text, address};
+  if (status.error().code != Errc::unavailable) return fail(status.error());
+  const std::string above = fuse::mount_point_above(target.text);
+  if (!above.empty()) {
+    return fail(Errc::invalid,
+                absl::StrCat(target.text, " is a part of what is mounted at ", above));
+  }
+  return SnapshotPlace{Kind::unused_store, target.text, ""};
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,264 @@
+// plumeria fsck [--repair | --snapshot NAME] STORE
+#include <absl/strings/str_cat.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <memory>
+
+#include "cli/admin/contact.h"
+#include "cli/admin/snapshot_place.h"
+#include "cli/command.h"
+#include "cli/mount_source.h"
+#include "cli/runtime.h"
+#include "cli/security.h"
+#include "cli/store.h"
+#include "disk/snapshot_view.h"
+#include "fsck/repair/repair.h"
+#include "fsck/scan/check.h"
+#include "mount/snapshot.h"
+#include "os/net/asio_transport.h"
+#include "os/process/this_process.h"
+
+namespace plumeria::cli {
+namespace {
+
+struct FsckArguments {
+  std::string store, snapshot;
+  std::size_t findings_max = 200;
+  bool repair = false;
+};
+
+constexpr Duration progress_interval = 250ms;
+constexpr Duration server_patience = 30s;  // with the server of a snapshot's store
+
+// Shows on a terminal how far it is, in one line that is written over and goes before any other.
+class Progress final : public fsck::Observer {
+ public:
+  explicit Progress(const Clock& clock) : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
+  ~Progress() override { clear(); }
+
+  void progress(std::string_view phase, std::uint64_t done) override {
+    if (!is_shown_ || clock_.now() < next_) return;
+    next_ = clock_.now() + progress_interval;
+    std::fprintf(stderr, "\r%.*s: %llu\033[K", static_cast<int>(phase.size()), phase.data(),
+                 static_cast<unsigned long long>(done));
+    is_on_screen_ = true;
+  }
+  bool wants_end() override { return wants_end_; }
+  void end() { wants_end_ = true; }
+  void clear() {
+    if (is_on_screen_) std::fputs("\r\033[K", stderr);
+    is_on_screen_ = false;
+  }
+
+ private:
+  const Clock& clock_;
+  const bool is_shown_;
+  TimePoint next_{};
+  bool is_on_screen_ = false, wants_end_ = false;
+};
+
+void print_findings(const char* kind, const std::vector<std::string>& findings,
+                    std::uint64_t count) {
+  for (const std::string& finding : findings) std::printf("%s: %s\n", kind, finding.c_str());
+  if (count > findings.size()) {
+    std::printf("%s: … and %llu more\n", kind,
+                static_cast<unsigned long long>(count - findings.size()));
+  }
+}
+
+std::string summary(const fsck::Report& report) {
+  return absl::StrCat(report.files, " files, ", report.directories, " directories, ",
+                      report.symlinks, " symbolic links, ", report.others, " others; ",
+                      report.orphans, " deleted but not reclaimed; ", report.logs,
+                      " logs with records, which change ", report.replayed_blocks, " blocks");
+}
+
+// Checks, and prints what is found.
+Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& arguments,
+                                     disk::VirtualDisk& disk, const std::string& half_damaged,
+                                     Progress& progress) {
+  fsck::Options options;
+  options.findings_max = arguments.findings_max;
+  options.observer = &progress;
+  auto report = runtime.executor.run_until_done(fsck::run(runtime.world(), disk, options));
+  progress.clear();
+  if (!report) return report;
+  if (!half_damaged.empty()) {
+    std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
+                half_damaged.c_str());
+  }
+  print_findings("damaged", report->problems, report->problem_count);
+  print_findings("unused", report->leaks, report->leak_count);
+  std::printf("%s\n", summary(*report).c_str());
+  return report;
+}
+
+std::string verdict(const fsck::Report& report) {
+  return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
+}
+
+// `what` is its name. Nothing is being changed, so it can end anywhere.
+Exit check_disk(Runtime& runtime, const FsckArguments& arguments, disk::VirtualDisk& disk,
+                const std::string& half_damaged, const std::string& what) {
+  Progress progress(runtime.executor);
+  runtime.on_signal([&progress](int) {
+    progress.clear();
+    std::fflush(stdout);
+    complain("stopped");
+    std::_Exit(static_cast<int>(Exit::failed));
+  });
+  const auto report = check_and_print(runtime, arguments, disk, half_damaged, progress);
+  if (!report) return complain(report.error());
+  std::printf("%s: %s\n", what.c_str(), verdict(*report).c_str());
+  return report->is_clean() ? Exit::ok : Exit::damaged;
+}
+
+Exit run_check(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
+  auto store = open_store(runtime, path, /*read_only=*/true);
+  if (!store) return complain(store.error());
+  return check_disk(runtime, arguments, *store->disk, store->disk->half_damaged(), path);
+}
+
+// The store may be in use meanwhile.
+Exit run_check_of_snapshot(Runtime& runtime, const FsckArguments& arguments) {
+  const auto place = find_snapshot_place(arguments.store);
+  if (!place) return complain(place.error());
+  os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
+  auto below = open_snapshot_disk(runtime, transport, *place);
+  if (!below) return complain(below.error());
+  if (below->remote != nullptr) {
+    const Status connected = runtime.executor.run_until_done(
+        meet(runtime.world(), transport, *below->remote, server_patience, tell_terminal));
+    if (!connected) return complain(connected.error());
+  }
+  const auto snapshot =
+      runtime.executor.run_until_done(mount::find_snapshot(*below->disk, arguments.snapshot));
+  if (!snapshot) return complain(snapshot.error());
+  disk::SnapshotView view(*below->disk, snapshot->id);
+  return check_disk(runtime, arguments, view, /*half_damaged=*/"",
+                    absl::StrCat("snapshot ", arguments.snapshot, " of ", place->text));
+}
+
+Exit complain_of_repair(const Error& error, const std::string& path) {
+  switch (error.code) {
+    case Errc::interrupted:
+      complain(
+          absl::StrCat("stopped; what was repaired so far is in the store, which can only be "
+                       "mounted safely when this has come to its end: plumeria fsck --repair ",
+                       path));
+      return Exit::failed;
+    case Errc::corrupt:
+      complain(absl::StrCat(path, ": ", error.message(),
+                            ": this cannot be repaired; restore the store from a backup"));
+      return Exit::damaged;
+    default:
+      return complain(error);
+  }
+}
+
+// It is told only once, so it must not go with an output that cannot be written.
+void tell_of_repair(std::string_view line) {
+  std::printf("%.*s\n", static_cast<int>(line.size()), line.data());
+  if (std::ferror(stdout) != 0) complain(std::string(line));
+}
+
+Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
+  // Each line is out before what it tells is written, whoever reads it, and whatever happens.
+  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+  std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
+  stores::HostStore::Options opening;
+  opening.salvage = [&](std::string_view line) {
+    ++(line.starts_with("lost") ? snapshot_losses : snapshot_repairs);
+    tell_of_repair(line);
+  };
+  auto disk = open_when_free(runtime, path, opening);
+  if (!disk) return complain(disk.error());
+  const Status has_view = runtime.executor.run_until_done(check_view(**disk));
+  if (!has_view) return complain_of_repair(has_view.error(), path);
+  Progress progress(runtime.executor);
+  runtime.on_signal([&progress](int) { progress.end(); });
+  fsck::RepairOptions options;
+  options.observer = &progress;
+  options.tell = [&progress](std::string_view line) {
+    progress.clear();
+    tell_of_repair(line);
+  };
+  auto repaired =
+      runtime.executor.run_until_done(fsck::repair(runtime.world(), **disk, std::move(options)));
+  progress.clear();
+  std::fflush(stdout);
+  if (!repaired) return complain_of_repair(repaired.error(), path);
+  repaired->losses += snapshot_losses;
+  repaired->repairs += snapshot_repairs;
+
+  const auto report =
+      check_and_print(runtime, arguments, **disk, (*disk)->half_damaged(), progress);
+  if (!report) return complain(report.error());
+  const Status closed = runtime.executor.run_until_done((*disk)->close());
+  if (!closed) return complain(closed.error());
+  const auto number = [](std::uint64_t value) { return static_cast<unsigned long long>(value); };
+  std::printf("%llu repaired, %llu lost, %llu put into lost+found\n%s: %s\n",
+              number(repaired->repairs), number(repaired->losses), number(repaired->found),
+              path.c_str(), verdict(*report).c_str());
+  if (!report->is_clean()) return Exit::damaged;
+  return repaired->has_changed() ? Exit::repaired : Exit::ok;
+}
+
+Exit run_fsck(const FsckArguments& arguments) {
+  if (!arguments.snapshot.empty()) {
+    Runtime runtime;
+    return run_check_of_snapshot(runtime, arguments);
+  }
+  auto path = directory_path(arguments.store);
+  if (!path) return complain(path.error());
+  if (is_mount_for_store(*path)) {
+    complain(absl::StrCat(*path, " is a mount, not the directory of a store: name that, after ",
+                          "unmounting, or check it as it is used with --snapshot"));
+    return Exit::usage;
+  }
+  Runtime runtime;
+  return arguments.repair ? run_repair(runtime, arguments, *path)
+                          : run_check(runtime, arguments, *path);
+}
+
+}  // namespace
+
+void add_fsck(CLI::App& app, Exit& exit) {
+  auto arguments = std::make_shared<FsckArguments>();
+  CLI::App* command = app.add_subcommand(
+      "fsck", "Check a store that nobody uses, exit code 4 if it is damaged; or repair it");
+  command->footer(
+      "Every finding is one line: \"damaged: …\" names the block or inode; \"unused: …\" is space\n"
+      "that belongs to nobody, which a crash may leave and which does no harm; \"torn or damaged: "
+      "…\"\n"
+      "is a value of which there is another one. Logs that were not replayed are taken into "
+      "account.\n"
+      "With --repair: \"repaired: …\" was put right, \"lost: …\" is missing now. Exit code 6 if "
+      "anything\n"
+      "was changed and the store is whole again. Copy the store first: what is lost is gone.\n"
+      "  plumeria fsck /srv/store\n"
+      "  cp -a --sparse=always /srv/store /srv/store.before\n"
+      "  plumeria fsck --repair /srv/store\n" +
+      exit_codes());
+  command->add_option("STORE", arguments->store, "the directory that mkfs made")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  CLI::Option* repair =
+      command->add_flag("--repair", arguments->repair,
+                        "make it a store that can be mounted, without what cannot be read");
+  command
+      ->add_option("--snapshot", arguments->snapshot,
+                   "check this snapshot instead, while the store may be in use: STORE can be its "
+                   "mount point or HOST[:PORT] as well")
+      ->excludes(repair)
+      ->check(not_empty())
+      ->type_name("NAME");
+  command->add_option("--findings", arguments->findings_max, "how many lines of each kind to print")
+      ->type_name("NUMBER")
+      ->capture_default_str();
+  command->callback([arguments, &exit] { exit = run_fsck(*arguments); });
+}
+
+}  // namespace plumeria::cli

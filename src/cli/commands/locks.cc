@@ -1,0 +1,106 @@
+// plumeria locks HOST:PORT, plumeria who NAME
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
+
+#include <cstdio>
+#include <map>
+#include <memory>
+#include <set>
+
+#include "base/async.h"
+#include "cli/admin/admin.h"
+#include "cli/admin/lock_store.h"
+#include "cli/command.h"
+#include "cli/output/lock_report.h"
+#include "cli/output/status_report.h"
+#include "os/process/this_process.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr Duration list_patience = 5s;
+// For a change of the lock servers to be over: a dead one is found out within three seconds.
+constexpr Duration change_patience = 4s, change_look_again = 100ms;
+
+Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
+  TRY(const std::string lead, lock_store(store));
+  os::RealExecutor executor;
+  for (const TimePoint last = executor.now() + change_patience;;) {
+    std::map<std::string, AdminClient> servers;
+    const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
+      const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
+      return server->second.ask(question, list_patience);
+    };
+    Result<nlohmann::json> report = gather_locks(ask_server, choice);
+    const bool lead_has_answered = servers.size() > 1;
+    const bool may_get_better = report ? report->contains("incomplete") : lead_has_answered;
+    if (!may_get_better || executor.now() >= last) return report;
+    executor.run_until_done(sleep_until(executor, executor.now() + change_look_again));
+  }
+}
+
+struct ListArguments {
+  std::string store, table;
+  bool json = false;
+};
+
+Exit list(const ListArguments& arguments) {
+  auto answer = ask_for_locks(arguments.store, {.table = arguments.table});
+  if (!answer) return complain(answer.error());
+  std::string text = arguments.json ? to_json_text(*answer) : locks_to_text(*answer);
+  if (text.empty() && os::is_terminal(stdout)) text = "no lock is held or waited for\n";
+  std::fputs(text.c_str(), stdout);
+  return Exit::ok;
+}
+
+struct WhoArguments {
+  std::string store, table{default_table}, name;
+};
+
+Exit who(const WhoArguments& arguments) {
+  const lock::ProgramName called{arguments.table, arguments.name};
+  if (!lock::is_valid(called)) {
+    complain("a name has 1 to 4096 bytes, the name of a table 1 to 255");
+    return Exit::usage;
+  }
+  auto answer = ask_for_locks(arguments.store, {.chain_of = lock::lock_of(called).number});
+  if (!answer) return complain(answer.error());
+  std::fputs(chain_to_text(*answer, arguments.table, arguments.name).c_str(), stdout);
+  return Exit::ok;
+}
+
+}  // namespace
+
+void add_locks(CLI::App& app, Exit& exit) {
+  auto arguments = std::make_shared<ListArguments>();
+  CLI::App* command =
+      app.add_subcommand("locks", "List the locks of programs: who holds, who waits, since when");
+  command->footer(
+      "Locks of `plumeria lock` that nobody holds or waits for do not exist.\n"
+      "  plumeria locks 192.0.2.1:7411 --table jobs\n" +
+      exit_codes());
+  command
+      ->add_option("STORE,--store", arguments->store,
+                   "its folder, or HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
+      ->type_name("");
+  command->add_option("--table", arguments->table, "only of this table")->type_name("TABLE");
+  command->add_flag("--json", arguments->json, "as JSON, for programs");
+  command->callback([arguments, &exit] { exit = list(*arguments); });
+}
+
+void add_who(CLI::App& app, Exit& exit) {
+  auto arguments = std::make_shared<WhoArguments>();
+  CLI::App* command = app.add_subcommand("who", "Tell why one waits for a lock of programs");
+  command->footer(
+      "Who holds it, who waits in which order, and for what the holders wait themselves.\n"
+      "  plumeria who nightly-backup --store 192.0.2.1:7411\n" +
+      exit_codes());
+  command->add_option("NAME", arguments->name, "of the lock")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  add_lock_options(*command, arguments->store, arguments->table);
+  command->callback([arguments, &exit] { exit = who(*arguments); });
+}
+
+}  // namespace plumeria::cli

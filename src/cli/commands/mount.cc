@@ -1,0 +1,504 @@
+// plumeria mount STORE|HOST:PORT DIR, and plumeria snapshot mount TARGET NAME DIR
+#include "cli/commands/mount.h"
+
+#include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_split.h>
+
+#include <csignal>
+#include <cstdlib>
+#include <memory>
+#include <optional>
+
+#include "base/async.h"
+#include "base/log.h"
+#include "cli/admin/admin.h"
+#include "cli/admin/contact.h"
+#include "cli/admin/snapshot_place.h"
+#include "cli/command.h"
+#include "cli/launch.h"
+#include "cli/mount_source.h"
+#include "cli/output/snapshot_report.h"
+#include "cli/output/status_report.h"
+#include "cli/runtime.h"
+#include "cli/security.h"
+#include "fuse/mount_flags.h"
+#include "fuse/mount_table.h"
+#include "fuse/session.h"
+#include "fuse/thread_state.h"
+#include "fuse/watchdog.h"
+#include "mount/mount.h"
+#include "os/file/host_path.h"
+#include "os/net/asio_transport.h"
+#include "os/process/this_process.h"
+
+namespace plumeria::cli {
+namespace {
+
+// A signal to end while files are open detaches the mount; this long they can still be used.
+constexpr Duration grace_for_open_files = 5s;
+constexpr Duration patience_for_status = 2s;
+constexpr Duration patience_for_sync = 24h;  // A server may be away.
+
+constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
+
+const std::map<std::string, fuse::NameCache>& name_caches() {
+  static const std::map<std::string, fuse::NameCache> all = {{"auto", fuse::NameCache::automatic},
+                                                             {"always", fuse::NameCache::always},
+                                                             {"never", fuse::NameCache::never}};
+  return all;
+}
+
+struct MountArguments {
+  std::string target, directory;
+  std::string snapshot;  // empty: the store itself
+  std::vector<std::string> options;
+  std::uint64_t cache_size = 256u << 20;
+  std::string name_cache = "auto";
+  double patience_seconds = 30;
+  LaunchOptions launch;
+};
+
+// What -o asks for.
+struct Wanted {
+  fuse::MountPoint point;
+  bool over_files = false;  // the directory need not be empty
+  bool remount = false;     // what is mounted there gets other flags
+  bool syncfs = true;       // sync(2) and syncfs(2) are to reach the daemon
+  std::string snapshot;     // its name; empty: the store itself
+};
+
+// The options of mount(8) that have a meaning here; an empty text, or what is wrong.
+std::string apply_option(std::string_view option, Wanted& wanted) {
+  if (fuse::apply_flag(option, wanted.point.flags)) return {};
+  if (option == "remount") {
+    wanted.remount = true;
+  } else if (option.starts_with("snapshot=")) {
+    wanted.snapshot = std::string(option.substr(option.find('=') + 1));
+    if (wanted.snapshot.empty()) return "-o: snapshot= needs the name of a snapshot";
+  } else if (option == "dirsync") {
+    return "-o: dirsync is not supported; names are durable after fsync(2)";
+  } else if (option == "syncfs" || option == "nosyncfs") {
+    wanted.syncfs = option == "syncfs";
+  } else if (option == "nonempty") {
+    wanted.over_files = true;
+  } else if (option != "defaults" && option != "_netdev" && option != "nofail" && !option.empty()) {
+    return absl::StrCat("-o: unknown mount option \"", std::string(option), "\"");
+  }
+  return {};
+}
+std::string apply_options(const std::vector<std::string>& lists, Wanted& wanted) {
+  for (const std::string& list : lists) {
+    for (const std::string& option : std::vector<std::string>(absl::StrSplit(list, ','))) {
+      const std::string wrong = apply_option(option, wanted);
+      if (!wrong.empty()) return wrong;
+    }
+  }
+  return {};
+}
+
+// Everything that runs while the file system is mounted, in the order in which it is built.
+struct Mounted {
+  Mounted(Runtime& r, fuse::Guardian& g, Target t, SnapshotPlace place, std::string name,
+          fuse::MountPoint p)
+      : runtime(r),
+        guardian(g),
+        target(std::move(t)),
+        snapshot_place(std::move(place)),
+        snapshot(std::move(name)),
+        point(std::move(p)),
+        transport(r.executor, r.random, secured({.retry_max = reconnect_pause_max})),
+        admin(transport, [this] { return status(); }),
+        changed(r.executor) {}
+
+  nlohmann::json status() {
+    nlohmann::json status{{"what", absl::StrCat("mount of ", what(), " at ", point.directory)},
+                          {"pid", os::process_id()},
+                          {"source", target.text}};
+    if (mount) status["mount"] = report(mount->status());
+    if (session) status["syncfs"] = session->receives_syncfs();
+    if (source) source->report_to(status);
+    return status;
+  }
+  void begins_to_end() {
+    if (!losses_before_end) losses_before_end = mount->status().losses_of_changes;
+  }
+  std::string what() const {
+    return snapshot.empty() ? target.text
+                            : absl::StrCat("snapshot ", snapshot, " of ", target.text);
+  }
+
+  Runtime& runtime;
+  fuse::Guardian& guardian;
+  const Target target;
+  const SnapshotPlace snapshot_place;
+  const std::string snapshot;  // its name; empty: the store itself
+  const fuse::MountPoint point;
+  fuse::NameCache name_cache{};
+  os::AsioTransport transport;
+  AdminServer admin;
+  std::unique_ptr<MountSource> source;
+  std::unique_ptr<fuse::Session> session;
+  std::unique_ptr<mount::Mount> mount;
+  Event changed;
+  bool end_asked = false;
+  bool grace_is_over = false;
+  int signals = 0;  // without SIGHUP
+  bool ended = false;
+  bool writes_back = false;                        // already before it has ended
+  std::optional<std::uint64_t> losses_before_end;  // MountStatus::losses_of_changes
+  int signals_after_end = 0;
+  TaskScope tasks;
+};
+
+Task<nlohmann::json> answer_sync(Mounted& mounted) {
+  Status synced;
+  if (mounted.session->is_connected()) synced = co_await mounted.mount->make_durable();
+  nlohmann::json answer = nlohmann::json::object();
+  if (!mounted.session->is_connected()) {
+    answer["ending"] = true;
+  } else if (!synced) {
+    answer["error"] = synced.error().message();
+  }
+  co_return answer;
+}
+
+Task<nlohmann::json> answer_syncfs(Mounted& mounted) {
+  const Status synced = co_await mounted.session->sync();
+  nlohmann::json answer = nlohmann::json::object();
+  if (!synced) answer["error"] = synced.error().message();
+  co_return answer;
+}
+
+// Whether it holds a store of this machine.
+Result<bool> open_source(Mounted& mounted) {
+  SnapshotPlace place = mounted.snapshot_place;
+  if (mounted.snapshot.empty()) {
+    auto source = make_source(mounted.runtime, mounted.transport, mounted.target);
+    if (source) {
+      mounted.source = std::move(*source);
+      return !mounted.target.is_address;
+    }
+    if (source.error().code != Errc::read_only) return fail(std::move(source).error());
+    if (!fuse::is_read_only(mounted.point.flags)) {
+      return fail(Errc::read_only, source.error().what + " (-o ro mounts it as it is)");
+    }
+    place = {SnapshotPlace::Kind::unused_store, mounted.target.text, ""};
+  }
+  TRY(mounted.source,
+      make_snapshot_source(mounted.runtime, mounted.transport, place, mounted.snapshot));
+  return false;
+}
+
+Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& tell) {
+  CO_TRY(const bool holds_store, open_source(mounted));
+  CO_TRY_STATUS(co_await mounted.source->start(options.join_timeout, tell));
+  fuse::SessionOptions session;
+  session.mount_point = mounted.point;
+  // A store that is only mounted read-only can be remounted, so it still needs syncfs.
+  const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_address);
+  session.mount_point.wants_syncfs &= can_change;
+  session.name_cache = mounted.name_cache;
+  session.poll_before_sleeping = true;
+  session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
+  CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
+  mounted.guardian.watch(mounted.session->connection());
+  const std::string lacking = fuse::lacking_capabilities();
+  if (!lacking.empty() && mounted.target.is_address && mounted.snapshot.empty()) {
+    tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
+                      "the size of a file; give the daemon these capabilities"));
+  }
+  options.seen_position = mounted.source->seen_position();
+  mounted.mount = std::make_unique<mount::Mount>(
+      mounted.runtime.world(), mounted.source->disk(), mounted.source->transport(),
+      mounted.source->lock_server(), mounted.session->kernel_cache(), std::move(options));
+  CO_TRY_STATUS(co_await mounted.mount->start());
+  mounted.session->start(mounted.mount->operations(), [&mounted] {
+    mounted.begins_to_end();
+    mounted.ended = true;
+    mounted.changed.notify_all();
+  });
+  const std::string address = admin_address_of_connection(mounted.session->connection());
+  take_over(address);
+  AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
+  mounted.admin.answer_with("sync", [&mounted](nlohmann::json) { return answer_sync(mounted); });
+  mounted.admin.answer_with("syncfs",
+                            [&mounted](nlohmann::json) { return answer_syncfs(mounted); });
+  if (!holds_store) co_return Status{};
+  // Whoever holds the store makes its snapshots, and shows them.
+  mount::Mount* const mount = mounted.mount.get();
+  mounted.admin.answer_with("snapshot create", [mount](nlohmann::json question) {
+    return answer_create(*mount, std::move(question));
+  });
+  MountSource* const source = mounted.source.get();
+  mounted.admin.answer_with("snapshot delete", [source](nlohmann::json question) {
+    return answer_delete(*source, std::move(question));
+  });
+  mounted.source->share_snapshots(mounted.transport);
+  const std::string& store = mounted.target.text;
+  take_over(admin_address(store));
+  AdminServer::listen_for(mounted.transport, store, admin_address(store));
+  co_return Status{};
+}
+
+// After the first signal: unmounts, at once if nothing is open, else when the grace is over.
+Task<void> unmount_when_asked(Mounted& mounted) {
+  while (!mounted.end_asked) co_await mounted.changed.next();
+  mounted.begins_to_end();
+  if (!mounted.session->is_connected()) co_return;  // Its number may be another mount's by now.
+  const Status unmounted = co_await mounted.session->unmount(/*lazily=*/false);
+  if (!mounted.session->is_connected()) co_return;
+  log_warning(absl::StrCat(mounted.point.directory, ": ",
+                           unmounted ? "still in use" : unmounted.error().message(),
+                           "; detached, it ends in 5 s or at the next signal"));
+  const Status detached = co_await mounted.session->unmount(/*lazily=*/true);
+  if (!detached) log_error(detached.error().message());
+  mounted.runtime.executor.at(mounted.runtime.executor.now() + grace_for_open_files, [&mounted] {
+    mounted.grace_is_over = true;
+    mounted.changed.notify_all();
+  });
+  while (!mounted.grace_is_over && !mounted.ended) co_await mounted.changed.next();
+  if (mounted.ended) co_return;
+  mounted.writes_back = true;
+  co_await mounted.session->flush_mappings();
+  if (mounted.ended) co_return;
+  const Status aborted = mounted.session->abort();
+  if (!aborted) log_error(aborted.error().message());
+}
+
+// Writing back waits for as long as the server is away; who does not want to wait says so twice.
+void give_up_at_second_signal(Mounted& mounted) {
+  if (++mounted.signals_after_end < 2) {
+    log_warning("still writing back; another signal gives up what is not written");
+    return;
+  }
+  log_error(absl::StrCat(mounted.point.directory, ": gave up; not everything was written"));
+  std::_Exit(static_cast<int>(Exit::failed));
+}
+
+Task<Status> stop(Mounted& mounted) {
+  while (mounted.session->running() > 0) co_await sleep_for(mounted.runtime.world(), 1ms);
+  CO_TRY_STATUS(co_await mounted.mount->stop());
+  const std::uint64_t losses = mounted.mount->status().losses_of_changes;
+  CO_TRY_STATUS(co_await mounted.source->stop());
+  if (losses <= mounted.losses_before_end.value_or(losses)) co_return Status();
+  co_return fail(Errc::io, "changes were lost while the mount ended; its log names the files");
+}
+
+Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, Launch& launch) {
+  const Tell tell = [&launch](std::string_view text) { launch.still_waits(text); };
+  CO_TRY_STATUS(co_await start(mounted, std::move(options), tell));
+  launch.ready("");
+  log_info(absl::StrCat("mounted ", mounted.what(), " at ", mounted.point.directory));
+  mounted.tasks.spawn(unmount_when_asked(mounted));
+  while (!mounted.ended) co_await mounted.changed.next();
+  log_info("unmounted; writing everything back");
+  mounted.source->ending();
+  const Status stopped = co_await stop(mounted);
+  co_await mounted.admin.ended(mounted.runtime.world(), stopped);
+  if (stopped) log_info("all is written");
+  co_return stopped;
+}
+
+// Nothing may be mounted there but what a daemon has left that died.
+Status check_mount_point(const std::string& directory, bool over_files) {
+  if (fuse::is_mounted(directory)) {
+    // First the daemon itself is asked: what touches the mount may wait for a server that is away.
+    if (ask(admin_address_of_mount(directory), "status", patience_for_status) ||
+        !fuse::is_dead_mount(directory)) {
+      return fail(Errc::busy, absl::StrCat(directory, ": something is mounted here already"));
+    }
+    if (fuse::unmount(directory, /*lazily=*/true) != 0) {
+      return fail(Errc::busy,
+                  absl::StrCat(directory, ": the mount of a daemon that died is still here"));
+    }
+    log_warning(absl::StrCat(directory, ": the mount of a daemon that died was still here"));
+  }
+  if (!over_files && os::has_entries(directory)) {
+    return fail(Errc::not_empty,
+                absl::StrCat(directory, " (a mount hides what is in it; -o nonempty allows that)"));
+  }
+  return {};
+}
+
+// What can be found wrong before anything starts.
+Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
+  fuse::MountPoint& point = wanted.point;
+  TRY_STATUS(fuse::check_proc());
+  TRY(Target target, resolve(arguments.target));
+  TRY(point.directory, directory_path(arguments.directory));
+  if (!target.is_address && (absl::StartsWith(point.directory + "/", target.text + "/") ||
+                             absl::StartsWith(target.text + "/", point.directory + "/"))) {
+    return fail(Errc::invalid, "store and mount point are inside one another");
+  }
+  TRY_STATUS(check_mount_point(point.directory, wanted.over_files));
+  point.source = target.text;
+  return target;
+}
+
+// The source of a snapshot ends with @NAME; but so may the path of a store.
+bool is_unchangeable(const fuse::MountEntry& mount) {
+  const auto status =
+      ask(admin_address_of_connection(mount.connection), "status", patience_for_status);
+  return status ? status->contains("unchangeable") : absl::StrContains(mount.source, '@');
+}
+
+// mount(8) names the snapshot again that is mounted there.
+Status remount_at(const MountArguments& arguments, const std::string& snapshot) {
+  TRY(const std::string directory, directory_path(arguments.directory));
+  const auto present = fuse::find_mount(directory);
+  const bool is_past = present && is_unchangeable(*present);
+  if (present && !snapshot.empty() && !(is_past && present->source.ends_with("@" + snapshot))) {
+    return fail(Errc::invalid, absl::StrCat(directory, " is not snapshot ", snapshot,
+                                            ", and a remount changes only flags"));
+  }
+  TRY_STATUS(fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past));
+  const auto now = fuse::find_mount(directory);
+  if (is_past || !now || !now->options.starts_with("ro")) return {};
+  // It is what one does before the power goes, and the kernel does not tell every daemon.
+  const auto synced = ask(admin_address_of_mount(directory), "sync", patience_for_sync);
+  if (synced && !synced->contains("error")) return {};
+  const std::string why = synced ? synced->value("error", "") : synced.error().message();
+  return fail(Errc::io,
+              absl::StrCat(directory, " is read-only, but not all is written (", why, ")"));
+}
+
+Exit run_mount(const MountArguments& arguments) {
+  Wanted wanted;
+  wanted.snapshot = arguments.snapshot;
+  const std::string wrong = apply_options(arguments.options, wanted);
+  if (!wrong.empty()) {
+    complain(wrong);
+    return Exit::usage;
+  }
+  if (wanted.remount) {
+    const Status done = remount_at(arguments, wanted.snapshot);
+    return done ? Exit::ok : complain(done.error());
+  }
+  fuse::MountPoint& point = wanted.point;
+  point.wants_syncfs = wanted.syncfs;
+  Result<SnapshotPlace> place = SnapshotPlace();
+  if (!wanted.snapshot.empty()) place = find_snapshot_place(arguments.target);
+  if (!place) return complain(place.error());
+  auto target = check(arguments, wanted);
+  if (!target) return complain(target.error());
+  if (!wanted.snapshot.empty()) {
+    target->is_address = place->kind == SnapshotPlace::Kind::server;
+    target->text = place->text;
+    point.source = absl::StrCat(place->text, "@", wanted.snapshot);
+    // Its set-id programs may have been replaced since, and for good reasons.
+    for (const char* flag : {"nosuid", "nodev"}) fuse::apply_flag(flag, point.flags);
+    (void)apply_options(arguments.options, wanted);
+    fuse::apply_flag("ro", point.flags);
+  }
+  LaunchOptions launch_options = arguments.launch;
+  launch_options.name = absl::StrCat("mount ", point.directory);
+  Launch launch(launch_options);
+
+  mount::MountOptions options;
+  options.label = absl::StrCat(os::host_name(), ":", point.directory);
+  options.cache_size = arguments.cache_size;
+  options.join_timeout =
+      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
+  auto guardian = fuse::Guardian::start();
+  if (!guardian) return launch.failed(guardian.error());
+  Runtime runtime;
+  Mounted mounted(runtime, *guardian, std::move(*target), *std::move(place),
+                  std::move(wanted.snapshot), std::move(point));
+  mounted.name_cache = name_caches().at(arguments.name_cache);
+  runtime.on_signal([&launch, &mounted](int signal) {
+    if (!launch.take_signal(signal)) return;
+    launch.end_if_starting(signal);
+    mounted.end_asked = true;
+    // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
+    if (signal != SIGHUP) {
+      if (mounted.ended || mounted.writes_back) give_up_at_second_signal(mounted);
+      if (++mounted.signals >= 2) mounted.grace_is_over = true;
+    }
+    mounted.changed.notify_all();
+  });
+  const Status ended =
+      runtime.executor.run_until_done(mount_until_ended(mounted, std::move(options), launch));
+  if (!ended) return launch.failed(with_hint(ended.error(), mounted.target));
+  return Exit::ok;
+}
+
+// What both commands have behind the thing to mount.
+void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arguments) {
+  command->add_option("DIR", arguments->directory, "the mount point, an existing directory")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  command->add_option("-o", arguments->options, "mount options, separated by commas")
+      ->allow_extra_args(false)
+      ->type_name("OPTIONS");
+  command
+      ->add_option("--cache-size", arguments->cache_size,
+                   "memory for metadata and for data not yet written, at least 8M, e.g. 512M")
+      ->transform(size_between(cache_size_min, cache_size_max, 1))
+      ->type_name("SIZE")
+      ->default_str("256M");
+  command
+      ->add_option("--name-cache", arguments->name_cache,
+                   "whether the kernel keeps names; never, if something is to be mounted inside")
+      ->check(CLI::IsMember(name_caches()).description(""))
+      ->type_name("auto|always|never")
+      ->capture_default_str();
+  command
+      ->add_option("--timeout", arguments->patience_seconds, "how long to try to reach the server")
+      ->check(seconds_between(0.1, 86400))
+      ->type_name("SECONDS")
+      ->capture_default_str();
+  add_launch_options(*command, arguments->launch);
+}
+
+}  // namespace
+
+void add_mount(CLI::App& app, Exit& exit) {
+  auto arguments = std::make_shared<MountArguments>();
+  CLI::App* command =
+      app.add_subcommand("mount", "Mount a store of this machine, or what a server shares");
+  command->footer(
+      "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
+      "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
+      "systems (default: rw,suid,dev,exec); remount to change them while it is mounted,\n"
+      "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
+      "reaching the daemon and waiting for it, and snapshot=NAME to mount a snapshot, read-only.\n"
+      "  plumeria mount /srv/store /mnt\n"
+      "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n" +
+      exit_codes());
+  command
+      ->add_option("TARGET", arguments->target,
+                   "a store (an existing directory), or HOST[:PORT] of `plumeria serve`; port 7411")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  add_arguments(command, arguments);
+  command->callback([arguments, &exit] { exit = run_mount(*arguments); });
+}
+
+void add_mount_of_snapshot(CLI::App& snapshots, Exit& exit) {
+  auto arguments = std::make_shared<MountArguments>();
+  CLI::App* command =
+      snapshots.add_subcommand("mount", "Mount a snapshot, read-only, beside the store in use");
+  command->footer(
+      "As `plumeria mount TARGET DIR -o snapshot=NAME`. It is unmounted like any mount. While a\n"
+      "snapshot of a store that nobody uses is mounted, the store cannot be.\n"
+      "  plumeria snapshot mount /mnt monday /mnt.monday\n" +
+      exit_codes());
+  command
+      ->add_option("TARGET", arguments->target,
+                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  command->add_option("NAME", arguments->snapshot, "of the snapshot")
+      ->required()
+      ->check(not_empty())
+      ->type_name("");
+  add_arguments(command, arguments);
+  command->callback([arguments, &exit] { exit = run_mount(*arguments); });
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,224 @@
+// plumeria serve STORE
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdlib>
+#include <memory>
+
+#include "base/async.h"
+#include "base/log.h"
+#include "cli/admin/admin.h"
+#include "cli/command.h"
+#include "cli/launch.h"
+#include "cli/output/lock_report.h"
+#include "cli/output/status_report.h"
+#include "cli/runtime.h"
+#include "cli/security.h"
+#include "cli/store.h"
+#include "os/loop/nested_executor.h"
+#include "os/net/asio_transport.h"
+#include "os/process/this_process.h"
+#include "serve/server.h"
+#include "store/nested_disk.h"
+
+namespace plumeria::cli {
+namespace {
+
+// Where the life of this process before was to be found, if its disk broke.
+constexpr const char* address_variable = "PLUMERIA_SERVED_AT";
+
+struct ServeArguments {
+  std::string store, listen{os::default_listen_address};
+  bool insecure = false;
+  double lease_seconds = 0;            // 0: the store's own
+  double revoke_deadline_seconds = 0;  // 0: none
+  LaunchOptions launch;
+};
+
+// Everything that runs while the store is served. The store has an executor of its own, so that
+// leases are renewed while one of its system calls waits for the host's disk.
+struct Service {
+  Service(Runtime& runtime, Runtime& store_runtime, OpenStore open, const ServeArguments& arguments)
+      : world(runtime.world()),
+        store(std::move(open)),
+        store_report(report(*store.disk, store.superblock)),
+        store_executor(runtime.executor, store_runtime.executor),
+        disk(store_executor, *store.disk),
+        transport(runtime.executor, runtime.random,
+                  secured({.identity = store.disk->identity(),
+                           .connections_max = connections_max(),
+                           .listens_in_the_clear = arguments.insecure})),
+        server(runtime.world(), disk, transport, options(store, arguments)),
+        admin(
+            transport, [this] { return status(); },
+            [this](const nlohmann::json& asked) {
+              return page_to_json(server.locks().program_locks(list_question(asked)));
+            }),
+        stop(runtime.executor) {}
+
+  // Connections must not take the descriptors that the store's files need.
+  static std::size_t connections_max() {
+    return std::min(os::AsioTransport::Options().connections_max, os::open_files_max() / 2);
+  }
+  static serve::ServerOptions options(const OpenStore& store, const ServeArguments& arguments) {
+    serve::ServerOptions options;
+    options.log_size = store.superblock.log_size;
+    options.geometry = store.superblock.geometry;
+    options.history = store.disk.get();
+    options.incarnation = store.disk->incarnation();
+    options.lease_duration = std::chrono::milliseconds(store.superblock.lease_milliseconds);
+    if (arguments.lease_seconds > 0) {
+      options.lease_duration =
+          std::chrono::milliseconds(static_cast<std::int64_t>(arguments.lease_seconds * 1000));
+    }
+    options.program_deadline = std::chrono::milliseconds(
+        static_cast<std::int64_t>(arguments.revoke_deadline_seconds * 1000));
+    return options;
+  }
+  nlohmann::json status() {
+    if (store_executor.is_inner_paused()) store_report = report(*store.disk, store.superblock);
+    return {{"what", absl::StrCat("server of ", store.disk->path(), " at ", address)},
+            {"pid", os::process_id()},
+            {"address", address},
+            {"store", store_report},
+            {"server", report(server.status())}};
+  }
+
+  const World world;
+  OpenStore store;
+  nlohmann::json store_report;  // the latest, for a status that is asked while the store blocks
+  os::NestedExecutor store_executor;
+  stores::NestedDisk disk;
+  os::AsioTransport transport;
+  serve::Server server;
+  AdminServer admin;
+  Event stop;
+  bool stop_asked = false;
+  std::string address;
+};
+
+Task<Status> stop_cleanly(Service& service) {
+  CO_TRY_STATUS(co_await service.server.stop());
+  Task<Status> closing =
+      service.store_executor.run([&service] { return service.store.disk->close(); });
+  co_return co_await closing;
+}
+
+Task<Status> announce_end(Service& service) {
+  return service.store_executor.run([&service] {
+    service.store.disk->ending();
+    return Task<Status>::ready();
+  });
+}
+
+// Start to stop. An error of the start leaves the store unclean on purpose: what was not replayed
+// will be at the next start.
+Task<Status> serve_until_asked(Service& service, Launch& launch, std::string listen) {
+  CO_TRY_STATUS(co_await service.server.start());
+  const Status may_serve = check_may_serve(listen, /*is_reached_there=*/false);
+  Result<std::string> address =
+      may_serve ? service.transport.listen(listen) : fail(may_serve.error());
+  if (!address) {
+    CO_TRY_STATUS(co_await stop_cleanly(service));
+    Error error = std::move(address).error();
+    if (error.code == Errc::not_permitted) error.what += " (see --tls and --insecure)";
+    co_return fail(std::move(error));
+  }
+  service.address = *address;
+  const std::string& store = service.store.disk->path();
+  take_over(admin_address(store));
+  AdminServer::listen_for(service.transport, store, admin_address(store));
+  launch.ready(absl::StrCat("serving ", service.store.disk->path(), " at ", service.address));
+  while (!service.stop_asked) co_await service.stop.next();
+  log_info("stopping");
+  (void)co_await announce_end(service);
+  const Status stopped = co_await stop_cleanly(service);
+  co_await service.admin.ended(service.world, stopped);
+  co_return stopped;
+}
+
+Exit run_serve(const ServeArguments& arguments) {
+  auto path = directory_path(arguments.store);
+  if (!path && !Launch::is_next_life()) return complain(path.error());
+  LaunchOptions launch_options = arguments.launch;
+  launch_options.name = absl::StrCat("serve ", path ? *path : arguments.store);
+  Launch launch(launch_options);
+  if (launch.is_again()) path = directory_path(arguments.store);  // It may be there by now.
+  if (!path) launch.begin_again(path.error());
+  Runtime runtime, store_runtime;
+  const auto failed = [&launch](const Error& error) {
+    if (launch.is_again()) launch.begin_again(error);
+    return launch.failed(error);
+  };
+  auto store =
+      open_store(store_runtime, *path, /*read_only=*/false, /*had_broken=*/launch.is_again());
+  if (!store) return failed(store.error());
+  Service service(runtime, store_runtime, std::move(*store), arguments);
+  // Mounts then wait for the next server, to which they send again what no flush has covered; an
+  // error would make them lose it. All logs are replayed, as after a power cut.
+  service.store.disk->on_broken([&launch, &service](const Error& error) {
+    service.store_executor.pause_outer();
+    const bool is_starting = service.address.empty() && !launch.is_again();
+    if (service.stop_asked || is_starting) launch.die(error);
+    if (!service.address.empty()) os::pass_on_variable(address_variable, service.address);
+    launch.begin_again(error);
+  });
+  const char* const served_at = launch.is_again() ? std::getenv(address_variable) : nullptr;
+  runtime.on_signal([&launch, &service](int signal) {
+    if (!launch.take_signal(signal)) return;
+    service.stop_asked = true;
+    service.stop.notify_all();
+  });
+  const Status ended = runtime.executor.run_until_done(serve_until_asked(
+      service, launch, served_at == nullptr ? arguments.listen : std::string(served_at)));
+  if (!ended && !service.stop_asked) return failed(ended.error());
+  if (!ended) return launch.failed(ended.error());
+  return Exit::ok;
+}
+
+}  // namespace
+
+void add_serve(CLI::App& app, Exit& exit) {
+  auto arguments = std::make_shared<ServeArguments>();
+  CLI::App* command = app.add_subcommand(
+      "serve", "Serve a store to mounts of this and other machines, and be their lock server");
+  command->footer(
+      "Returns when mounts can connect; the daemon stays. Stop it with SIGTERM: mounts then pause\n"
+      "and go on when it is back. Who connects over the network shows a certificate of the same\n"
+      "authority (plumeria cert); without any it serves only this machine.\n"
+      "  plumeria serve /srv/store --tls /etc/plumeria/tls --listen 192.0.2.1:7411\n" +
+      exit_codes());
+  command->add_option("STORE", arguments->store, "the directory that mkfs made")
+      ->required()
+      ->type_name("");
+  command
+      ->add_option(
+          "--listen", arguments->listen,
+          "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one")
+      ->check([](const std::string& text) {
+        const Status is_address = os::check_address(text);
+        return is_address ? std::string() : is_address.error().what;
+      })
+      ->type_name("ADDRESS")
+      ->capture_default_str();
+  command->add_flag(
+      "--insecure", arguments->insecure,
+      "serve other machines without --tls: everybody who gets there reads and writes");
+  command
+      ->add_option("--lease", arguments->lease_seconds,
+                   "how long a mount may be silent before it is given up, 1 to 3600 (default: as "
+                   "mkfs was told)")
+      ->check(seconds_between(lease_seconds_min, lease_seconds_max))
+      ->type_name("SECONDS");
+  command
+      ->add_option("--revoke-deadline", arguments->revoke_deadline_seconds,
+                   "how long a program may keep a lock that another waits for, before it loses its "
+                   "lease (default: for ever)")
+      ->check(seconds_between(1, 1e9))
+      ->type_name("SECONDS");
+  add_launch_options(*command, arguments->launch);
+  command->callback([arguments, &exit] { exit = run_serve(*arguments); });
+}
+
+}  // namespace plumeria::cli

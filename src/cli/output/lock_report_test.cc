@@ -1,0 +1,125 @@
+#include "cli/output/lock_report.h"
+
+#include <gtest/gtest.h>
+
+#include "base/number.h"
+
+namespace plumeria::cli {
+namespace {
+
+using lockd::ProgramLock;
+using lockd::ProgramParty;
+
+ProgramParty party(std::uint64_t lease, lock::Mode mode, std::uint64_t fence = 0) {
+  ProgramParty one;
+  one.lease = lock::LeaseNumber{lease};
+  one.mode = mode;
+  one.fence = fence;
+  one.since = 1500ms;
+  return one;
+}
+
+// Of a lead and one more lock server; each lock is on a page of its own.
+nlohmann::json gathered(const std::vector<ProgramLock>& of_lead,
+                        const std::vector<ProgramLock>& of_other = {},
+                        const std::string& table = "") {
+  const auto ask = [&](const std::string& address, const nlohmann::json& question) {
+    if (question["ask"] == "status") {
+      return nlohmann::json::parse(R"({"server": {
+          "lock_servers": [{"address": "", "groups": 128}, {"address": "other", "groups": 128}],
+          "leases": [{"lease": 1, "label": "host:1"}, {"lease": 2, "label": "host:2"},
+                     {"lease": 3, "label": "host:3"}]}})");
+    }
+    const std::vector<ProgramLock>& locks = address.empty() ? of_lead : of_other;
+    const std::uint64_t at = list_question(question).from.number;
+    if (at == locks.size()) return page_to_json({});
+    return page_to_json({{locks[at]}, lockd::ListPlace{at + 1}});
+  };
+  return gather_locks(ask, {.table = table}).value();
+}
+
+// 3 waits for a, which 2 holds, who waits for b, which 1 holds.
+nlohmann::json two_locks(const std::string& table = "") {
+  const ProgramLock a{
+      {"t", "a"}, {party(2, lock::Mode::shared, 8)}, {party(3, lock::Mode::exclusive)}};
+  const ProgramLock b{
+      {"t", "b"}, {party(1, lock::Mode::exclusive)}, {party(2, lock::Mode::shared)}};
+  return gathered({a}, {b}, table);
+}
+
+TEST(LockReportTest, TellsTheWholeChain) {
+  EXPECT_EQ(chain_to_text(two_locks(), "t", "a"),
+            "t/a\n"
+            "  held shared for 1.5 s: host:2 (lease 2, fence 8)\n"
+            "  waits exclusive for 1.5 s: host:3 (lease 3)\n"
+            "  lease 2 waits itself for\n"
+            "    t/b\n"
+            "      held exclusive since before it came to this lock server: host:1 (lease 1)\n"
+            "      waits shared for 1.5 s: host:2 (lease 2)\n");
+  EXPECT_EQ(chain_to_text(two_locks(), "u", "a"), "u/a: nobody holds it, nobody waits for it\n");
+}
+
+TEST(LockReportTest, ACircleEnds) {
+  const ProgramLock a{
+      {"t", "a"}, {party(1, lock::Mode::exclusive)}, {party(2, lock::Mode::shared)}};
+  const ProgramLock b{
+      {"t", "b"}, {party(2, lock::Mode::exclusive)}, {party(1, lock::Mode::shared)}};
+  EXPECT_NE(chain_to_text(gathered({a, b}), "t", "a").find("t/a: see above"), std::string::npos);
+}
+
+TEST(LockReportTest, NamesDoNotControlTheTerminal) {
+  const ProgramLock odd{{"t", "a\n\x1b[2J\xc3\xa9"}, {party(1, lock::Mode::shared)}, {}};
+  const std::string text = locks_to_text(gathered({odd}));
+  EXPECT_EQ(text.substr(0, text.find('\n')), "t/a\\x0a\\x1b[2J\xc3\xa9");
+}
+
+TEST(LockReportTest, OneTableIsChosen) {
+  EXPECT_EQ(two_locks("t")["locks"].size(), 2u);
+  EXPECT_EQ(two_locks("u")["locks"].size(), 0u);
+  EXPECT_EQ(two_locks("")["locks"].size(), 2u);
+}
+
+TEST(LockReportTest, ALockOnTwoPagesIsOneWithItsRanges) {
+  ProgramLock begun{{"t", "a"}, {party(1, lock::Mode::exclusive, 8)}, {}};
+  ProgramLock rest{{"t", "a"}, {}, {party(2, lock::Mode::shared)}, true};
+  begun.holders[0].range = {0, 99};
+  rest.waiters[0].range = {50, lock::last_byte};
+  EXPECT_EQ(locks_to_text(gathered({begun, rest})),
+            "t/a\n"
+            "  held exclusive bytes 0-99 for 1.5 s: host:1 (lease 1, fence 8)\n"
+            "  waits shared bytes 50- for 1.5 s: host:2 (lease 2)\n");
+}
+
+TEST(LockReportTest, NoLockIsCalledFreeWhileAServerHasNotHeardFromEverybody) {
+  for (const std::string rebuilding : {"", "other"}) {
+    const auto ask = [&](const std::string& address, const nlohmann::json&) {
+      const nlohmann::json status = {{"rebuilding", address == rebuilding},
+                                     {"lock_servers", {{{"address", "other"}, {"groups", 128}}}}};
+      return nlohmann::json{{address.empty() ? "server" : "member", status}};
+    };
+    const std::string text = chain_to_text(gather_locks(ask, {}).value(), "t", "n");
+    EXPECT_TRUE(text.starts_with("t/n: nobody is known to hold it\nThere may be more")) << text;
+  }
+}
+
+TEST(LockReportTest, PagesThatGoInACircleAreAnError) {
+  const auto ask = [](const auto&, const auto&) { return page_to_json({{}, lockd::ListPlace{7}}); };
+  EXPECT_FALSE(gather_locks(ask, {}).has_value());
+}
+
+// Whoever answers may be anybody.
+TEST(LockReportTest, NonsenseIsNoHarm) {
+  for (const char* text : {"{}", "[]", "3", R"({"locks": 3})", R"({"locks": [[]]})",
+                           R"({"locks": [{"holders": [{}], "waiters": {}}]})",
+                           R"({"locks": [{"table": 3, "holders": [3], "waiters": [[]]}]})"}) {
+    const auto nonsense = nlohmann::json::parse(text);
+    const auto ask = [&nonsense](const auto&, const auto&) { return nonsense; };
+    EXPECT_TRUE(gather_locks(ask, {}).has_value()) << text;
+    EXPECT_EQ(locks_to_text(gather_locks(ask, {.table = "t"}).value()), "") << text;
+    EXPECT_EQ(chain_to_text(nonsense, "t", "n"), "t/n: nobody holds it, nobody waits for it\n")
+        << text;
+  }
+}
+
+}  // namespace
+}  // namespace plumeria::cli

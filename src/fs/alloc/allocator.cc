@@ -1,0 +1,691 @@
+#include "fs/alloc/allocator.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/rare.h"
+#include "format/layout.h"
+#include "fs/data/logged_data.h"
+
+namespace plumeria::fs {
+namespace {
+
+constexpr std::uint64_t prefetch_batch = 256, batches_passed_over = 4, looks_per_known_inode = 32;
+// Operations that may be between pin() and the transaction that takes directory blocks.
+constexpr std::uint32_t operations_side_by_side = 32;
+// Free small blocks that the log holds data of: more of them are not looked at for one file.
+constexpr std::size_t held_blocks_passed_over = 256;
+
+constexpr Duration give_back_pause = 5s;  // before a piece is tried again
+constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
+constexpr Duration sweep_pause_per_piece = 100ms;
+constexpr std::size_t discards_together = 64;
+constexpr Duration placed_search_pause = 1s;  // after one in vain: it takes the others' pieces
+constexpr Duration piece_idle_max = 5s;
+// A search begins at the first piece again only so often that it costs this many looks for each
+// piece that is found. So of as many pieces one may be begun although others have room.
+constexpr std::uint64_t looks_per_piece_found = 64, pieces_read_max = 256;
+
+// What one piece takes of the longest region.
+constexpr std::uint64_t piece_bytes_max =
+    format::units_per_piece(Unit::small_block) * format::block_size;
+
+constexpr Unit all_units[] = {Unit::inode, Unit::directory_block, Unit::small_block};
+static_assert(std::size(all_units) == format::unit_kinds);
+
+std::uint64_t wanted_of(const Needs& needs, Unit unit) {
+  switch (unit) {
+    case Unit::inode:
+      return needs.inodes;
+    case Unit::directory_block:
+      return needs.directory_blocks * operations_side_by_side;
+    case Unit::small_block:
+      return needs.small_blocks;
+  }
+  CHECK(false);
+}
+
+Error never_written(std::uint64_t piece) {
+  return {Errc::corrupt, absl::StrCat(format::to_string(format::piece_block(piece)),
+                                      " (never written, but in use)")};
+}
+
+}  // namespace
+
+bool Allocator::has_room(const format::PieceView& piece, const Needs& needs, Unit unit) const {
+  const std::uint64_t wanted = wanted_of(needs, unit);
+  if (wanted == 0) return true;
+  const bool small = unit == Unit::small_block;
+  const std::uint64_t busy = small ? busy_small_blocks(piece.number()) : 0;
+  // One number may be the one that is never handed out.
+  return piece.used(unit) + busy + wanted + 1 <= format::units_per_piece(unit);
+}
+
+bool Allocator::has_room(const format::PieceView& piece, const Needs& needs) const {
+  for (const Unit unit : all_units) {
+    if (!has_room(piece, needs, unit)) return false;
+  }
+  return piece.next_segment() + 1 < format::segments_per_piece;
+}
+
+Task<Result<PinnedPiece>> Allocator::load(std::uint64_t number, Pin pin) {
+  PinnedPiece piece;
+  piece.number = number;
+  piece.pin = std::move(pin);
+  if (current_ != number) last_used_[number] = core_.world.clock.now();
+  auto block = co_await core_.cache.get(format::piece_block(number), piece_lock(number));
+  if (!block) co_return fail(std::move(block).error());
+  piece.block = std::move(*block);
+  if (!piece.block->never_written()) {
+    written_.insert(number);
+  } else if (written_.contains(number)) {
+    co_return fail(never_written(number));
+  }
+  co_return piece;
+}
+
+Task<Result<PinnedPiece>> Allocator::pin_number(std::uint64_t number) {
+  auto pin = co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive);
+  if (!pin) co_return fail(std::move(pin).error());
+  auto piece = co_await load(number, std::move(*pin));
+  if (piece && piece->block->never_written()) co_return fail(never_written(number));
+  co_return piece;
+}
+
+// Whether anything of the piece was ever written. Blocks of zeros are what an unused piece has, but
+// also what a disk may make of a used one.
+Task<Result<bool>> Allocator::was_touched(std::uint64_t piece) {
+  const std::pair<Unit, std::uint64_t> regions[] = {
+      {Unit::inode, format::inode_segment},
+      {Unit::directory_block, format::directory_segment},
+      {Unit::small_block, format::small_segment}};
+  for (const auto& [unit, segment] : regions) {
+    const std::uint64_t bytes =
+        format::units_per_piece(unit) * core_.superblock.geometry.stride(segment);
+    auto extent = co_await core_.disk.next_extent(disk::Segment{segment}, piece * bytes);
+    if (!extent) co_return fail(std::move(extent).error());
+    if (*extent && (*extent)->offset < (piece + 1) * bytes) co_return true;
+  }
+  const disk::Segment first{format::data_segment_bit | piece * format::segments_per_piece};
+  auto segments = co_await core_.disk.list_segments(first, 1);
+  if (!segments) co_return fail(std::move(segments).error());
+  co_return !segments->empty() && raw(segments->front()) < raw(first) + format::segments_per_piece;
+}
+
+Task<Result<std::vector<PinnedPiece>>> Allocator::pin_numbers(std::vector<std::uint64_t> pieces) {
+  std::sort(pieces.begin(), pieces.end());
+  pieces.erase(std::unique(pieces.begin(), pieces.end()), pieces.end());
+  std::vector<PinnedPiece> pinned;
+  for (std::uint64_t number : pieces) {
+    auto piece = co_await pin_number(number);
+    if (!piece) co_return fail(std::move(piece).error());
+    pinned.push_back(std::move(*piece));
+  }
+  co_return pinned;
+}
+
+std::optional<PinnedPiece> Allocator::try_pin(std::uint64_t number) {
+  auto pin = core_.clerk.try_local(piece_lock(number), Mode::exclusive);
+  if (!pin) return std::nullopt;
+  BlockRef block = core_.cache.find(format::piece_block(number));
+  if (!block || block->never_written()) return std::nullopt;
+  if (current_ != number) last_used_[number] = core_.world.clock.now();
+  return PinnedPiece{std::move(*pin), std::move(block), number};
+}
+
+Task<Result<PinnedPiece>> Allocator::pin(Needs needs) {
+  forget_durably_freed();
+  const std::optional<std::uint64_t> before = current_;
+  CO_TRY(std::optional<PinnedPiece> current, co_await pin_current(needs));
+  if (current) co_return std::move(*current);
+  // One operation looks for a piece, and those that came to the same end take it, too: each would
+  // pass over what another is about to lock.
+  const Mutex::Guard alone = co_await search_.lock();
+  if (current_ != before) {
+    CO_TRY(current, co_await pin_current(needs));
+    if (current) co_return std::move(*current);
+  }
+  co_return co_await find_piece(needs);
+}
+
+bool Allocator::is_piece_away() const {
+  return current_ && (core_.clerk.held(piece_lock(*current_)) != Mode::exclusive ||
+                      core_.clerk.revoking(piece_lock(*current_)));
+}
+
+// Nothing: there is none, or it lacks room or is damaged.
+Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
+  if (!current_) co_return std::nullopt;
+  const std::uint64_t number = *current_;
+  CO_TRY(Pin pin, co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive));
+  auto piece = co_await load(number, std::move(pin));
+  if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
+  if (!piece || !has_room(piece->view(), needs)) co_return std::nullopt;
+  const auto before = current_ == number ? std::exchange(inodes_when_given_up_, {}) : std::nullopt;
+  if (!before || needs.stays || piece->view().used(Unit::inode) <= *before)
+    co_return std::move(*piece);
+  piece->pin.drop();
+  leave(number);
+  co_return std::nullopt;
+}
+
+void Allocator::make_current(std::uint64_t piece) {
+  current_ = piece;
+  ++pieces_found_;
+  inodes_when_given_up_.reset();
+  revoked_in_vain_ = false;
+  batches_refused_ = known_to_take_ = 0;
+  inode_hint_ = piece * format::units_per_piece(Unit::inode);
+}
+
+// To another mount that takes inodes from it.
+void Allocator::leave(std::uint64_t piece) {
+  rarely<"fs: a piece is left to another mount that takes from it">();
+  if (current_ == piece) current_.reset();
+  pieces_found_ = 0;
+  for (std::uint64_t& from : search_from_) from = std::max(from, piece + 1);
+  core_.clerk.give_back(piece_lock(piece));
+}
+
+std::uint64_t Allocator::first_to_search(const Needs& needs) {
+  std::uint64_t number = 0;
+  for (const Unit unit : all_units) {
+    if (wanted_of(needs, unit) > 0) number = std::max(number, search_from(unit));
+  }
+  return number;
+}
+
+// It lacks room for some units, or cannot be had (nullptr).
+void Allocator::passed_over(std::uint64_t number, const Needs& needs,
+                            const format::PieceView* piece) {
+  for (const Unit unit : all_units) {
+    if (wanted_of(needs, unit) == 0 || search_from(unit) != number) continue;
+    if (piece == nullptr || !has_room(*piece, needs, unit)) ++search_from(unit);
+  }
+}
+
+// The first from there on that may have room. They are read many at once and without their locks,
+// which will do for a hint; what cannot be read so is looked at under its lock.
+Task<std::uint64_t> Allocator::skip_full_pieces(std::uint64_t first, Needs needs) {
+  for (std::uint64_t number = first;;) {
+    const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, pieces_read_max);
+    const disk::Address from{disk::Segment{format::piece_segment},
+                             format::piece_block(number).offset()};
+    const Result<Bytes> blocks = co_await core_.disk.read(from, count * format::block_size);
+    if (!blocks) co_return number;
+    for (std::uint64_t i = 0; i < count; ++i, ++number) {
+      const format::BlockId id = format::piece_block(number);
+      const ByteView stored = ByteView(*blocks).subspan(i * format::block_size, format::block_size);
+      const BlockRef here = core_.cache.find(id);
+      if (!here && !format::verify(stored, id)) co_return number;
+      const format::PieceView piece(here ? here.bytes() : stored, number);
+      if (has_room(piece, needs)) co_return number;
+      passed_over(number, needs, &piece);
+    }
+  }
+}
+
+// Requires: search_.
+Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
+  if (!piece_limit_) {  // A host's file may not reach as far as the last piece.
+    CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
+    piece_limit_ = std::min(format::piece_limit, usage.segment_max / piece_bytes_max);
+  }
+  const std::uint64_t limit = *piece_limit_;
+  std::uint64_t next = first_to_search(needs);
+  for (std::uint64_t tried = 0; tried < limit; ++tried) {
+    if (tried > 1) next = co_await skip_full_pieces(next, needs);
+    const std::uint64_t number = next % limit;
+    next = number + 1;
+    if (unusable_.contains(number)) {
+      passed_over(number, needs, nullptr);
+      continue;
+    }
+    auto pin = co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive);
+    if (!pin) {
+      if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
+      passed_over(number, needs, nullptr);
+      continue;
+    }
+    auto piece = co_await load(number, std::move(*pin));
+    if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
+    std::string damage = piece ? "" : piece.error().message();
+    // Data go to new small blocks before the record that takes the blocks, and the piece, into use.
+    const auto is_ours = [&] {
+      return !piece->block->never_written() || busy_small_blocks(number) > 0;
+    };
+    if (piece && !is_ours() && pieces_found_ > number / looks_per_piece_found) {
+      pieces_found_ = next = 0;
+      search_from_ = {};
+      continue;
+    }
+    if (piece && !is_ours()) {
+      CO_TRY(const bool touched, co_await was_touched(number));
+      if (touched && !is_ours()) {
+        damage = absl::StrCat(format::to_string(format::piece_block(number)),
+                              " (never written, but something of it was)");
+      }
+    }
+    if (!damage.empty()) {
+      log_error(absl::StrCat(damage, "; nothing is taken from it"));
+      unusable_.insert(number);
+      passed_over(number, needs, nullptr);
+      continue;
+    }
+    if (!has_room(piece->view(), needs)) {
+      const format::PieceView view = piece->view();
+      passed_over(number, needs, &view);
+      continue;
+    }
+    make_current(number);
+    co_return std::move(*piece);
+  }
+  co_return fail(Errc::no_space, "no allocation piece has room");
+}
+
+bool Allocator::inode_usable(InodeNumber inode) const {
+  // Somebody may still have a file open here whose creation was lost: two would be one.
+  if (const FileState* file = core_.find_file(inode); file != nullptr && file->handles > 0) {
+    return false;
+  }
+  // Who is about to open the file that was removed would open the new one, and whoever has a
+  // descriptor of its path (O_PATH) would get EIO.
+  return known_to_take_ > 0 || !is_known_(inode);
+}
+
+std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piece) {
+  const std::uint64_t count = format::units_per_piece(Unit::inode);
+  const std::uint64_t first = piece.number * count;
+  if (inode_hint_ < first || inode_hint_ >= first + count) inode_hint_ = first;
+  const format::PieceView view = piece.view();
+  std::uint64_t from = inode_hint_;
+  for (int pass = 0; pass < 2; ++pass, from = first) {
+    for (int tries = 0; tries < 64; ++tries) {
+      const auto number = view.find_free(Unit::inode, from);
+      if (!number || (pass == 1 && *number >= inode_hint_)) break;
+      const InodeNumber inode{*number};
+      if (!inode_usable(inode)) {
+        from = *number + 1;
+        --tries;
+        continue;
+      }
+      auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
+      if (pin) {
+        inode_hint_ = *number + 1;
+        if (known_to_take_ > 0) --known_to_take_;
+        revoked_in_vain_ = false;
+        return NewInode{inode, std::move(*pin)};
+      }
+      from = *number + 1;
+    }
+  }
+  return std::nullopt;
+}
+
+// Fetches the locks of the next free inodes, with one message for all, if none is here. The next
+// pick_inode() begins at one that it can have, however many there are before whose locks others
+// keep.
+Task<void> Allocator::refill(bool stays) {
+  const Mutex::Guard alone = co_await refilling_.lock();  // One batch serves all who wait.
+  auto piece = co_await pin({.inodes = 1, .stays = stays});
+  if (!piece) co_return;
+  const std::uint64_t count = format::units_per_piece(Unit::inode);
+  const std::uint64_t first = piece->number * count;
+  const format::PieceView view = piece->view();
+  std::vector<LockName> names;
+  std::optional<LockName> busy;  // is here, but pinned, or on its way to another mount
+  std::uint64_t from = std::max(inode_hint_, first);
+  for (int pass = 0; pass < 2 && names.empty(); ++pass, from = first) {
+    while (names.size() < prefetch_batch) {
+      const auto number = view.find_free(Unit::inode, from);
+      if (!number) break;
+      from = *number + 1;
+      if (!inode_usable(InodeNumber{*number})) continue;
+      const LockName name = inode_lock(InodeNumber{*number});
+      if (core_.clerk.try_local(name, Mode::exclusive)) {
+        inode_hint_ = *number;
+        co_return;
+      }
+      if (core_.clerk.held(name) == Mode::exclusive) {
+        busy = name;
+      } else {
+        names.push_back(name);
+      }
+    }
+    if (names.empty()) inode_hint_ = first;
+  }
+  if (names.empty() && !busy) {
+    // Several, or each new file would look at all free inodes again.
+    const std::uint64_t some = 1 + (count - view.used(Unit::inode)) / looks_per_known_inode;
+    if (std::exchange(known_to_take_, some) == 0) co_return;
+    // What is free are files whose creation was lost, and that are open here all the same.
+    known_to_take_ = pieces_found_ = 0;
+    current_.reset();
+    search_from(Unit::inode) = piece->number + 1;
+    co_return;
+  }
+  if (!names.empty()) {
+    const std::size_t granted = co_await core_.clerk.prefetch(names, Mode::exclusive, true);
+    const auto here = std::find_if(names.begin(), names.end(), [this](LockName name) {
+      return core_.clerk.held(name) == Mode::exclusive;
+    });
+    if (here != names.end()) inode_hint_ = here->number;
+    batches_refused_ = granted > 0 ? 0 : batches_refused_ + 1;
+    if (granted > 0) co_return;
+  }
+  piece->pin.drop();  // Who waits holds nothing.
+  if (!busy) {
+    if (batches_refused_ < batches_passed_over) {
+      inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
+      co_return;
+    }
+    if (std::exchange(revoked_in_vain_, true) && !stays) {  // They were taken back.
+      leave(piece->number);
+      co_return;
+    }
+    rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
+    co_await core_.clerk.prefetch(names, Mode::exclusive, false);
+  }
+  // A prefetch does not wait for what somebody else here has asked for.
+  const LockName wanted = busy ? *busy : names.front();
+  auto pin = co_await core_.clerk.acquire(wanted, Mode::exclusive);
+  inode_hint_ = wanted.number;
+}
+
+MutableByteView Allocator::edit(Transaction& transaction, const PinnedPiece& piece) {
+  MutableByteView block = transaction.edit(piece.block);
+  if (format::type_of(block) == format::BlockType::none) {
+    format::format_piece(block, piece.number, 1);
+  }
+  return block;
+}
+
+std::size_t Allocator::busy_small_blocks(std::uint64_t piece) const {
+  const auto busy = busy_small_.find(piece);
+  return busy == busy_small_.end() ? 0 : busy->second.reserved.size() + busy->second.freed.size();
+}
+
+void Allocator::forget_durably_freed() {
+  for (; !freed_small_.empty(); freed_small_.pop_front()) {
+    const auto [record, number] = freed_small_.front();
+    if (record > core_.log.durable()) return;
+    const std::uint64_t piece = format::piece_of(Unit::small_block, number);
+    busy_small_[piece].freed.erase(number);
+    if (busy_small_blocks(piece) == 0) busy_small_.erase(piece);
+    // It may have been passed over as full meanwhile.
+    search_from(Unit::small_block) = std::min(search_from(Unit::small_block), piece);
+  }
+}
+
+bool Allocator::small_block_usable(std::uint64_t number) const {
+  const auto busy = busy_small_.find(format::piece_of(Unit::small_block, number));
+  return busy == busy_small_.end() ||
+         (!busy->second.reserved.contains(number) && !busy->second.freed.contains(number));
+}
+
+std::optional<std::uint64_t> Allocator::take(Transaction& transaction, const PinnedPiece& piece,
+                                             Unit unit) {
+  CHECK(unit == Unit::directory_block);
+  MutableByteView block = edit(transaction, piece);
+  const auto number = format::PieceView(block).find_free(unit, 0);
+  if (number) format::PieceEditor(block).set_used(unit, *number, true);
+  return number;
+}
+
+void Allocator::use(Transaction& transaction, const PinnedPiece& piece, Unit unit,
+                    std::uint64_t number) {
+  format::PieceEditor(edit(transaction, piece)).set_used(unit, number, true);
+  if (unit == Unit::small_block) idle_bytes_ -= std::min(idle_bytes_, format::block_size);
+}
+
+void Allocator::free(Transaction& transaction, const PinnedPiece& piece, Unit unit,
+                     std::uint64_t number, std::uint64_t version) {
+  format::PieceEditor editor(edit(transaction, piece));
+  editor.set_used(unit, number, false);
+  editor.raise_floor(version);
+  if (unit == Unit::inode) {
+    seeks_placed_at_ = {};
+    ++inodes_freed_;
+  }
+  search_from(unit) = std::min(search_from(unit), piece.number);
+}
+
+void Allocator::block_freed(const BlockRef& block) {
+  core_.cache.freed(block, piece_lock(format::piece_of(Unit::directory_block, block->id().number)));
+}
+
+std::uint64_t Allocator::take_segment(Transaction& transaction, const PinnedPiece& piece) {
+  return format::PieceEditor(edit(transaction, piece)).take_segment();
+}
+
+// Hundreds of files are written back side by side: none goes through what the others have chosen.
+std::vector<std::uint64_t> Allocator::reserve_small(const PinnedPiece& piece, std::size_t count) {
+  BusyBlocks& busy = busy_small_[piece.number];
+  discarded_at_.erase(piece.number);  // They may be written, and no record follow.
+  std::vector<std::uint64_t> numbers;
+  if (!busy.reserved.empty()) numbers = find_small(piece, count, busy.after_reserved);
+  if (numbers.empty()) numbers = find_small(piece, count, 0);
+  busy.reserved.insert(numbers.begin(), numbers.end());
+  if (!numbers.empty()) busy.after_reserved = numbers.back() + 1;
+  return numbers;
+}
+
+std::vector<std::uint64_t> Allocator::find_small(const PinnedPiece& piece, std::size_t count,
+                                                 std::uint64_t from) {
+  const format::PieceView view = piece.view();
+  std::vector<std::uint64_t> numbers;
+  std::size_t held = 0;
+  while (numbers.size() < count) {
+    const auto number = view.find_free(Unit::small_block, from);
+    if (!number) return {};
+    from = *number + 1;
+    if (!small_block_usable(*number)) continue;
+    if (!core_.logged_data->holds(*number)) {
+      numbers.push_back(*number);
+    } else if (++held > held_blocks_passed_over) {
+      return {};
+    }
+  }
+  return numbers;
+}
+
+void Allocator::unreserve_small(const std::vector<std::uint64_t>& numbers) {
+  for (std::uint64_t number : numbers) {
+    busy_small_[format::piece_of(Unit::small_block, number)].reserved.erase(number);
+  }
+}
+
+void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record) {
+  forget_durably_freed();
+  idle_bytes_ += numbers.size() * format::block_size;
+  for (std::uint64_t number : numbers) {
+    to_give_back_.insert(format::piece_of(Unit::small_block, number));
+    busy_small_[format::piece_of(Unit::small_block, number)].freed.insert(number);
+    freed_small_.emplace_back(record, number);
+  }
+}
+
+bool Allocator::may_give_back() const {
+  const bool is_left = core_.world.clock.now() >= sweeps_at_ || !to_give_back_.empty();
+  return idle_bytes_ > 0 || (is_left && core_.world.clock.now() >= gives_back_at_);
+}
+
+void Allocator::give_back_later() {
+  postponed_bytes_ += std::exchange(idle_bytes_, 0);
+  gives_back_at_ = core_.world.clock.now() + give_back_pause;
+}
+
+// Goes on through the pieces that have small blocks, for what other mounts have freed.
+Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) {
+  const disk::Segment segment{format::small_segment};
+  const TimePoint until = core_.world.clock.now() + sweep_time_max;
+  for (; !*ends && core_.world.clock.now() < until; ++sweep_from_) {
+    CO_TRY(const auto extent,
+           co_await core_.disk.next_extent(segment, sweep_from_ * piece_bytes_max));
+    if (!extent) {
+      const auto pieces = static_cast<std::int64_t>(std::exchange(sweep_from_, 0));
+      sweeps_at_ = core_.world.clock.now() + give_back_pause + pieces * sweep_pause_per_piece;
+      co_return Status();
+    }
+    sweep_from_ = std::max(sweep_from_, extent->offset / piece_bytes_max);
+    if (!except.contains(sweep_from_)) co_await give_back_in(sweep_from_);
+  }
+  gives_back_at_ = core_.world.clock.now();
+  co_return Status();
+}
+
+Task<Status> Allocator::give_back(const bool* ends) {
+  rarely<"fs: the space of free small blocks is given back">();
+  give_back_later();
+  postponed_bytes_ = 0;
+  // So that what has been freed until now may be used.
+  if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
+  CO_TRY_STATUS(co_await core_.logged_data->settle());
+  const std::set<std::uint64_t> pieces = std::exchange(to_give_back_, {});
+  for (const std::uint64_t piece : pieces) {
+    if (*ends) break;
+    co_await give_back_in(piece);
+  }
+  if (core_.world.clock.now() >= sweeps_at_) CO_TRY_STATUS(co_await sweep(pieces, ends));
+  co_return Status();
+}
+
+Task<void> Allocator::give_back_in(std::uint64_t piece) {
+  const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
+  const Status done = co_await discard_free_small_blocks(piece);
+  if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
+  if (!done && done.error().code == Errc::io) {
+    log_warning(absl::StrCat("cannot give free blocks back: ", done.error().message()));
+  }
+  // Others allocate only from pieces that nobody keeps.
+  if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
+}
+
+// A block that may be written for a new file may as well be discarded, and is reserved in the same
+// way until the flush, before which a remote disk may send the discard again. (A flush that fails
+// ends the lease.)
+Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
+  CO_TRY(Pin pin, co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive));
+  CO_TRY(const PinnedPiece piece, co_await load(number, std::move(pin)));
+  if (piece.block->never_written()) co_return Status();  // It may be damaged.
+  const std::uint64_t version = piece.block->version();
+  if (discarded_at_[number] == version) co_return Status();
+  forget_durably_freed();
+  std::vector<std::uint64_t> blocks;
+  std::size_t free_blocks = 0;
+  for (auto free = piece.view().find_free(Unit::small_block, 0); free;
+       free = piece.view().find_free(Unit::small_block, *free + 1)) {
+    ++free_blocks;
+    if (small_block_usable(*free) && !core_.logged_data->holds(*free)) blocks.push_back(*free);
+  }
+  busy_small_[number].reserved.insert(blocks.begin(), blocks.end());
+  Status done;
+  std::vector<Task<Status>> discards;
+  for (std::size_t from = 0, to = 0; from < blocks.size() && done; from = to) {
+    while (to < blocks.size() && blocks[to] - blocks[from] == to - from) ++to;
+    const disk::Address first{disk::Segment{format::small_segment},
+                              blocks[from] * format::block_size};
+    discards.push_back(core_.disk.discard(first, (to - from) * format::block_size, core_.lease));
+    if (discards.size() < discards_together && to < blocks.size()) continue;
+    const std::vector<Status> results = co_await gather(core_.world.executor, std::move(discards));
+    discards.clear();
+    for (const Status& result : results) {
+      if (!result) done = result;
+    }
+  }
+  const Status flushed = co_await core_.disk.flush_retained();
+  unreserve_small(blocks);
+  search_from(Unit::small_block) = std::min(search_from(Unit::small_block), number);
+  if (done && flushed && blocks.size() == free_blocks) discarded_at_[number] = version;
+  co_return done ? flushed : done;
+}
+
+Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
+  const format::BlockId id = format::inode_block(raw(inode));
+  const std::uint64_t offset = core_.superblock.geometry.offset(id);
+  CO_TRY(const auto extent, co_await core_.disk.next_extent(disk::Segment{id.segment}, offset));
+  const bool is_there = extent && extent->offset <= offset;
+  co_return is_there;
+}
+
+// The locks of one batch. Of inodes that the kernel knows only if there are no others.
+Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(const PinnedPiece* piece) {
+  const disk::Segment segment{format::inode_segment};
+  std::vector<LockName> unknown, known;
+  std::optional<disk::Extent> extent;
+  for (auto free = piece->view().find_free(Unit::inode, 0); free && unknown.size() < prefetch_batch;
+       free = piece->view().find_free(Unit::inode, *free + 1)) {
+    const std::uint64_t offset = core_.superblock.geometry.offset(format::inode_block(*free));
+    if (!extent || offset >= extent->offset + extent->length) {
+      CO_TRY(extent, co_await core_.disk.next_extent(segment, offset));
+      if (!extent) break;
+    }
+    const InodeNumber inode{*free};
+    const FileState* file = core_.find_file(inode);
+    if (offset < extent->offset || (file != nullptr && file->handles > 0)) continue;
+    std::vector<LockName>& names = is_known_(inode) ? known : unknown;
+    if (names.size() < prefetch_batch) names.push_back(inode_lock(inode));
+  }
+  co_return unknown.empty() ? known : unknown;
+}
+
+Task<Status> Allocator::refill_with_placed(Needs needs) {
+  const Mutex::Guard alone = co_await refilling_.lock();
+  if (core_.world.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
+  const disk::Segment segment{format::inode_segment};
+  const std::uint64_t bytes =
+      format::units_per_piece(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
+  const std::uint64_t freed_before = inodes_freed_;
+  for (std::uint64_t number = 0;; ++number) {
+    number = co_await skip_full_pieces(number, needs);
+    CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
+    if (!extent) {
+      // What was freed meanwhile may lie where the search had been.
+      if (inodes_freed_ == freed_before) {
+        seeks_placed_at_ = core_.world.clock.now() + placed_search_pause;
+      }
+      co_return fail(Errc::no_space);
+    }
+    number = std::max(number, extent->offset / bytes);
+    auto piece = co_await pin_number(number);
+    if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
+    if (!piece || !has_room(piece->view(), needs)) continue;
+    CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*piece));
+    if (names.empty()) continue;
+    piece->pin.drop();  // Who waits holds nothing.
+    co_await core_.clerk.prefetch(names, Mode::exclusive, /*is_try=*/false);
+    CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
+    make_current(number);
+    inode_hint_ = names.front().number;
+    if (is_known_(InodeNumber{inode_hint_})) known_to_take_ = names.size();
+    co_return Status();
+  }
+}
+
+void Allocator::give_idle_locks_back() {
+  if (core_.clerk.held(owners_lock) == Mode::exclusive) return;
+  const TimePoint now = core_.world.clock.now();
+  if (current_) last_used_[*current_] = now;
+  std::vector<std::uint64_t> idle;
+  for (const auto& [piece, used] : last_used_) {
+    if (now - used > piece_idle_max) idle.push_back(piece);
+  }
+  for (const std::uint64_t piece : idle) {
+    if (core_.clerk.held(piece_lock(piece)) == Mode::none) last_used_.erase(piece);
+    core_.clerk.give_back(piece_lock(piece));
+  }
+}
+
+void Allocator::given_up(std::uint64_t piece) {
+  const BlockRef block = core_.cache.find(format::piece_block(piece));
+  if (block && !block->never_written()) written_.insert(piece);
+  if (block && current_ == piece)
+    inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,550 @@
+#include "fs/data/data.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "base/fault.h"
+#include "base/rare.h"
+#include "base/run_all.h"
+#include "disk/write_and_flush.h"
+#include "fs/alloc/allocator.h"
+#include "fs/data/data_steps.h"
+#include "fs/data/fallocate.h"
+#include "fs/data/logged_data.h"
+#include "fs/data/new_blocks.h"
+#include "fs/namespace/orphans.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::block_size;
+using format::InodeEditor;
+using format::InodeView;
+using format::small_count;
+using format::small_limit;
+
+// Dirty bytes, or runs of them, from which on a large file's data go to the disk ahead of their
+// record.
+constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 1024;
+
+struct ReadPart {
+  std::uint64_t at = 0;  // in the result
+  disk::Address from;
+  std::uint64_t length = 0;
+};
+
+// Writes [offset, offset + data) as it is mapped, none of it in a hole.
+void write_mapped(Core& core, const Map& map, std::uint64_t offset, const SharedBytes& data,
+                  std::vector<Task<Status>>& writes) {
+  std::uint64_t at = 0;
+  while (at < data.size()) {
+    std::uint64_t length = std::min<std::uint64_t>(data.size() - at, write_size_max);
+    const disk::Address to = map.find(offset + at, length);
+    CHECK(raw(to.segment) != 0);
+    writes.push_back(
+        core.disk.write(to, data.slice(at, length), core.lease, disk::Durability::retain));
+    at += length;
+  }
+}
+
+// Pages of the first small_count that hold dirty bytes.
+std::vector<std::size_t> dirty_small_pages(const FileState& file) {
+  std::vector<std::size_t> pages;
+  for (const auto& [start, data] : file.dirty.runs()) {
+    const std::uint64_t last = start + data.size() - 1;
+    for (std::uint64_t page = start / block_size; page <= last / block_size && page < small_count;
+         ++page) {
+      if (pages.empty() || pages.back() != page) pages.push_back(page);
+    }
+  }
+  return pages;
+}
+
+// Those that have no place yet.
+std::vector<std::size_t> unplaced_pages(const InodeView& view, const FileState& file) {
+  std::vector<std::size_t> pages = dirty_small_pages(file);
+  pages.erase(std::remove_if(pages.begin(), pages.end(),
+                             [&view](std::size_t page) { return view.small(page) != 0; }),
+              pages.end());
+  return pages;
+}
+
+void edit_times(InodeEditor& editor, const FileState& file) {
+  if (file.mtime) editor.mtime(*file.mtime);
+  if (file.ctime) editor.ctime(*file.ctime);
+}
+
+void become_clean(Core& core, FileState& file, LogPosition position) {
+  file.forget_changes();
+  core.account(file);
+  file.segment = 0;
+  file.last = position;
+}
+
+Result<LogPosition> log_inline(Core& core, FileState& file, const BlockRef& block,
+                               wal::Reservation& reservation) {
+  Transaction transaction(core.cache);
+  MutableByteView bytes = transaction.edit(block);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  const std::uint64_t size = size_of(block.bytes(), &file);
+  MutableByteView area = editor.inline_area();
+  if (view.is_regular()) {
+    const std::uint64_t old = std::min<std::uint64_t>(view.inline_length(), size);
+    std::fill(area.begin() + old, area.end(), std::byte{0});
+    file.dirty.overlay(0, area.first(size));
+    const bool is_a_hole = old == 0 && file.dirty.empty();
+    editor.inline_length(is_a_hole ? 0 : static_cast<std::uint32_t>(size));
+    editor.size(size);
+  }
+  edit_times(editor, file);
+  return transaction.commit(reservation);
+}
+
+// New small blocks for the pages that need them, chosen but not in use before commit.
+struct SmallPlan {
+  std::optional<PinnedPiece> piece;
+  std::vector<std::size_t> pages;
+  std::vector<std::uint64_t> numbers;
+  std::vector<SharedBytes> bytes;  // a whole block each
+  cache::DirtyData blocks;         // the same by their places
+};
+
+Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
+  if (plan.pages.empty()) co_return Status();
+  Needs needs;
+  needs.small_blocks = small_count;
+  while (plan.numbers.empty()) {
+    plan.piece.reset();
+    CO_TRY(plan.piece, co_await core.allocator->pin(needs));
+    plan.numbers = core.allocator->reserve_small(*plan.piece, plan.pages.size());
+    // Too many of the free ones are such that a recovery would write what they held.
+    if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->settle());
+  }
+  for (const std::size_t page : plan.pages) {
+    SharedBytes bytes = file.dirty.over_zeros(page * block_size, block_size);
+    const std::uint64_t place = plan.numbers[plan.bytes.size()] * block_size;
+    plan.blocks.insert(place, plan.bytes.emplace_back(std::move(bytes)));
+  }
+  co_return Status();
+}
+
+// Everything dirty that has a place outside of new small blocks.
+void write_placed(Core& core, const Map& map, const FileState& file, const SmallPlan& plan,
+                  std::vector<Task<Status>>& writes) {
+  const auto is_planned = [&plan](std::uint64_t page) {
+    return std::find(plan.pages.begin(), plan.pages.end(), page) != plan.pages.end();
+  };
+  for (const auto& [start, data] : file.dirty.joined(write_size_max)) {
+    std::uint64_t at = 0;
+    while (at < data.size()) {
+      const std::uint64_t offset = start + at;
+      if (offset >= small_limit || plan.pages.empty()) {
+        write_mapped(core, map, offset, data.slice(at, data.size() - at), writes);
+        break;
+      }
+      const std::uint64_t length =
+          std::min<std::uint64_t>(data.size() - at, block_size - offset % block_size);
+      if (!is_planned(offset / block_size)) {
+        write_mapped(core, map, offset, data.slice(at, length), writes);
+      }
+      at += length;
+    }
+  }
+}
+
+Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& block,
+                               const SmallPlan& plan, bool with_data, std::uint64_t segment_bytes,
+                               wal::Reservation& reservation) {
+  Transaction transaction(core.cache);
+  MutableByteView bytes = transaction.edit(block);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  for (std::size_t i = 0; i < plan.pages.size(); ++i) {
+    core.allocator->use(transaction, *plan.piece, Unit::small_block, plan.numbers[i]);
+    editor.small(plan.pages[i], plan.numbers[i]);
+    if (with_data) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
+  }
+  if (file.segment != 0) {
+    editor.data_segment(file.segment);
+    core.orphans->remove(transaction, Orphan{OrphanKind::pending_segment, file.segment});
+  }
+  editor.segment_bytes(segment_bytes);
+  if (file.left_inline) {
+    MutableByteView area = editor.inline_area();
+    std::fill(area.begin(), area.end(), std::byte{0});
+    editor.inline_length(0);
+  }
+  if (file.size) editor.size(*file.size);
+  edit_times(editor, file);
+  TRY(const LogPosition position, transaction.commit(reservation));
+  if (with_data) {
+    core.logged_data->logged(plan.numbers, position, reservation.split(LoggedData::settle_bytes));
+  }
+  return position;
+}
+
+// Whether all that is dirty lies in places that the file has, before the end that its inode tells,
+// and no space was reserved or freed: then no record has to show it.
+bool is_placed(const InodeView& view, const FileState& file) {
+  if (file.segment != 0 || file.left_inline || file.cut_tail || file.space_changed) return false;
+  if (file.size && *file.size != view.size()) return false;
+  if (file.dirty.empty()) return true;
+  if (view.inline_length() > 0) return false;
+  if (file.dirty.end() > view.size()) return false;
+  return view.data_segment() != 0 ||
+         (view.size() <= small_limit && unplaced_pages(view, file).empty());
+}
+
+// Before a small block that the file has is written over.
+Task<Status> settle_any_of(Core& core, BlockRef block) {
+  if (!core.logged_data->holds_any_of(InodeView(block.bytes()))) co_return Status();
+  co_return co_await core.logged_data->settle();
+}
+
+Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef block,
+                                        SmallData small) {
+  leave_inline(core, file, block.bytes());
+  const InodeView view(block.bytes());
+  const Map map(block.bytes(), &file);
+  const std::uint64_t size = size_of(block.bytes(), &file);
+  SmallPlan plan;
+  const bool large = map.segment() != 0 || size > small_limit;
+  const auto unplaced = unplaced_pages(view, file);
+  if (large) {
+    const bool beyond = file.dirty.end() > small_limit;
+    if (map.segment() == 0 && (!unplaced.empty() || beyond)) {
+      Status taken = co_await take_segment(core, file);
+      if (!taken) co_return fail(std::move(taken).error());
+    }
+  } else {
+    plan.pages = unplaced;
+  }
+  const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
+  if (writes_over) CO_TRY_STATUS(co_await settle_any_of(core, block));
+  const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
+                      (core.superblock.features & format::feature_logged_data) != 0 &&
+                      core.logged_data->is_worth_it();
+  const std::uint64_t for_data = in_log ? LoggedData::log_bytes(plan.pages.size()) : 0;
+  auto reservation = co_await core.log.reserve(operation_log_bytes + for_data, /*for_revoke=*/true);
+  if (!reservation) co_return fail(std::move(reservation).error());
+  Status planned_small = co_await plan_small(core, file, plan);
+  if (!planned_small) co_return fail(std::move(planned_small).error());
+  std::vector<Task<Status>> writes;
+  write_placed(core, map, file, plan, writes);
+  // A record that shows bytes for the first time must not be durable before they are, or has them.
+  const bool exposes = !plan.pages.empty() || file.segment != 0 || file.left_inline ||
+                       (file.size && *file.size > view.size());
+  // Nor a later one that shows a tail which is cleared now: with data in the log it waits for none.
+  const bool clears_tail = file.dirty.end() > size;
+  const bool flushes = (exposes || clears_tail) && !in_log && !planted(Fault::release_before_flush);
+  Status written;
+  if (flushes && writes.empty() && !plan.pages.empty()) {
+    written = co_await core.new_blocks->write_and_flush(plan.blocks);
+  } else {
+    const auto durability = in_log ? disk::Durability::in_log : disk::Durability::retain;
+    core.new_blocks->write(plan.blocks, durability, writes);
+    written = co_await run_all(core.world.executor, std::move(writes));
+    if (written && flushes) {
+      Task<Status> flushing =
+          small == SmallData::flushed ? core.shared_flush.sync() : core.disk.flush_retained();
+      written = co_await flushing;
+    }
+  }
+  // With no hole in it, the space cannot have grown.
+  std::uint64_t space = view.segment_bytes();
+  if (written && map.segment() != 0 &&
+      (file.space_changed || file.segment != 0 || view.segment_bytes() < size)) {
+    const auto now = co_await core.disk.allocated(disk::Segment{map.segment()});
+    if (now) space = *now;  // Else st_blocks stays as it was.
+  }
+  if (!written) {
+    // What did go out must not be sent again when the blocks are somebody else's.
+    (void)co_await core.disk.flush();
+    core.allocator->unreserve_small(plan.numbers);
+    co_return fail(std::move(written).error());
+  }
+  const LogPosition end = core.log.end();
+  auto position = log_places(core, file, block, plan, in_log, space, *reservation);
+  core.allocator->unreserve_small(plan.numbers);
+  // Data are flushed with the record behind them, before the lock goes. There is none if a change
+  // of attributes has logged the times already.
+  if (position && *position == end && !flushes) CO_TRY_STATUS(co_await core.disk.flush_retained());
+  co_return position;
+}
+
+// Where all that is dirty goes, if one write does it.
+std::optional<disk::Address> single_place(const Map& map, const FileState& file) {
+  if (file.dirty.runs().size() != 1 || file.dirty.bytes() > write_size_max) return {};
+  std::uint64_t length = file.dirty.bytes();
+  const disk::Address to = map.find(file.dirty.runs().begin()->first, length);
+  CHECK(raw(to.segment) != 0);
+  if (length < file.dirty.bytes()) return {};
+  return to;
+}
+
+// The disk has what was dirty, ahead of the record.
+void went_out(Core& core, FileState& file, const cache::DirtyData& sent) {
+  const std::uint64_t before = file.dirty.bytes();
+  file.dirty.erase_unchanged(sent);
+  file.early_bytes += before - file.dirty.bytes();
+  core.account(file);
+}
+
+// Requires: all that is dirty has a place.
+Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
+  const Map map(block.bytes(), &file);
+  std::vector<Task<Status>> writes;
+  const cache::DirtyData sent = file.dirty;
+  for (const auto& [start, data] : sent.joined(write_size_max)) {
+    write_mapped(core, map, start, data, writes);
+  }
+  CO_TRY_STATUS(co_await run_all(core.world.executor, std::move(writes)));
+  went_out(core, file, sent);
+  co_return Status();
+}
+
+Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& block,
+                               const FreedPages& freed, const std::vector<PinnedPiece>& pieces,
+                               std::uint64_t size, wal::Reservation& reservation) {
+  Transaction transaction(core.cache);
+  MutableByteView bytes = transaction.edit(block);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  free_pages(core, transaction, editor, freed, pieces);
+  if (size == 0) {
+    for (std::uint64_t segment : {view.data_segment(), file.segment}) {
+      if (segment != 0) core.orphans->let_go(transaction, segment);
+    }
+    editor.data_segment(0);
+    editor.segment_bytes(0);
+  }
+  const auto keep = static_cast<std::uint32_t>(std::min<std::uint64_t>(view.inline_length(), size));
+  MutableByteView area = editor.inline_area();
+  std::fill(area.begin() + keep, area.end(), std::byte{0});
+  editor.inline_length(keep);
+  editor.size(std::min(view.size(), size));
+  return transaction.commit(reservation);
+}
+
+Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint64_t size) {
+  auto reservation = co_await core.log.reserve(freeing_log_bytes, /*for_revoke=*/true);
+  if (!reservation) co_return fail(std::move(reservation).error());
+  CO_TRY_STATUS(co_await core.orphans->make_room(2));
+  const FreedPages freed =
+      plan_freed_pages(InodeView(block.bytes()), (size + block_size - 1) / block_size, small_count);
+  auto pieces = co_await core.allocator->pin_numbers(freed.pieces);
+  if (!pieces) co_return fail(std::move(pieces).error());
+  CO_TRY_STATUS(co_await core.orphans->make_room(2));
+  const std::uint64_t segments[] = {InodeView(block.bytes()).data_segment(), file.segment};
+  file.has_holes |= is_sparse(InodeView(block.bytes()));
+  auto position = log_shrink(core, file, block, freed, *pieces, size, *reservation);
+  if (!position) co_return fail(std::move(position).error());
+  core.allocator->small_blocks_freed(freed.numbers, *position);
+  file.last = *position;
+  file.dirty.truncate(size);
+  core.account(file);
+  file.size.reset();
+  // What is cut off stays where it was, unless the file lets go of all that it had.
+  core.clean_tails.erase(file.inode);
+  file.cut_tail = size > 0;
+  if (size == 0) {
+    core.clean_tails.insert(file.inode);
+    file.segment = 0;
+    file.space.reset();
+    file.left_inline = false;
+    file.data_written = false;
+    file.early_bytes = 0;
+    for (std::uint64_t segment : segments) {
+      if (segment != 0) core.orphans->look_at(Orphan{OrphanKind::segment, segment});
+    }
+  }
+  if (InodeView(block.bytes()).size() != size) file.size = size;
+  co_return Status();
+}
+
+}  // namespace
+
+std::uint64_t size_of(ByteView inode_block, const FileState* file) {
+  if (file != nullptr && file->size) return *file->size;
+  return InodeView(inode_block).size();
+}
+
+Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offset,
+                              std::uint64_t length) {
+  auto loaded = co_await core.load_inode(inode);
+  if (!loaded) co_return fail(std::move(loaded).error());
+  CO_TRY_STATUS(core.check_handles(*loaded));
+  const BlockRef block = std::move(*loaded);
+  FileState* file = core.find_file(inode);
+  if (file != nullptr) file->was_read = true;
+  const std::uint64_t size = size_of(block.bytes(), file);
+  if (offset >= size) co_return Bytes();
+  length = std::min(length, size - offset);
+  const Map map(block.bytes(), file);
+  // A lock that is downgraded is not waited for by readers: while this one waits for the disk, what
+  // is dirty can be written back, and what the disk returns may be older.
+  cache::DirtyData dirty;
+  if (file != nullptr) dirty = file->dirty.overlapping(offset, offset + length);
+  std::vector<ReadPart> parts;
+  Bytes result;
+  if (map.is_inline()) {
+    result.resize(length);
+    const ByteView data = InodeView(block.bytes()).inline_data();
+    if (offset < data.size()) {
+      const std::uint64_t here = std::min<std::uint64_t>(length, data.size() - offset);
+      std::memcpy(result.data(), data.data() + offset, here);
+    }
+  } else if (file == nullptr || !file->dirty.covers(offset, offset + length)) {
+    for (std::uint64_t at = 0; at < length;) {
+      std::uint64_t run = length - at;
+      const disk::Address from = map.find(offset + at, run);
+      if (raw(from.segment) != 0) parts.push_back({at, from, run});
+      at += run;
+    }
+  }
+  if (parts.size() == 1 && parts[0].length == length) {
+    auto whole = co_await core.disk.read(parts[0].from, length);
+    if (!whole) co_return fail(std::move(whole).error());
+    result = std::move(*whole);
+  } else {
+    result.resize(length);
+    std::vector<Task<Result<Bytes>>> reads;
+    for (const ReadPart& part : parts) reads.push_back(core.disk.read(part.from, part.length));
+    auto pieces = co_await gather(core.world.executor, std::move(reads));
+    for (std::size_t i = 0; i < pieces.size(); ++i) {
+      if (!pieces[i]) co_return fail(std::move(pieces[i]).error());
+      std::memcpy(result.data() + parts[i].at, pieces[i]->data(), parts[i].length);
+    }
+  }
+  if (!parts.empty()) CO_TRY_STATUS(co_await core.cache.confirm_lease());
+  dirty.overlay(offset, result);
+  if (const FileState* now = core.find_file(inode)) now->dirty.overlay(offset, result);
+  co_return result;
+}
+
+Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, SharedBytes data) {
+  FileState& file = core.file(InodeNumber{InodeView(block.bytes()).number()});
+  const std::uint64_t end = offset + data.size();
+  if (end > size_of(block.bytes(), &file)) {
+    CO_TRY_STATUS(co_await clear_tail(core, file, block));
+    file.has_holes |= page_down(offset) > page_up(size_of(block.bytes(), &file));
+  }
+  touch(core, file, InodeView(block.bytes()));
+  file.dirty.insert(offset, std::move(data));
+  if (end > size_of(block.bytes(), &file)) file.size = end;
+  core.account(file);
+  co_return Status();
+}
+
+bool wants_early_write(ByteView inode_block, const FileState& file) {
+  const bool is_much =
+      file.dirty.bytes() >= early_write_bytes || file.dirty.runs().size() >= early_write_runs;
+  return is_much && size_of(inode_block, &file) > small_limit;
+}
+
+bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,
+                         std::uint64_t offset, std::uint64_t length) {
+  const std::uint64_t size = size_of(inode_block, &file);
+  const bool grows = offset > size || length > size - offset;
+  return (!grows || core.clean_tails.contains(file.inode)) &&
+         file.dirty.bytes() + length < 2 * early_write_bytes &&
+         file.dirty.runs().size() + 2 < 2 * early_write_runs;
+}
+
+Task<Status> write_early(Core& core, InodeNumber inode) {
+  CO_TRY(const BlockRef block, co_await core.load_inode(inode));
+  FileState& file = core.file(inode);
+  leave_inline(core, file, block.bytes());
+  if (InodeView(block.bytes()).data_segment() == 0) {
+    CO_TRY_STATUS(co_await take_segment(core, file));
+  }
+  CO_TRY_STATUS(co_await settle_any_of(core, block));
+  rarely<"fs: data go out ahead of their record">();
+  file.data_written = true;
+  co_return co_await write_all(core, file, block);
+}
+
+Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size) {
+  auto loaded = co_await core.load_inode(inode);
+  if (!loaded) co_return fail(std::move(loaded).error());
+  const BlockRef block = std::move(*loaded);
+  FileState& file = core.file(inode);
+  // A clean file would be forgotten with its last handle, which may be closed meanwhile.
+  touch(core, file, InodeView(block.bytes()));
+  const std::uint64_t old = size_of(block.bytes(), &file);
+  if (size < old) {
+    CO_TRY_STATUS(co_await shrink_data(core, file, block, size));
+  } else if (size > old) {
+    CO_TRY_STATUS(co_await clear_tail(core, file, block));
+    file.size = size;
+    file.has_holes = true;
+  } else if (Map(block.bytes(), &file).segment() != 0 &&
+             (file.has_holes || space_of(InodeView(block.bytes()), &file, size) != page_up(size))) {
+    // What was reserved behind the end goes, as on Linux's own file systems.
+    core.clean_tails.erase(inode);
+    file.space_changed = true;
+    CO_TRY_STATUS(co_await clear_tail(core, file, block));
+    co_await ask_for_space(core, file, Map(block.bytes(), &file).segment());
+  }
+  co_return Status();
+}
+
+Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flush) {
+  CO_TRY(const BlockRef block, co_await core.load_inode(inode));
+  FileState* file = core.find_file(inode);
+  if (file == nullptr || !is_placed(InodeView(block.bytes()), *file)) co_return false;
+  CO_TRY_STATUS(co_await settle_any_of(core, block));
+  rarely<"fs: data are written over without a record">();
+  // The lock is pinned for as long, so not where readers would wait, or a log sync flushes anyway.
+  const bool has_readers = std::exchange(file->was_read, false);
+  const bool flushes = may_flush && !has_readers && core.log.durable() == core.log.end();
+  const auto to = flushes ? single_place(Map(block.bytes(), file), *file) : std::nullopt;
+  if (to) {
+    const cache::DirtyData sent = file->dirty;
+    const SharedBytes data = sent.runs().begin()->second;
+    CO_TRY_STATUS(co_await disk::write_and_flush(core.disk, *to, data, core.lease));
+    went_out(core, *file, sent);
+  } else {
+    CO_TRY_STATUS(co_await write_all(core, *file, block));
+  }
+  co_return true;
+}
+
+bool commit_needs_piece(Core& core, const FileState& file) {
+  const BlockRef block = core.find_inode(file.inode);
+  if (!block) return false;
+  const InodeView view(block.bytes());
+  if (fits_inline(view, file) || Map(block.bytes(), &file).segment() != 0) return false;
+  return view.inline_length() > 0 || file.dirty.end() > small_limit ||
+         !unplaced_pages(view, file).empty();
+}
+
+Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small) {
+  FileState* file = core.find_file(inode);
+  if (file == nullptr || !file->is_dirty()) co_return Status();
+  auto loaded = co_await core.load_inode(inode);
+  if (!loaded) co_return fail(std::move(loaded).error());
+  const BlockRef block = std::move(*loaded);
+  if (file->cut_tail) CO_TRY_STATUS(co_await give_back_tail(core, *file, block));
+  Result<LogPosition> position = LogPosition::none;
+  if (fits_inline(InodeView(block.bytes()), *file)) {
+    auto reservation = co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true);
+    if (!reservation) co_return fail(std::move(reservation).error());
+    position = log_inline(core, *file, block, *reservation);
+  } else {
+    position = co_await commit_places(core, *file, block, small);
+    if (!position && position.error().code == Errc::no_space && core.logged_data->holds_any()) {
+      // Then free blocks can be used that have space on the disk.
+      CO_TRY_STATUS(co_await core.logged_data->settle());
+      position = co_await commit_places(core, *file, block, SmallData::flushed);
+    }
+  }
+  if (!position) co_return fail(std::move(position).error());
+  become_clean(core, *file, *position);
+  co_return Status();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,45 @@
+// Where a file has space: holes made, filled and found (fallocate(2), lseek(2)).
+//
+// Every function requires what fs/data/data.h says of its own; seek_data() is content with a shared
+// lock.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "fs/core.h"
+
+namespace plumeria::fs {
+
+// Zeroes [offset, end) of the file and gives back what space whole pages of it have. What is behind
+// the file's end has its space given back, too.
+Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end);
+
+// Makes room for [offset, end), so that writes there need no further space, and the file that long
+// unless `keep_size`. Errc::no_space leaves the size as it was.
+Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
+                          bool keep_size);
+
+// Whether all bytes of [begin, end), at least one, have a place on the disk already, or were
+// promised one. What is only reserved counts if the file has as much space as it is long, wherever
+// that is. May write what is dirty.
+Task<Result<bool>> has_places(Core& core, InodeNumber inode, std::uint64_t begin,
+                              std::uint64_t end);
+
+// The first byte at or after `offset` that may hold data, or is in a hole; the end of the file is
+// one. Errc::no_device (ENXIO) behind the end, or if no data follow.
+Task<Result<std::uint64_t>> seek_data(Core& core, InodeNumber inode, std::uint64_t offset,
+                                      bool hole);
+
+// Bytes of whole blocks that hold the data of a file of `size`, or are going to: what is dirty gets
+// new ones as far as the size lets it. Needs no lock.
+std::uint64_t space_of(const format::InodeView& view, const FileState* file, std::uint64_t size);
+// Whether the inode tells of less space than size.
+bool is_sparse(const format::InodeView& view);
+// Whether space_of() may be too much: in a segment with holes only the disk knows which bytes are
+// new.
+bool is_space_guessed(const format::InodeView& view, const FileState& file);
+// Ends that: writes what is dirty, and asks the disk. Requires: is_space_guessed().
+Task<void> measure_space(Core& core, InodeNumber inode);
+
+}  // namespace plumeria::fs

@@ -1,0 +1,305 @@
+// rename: peek at both names, take every lock in order, look again, change all in one transaction.
+#include <absl/container/flat_hash_set.h>
+#include <absl/strings/str_cat.h>
+#include <linux/fs.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/rare.h"
+#include "fs/data/data.h"
+#include "fs/data/fallocate.h"
+#include "fs/file_system.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeEditor;
+using format::InodeView;
+
+Status check_movable(const std::string& name) {
+  if (name.size() > name_max) return fail(Errc::name_too_long);
+  if (name == "." || name == "..") return fail(Errc::busy);
+  if (name.empty()) return fail(Errc::invalid);
+  return {};
+}
+
+}  // namespace
+
+struct FileSystem::RenamePeek {
+  std::optional<FoundName> source, target;
+  bool moves_directory = false;  // a directory changes its parent
+  Pin rename_pin;
+};
+
+Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
+                                std::string new_name, std::uint32_t flags, ActsAs acts_as,
+                                IsMeant is_meant) {
+  if ((flags & ~(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) != 0 ||
+      ((flags & RENAME_EXCHANGE) != 0 && flags != RENAME_EXCHANGE)) {
+    co_return fail(Errc::invalid);
+  }
+  CO_TRY_STATUS(check_movable(name));
+  CO_TRY_STATUS(check_movable(new_name));
+  Status has_space = co_await wait_for_space(format::block_size);
+  if (!has_space && has_space.error().code == Errc::no_space) {
+    has_space = co_await wait_for_space_in_reserve();
+  }
+  CO_TRY_STATUS(has_space);
+  RenameRequest request;
+  request.parent = parent;
+  request.new_parent = new_parent;
+  request.name = std::move(name);
+  request.new_name = std::move(new_name);
+  request.flags = flags;
+  request.acts_as = std::move(acts_as);
+  request.is_meant = std::move(is_meant);
+  CO_TRY(Change change, co_await begin_change());
+  for (;;) {
+    auto peek = co_await peek_rename(request);
+    if (!peek) co_return fail(std::move(peek).error());
+    auto done = co_await try_rename(request, *peek, change);
+    if (!done) co_return fail(std::move(done).error());
+    if (*done) co_return Status();
+  }
+}
+
+// Finds out, without keeping their locks, which inodes the rename is about. The store-wide rename
+// lock is kept if a directory moves to another parent: then no other directory does, so what
+// is_below() saw stays true.
+Task<Result<FileSystem::RenamePeek>> FileSystem::peek_rename(const RenameRequest& request) {
+  const auto look = [](FileSystem& self, InodeNumber parent,
+                       std::string name) -> Task<Result<std::optional<FoundName>>> {
+    auto pin = co_await self.core_.clerk.acquire(inode_lock(parent), Mode::shared);
+    if (!pin) co_return fail(std::move(pin).error());
+    auto directory = co_await self.load_parent(parent);
+    if (!directory) co_return fail(std::move(directory).error());
+    if (!InodeView(directory->bytes()).is_directory()) co_return fail(Errc::not_directory);
+    if (InodeView(directory->bytes()).links() == 0) co_return fail(Errc::no_entry);
+    auto found = co_await find_name(self.core_, *directory, name);
+    if (!found) co_return fail(std::move(found).error());
+    co_return found->found;
+  };
+  RenamePeek peek;
+  for (bool with_rename_lock : {false, true}) {
+    auto source = co_await look(*this, request.parent, request.name);
+    if (!source) co_return fail(std::move(source).error());
+    auto target = co_await look(*this, request.new_parent, request.new_name);
+    if (!target) co_return fail(std::move(target).error());
+    if (!*source) co_return fail(Errc::no_entry);
+    peek.source = *source;
+    peek.target = *target;
+    const auto is_directory = [](const std::optional<FoundName>& found) {
+      return found && std::uint32_t{found->type} << 12 == S_IFDIR;
+    };
+    const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
+    peek.moves_directory = request.parent != request.new_parent &&
+                           (is_directory(peek.source) || (exchange && is_directory(peek.target)));
+    if (!peek.moves_directory || with_rename_lock) break;
+    auto pin = co_await core_.clerk.acquire(rename_lock, Mode::exclusive);
+    if (!pin) co_return fail(std::move(pin).error());
+    peek.rename_pin = std::move(*pin);
+  }
+  if (!peek.moves_directory) co_return peek;
+  auto below = co_await is_below(request.new_parent, peek.source->inode);
+  if (!below) co_return fail(std::move(below).error());
+  if (*below) co_return fail(Errc::invalid);
+  if ((request.flags & RENAME_EXCHANGE) != 0 && peek.target) {
+    auto other_way = co_await is_below(request.parent, peek.target->inode);
+    if (!other_way) co_return fail(std::move(other_way).error());
+    if (*other_way) co_return fail(Errc::invalid);
+  }
+  co_return peek;
+}
+
+// Whether `directory` is `ancestor` or lies below it. Requires: the rename lock is pinned.
+Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ancestor) {
+  InodeNumber at = directory;
+  // With their generations, because a directory may be removed and its number used again meanwhile.
+  absl::flat_hash_set<std::pair<InodeNumber, std::uint64_t>> visited;
+  for (;;) {
+    if (at == ancestor) co_return true;
+    if (at == root_inode) co_return false;
+    auto pin = co_await core_.clerk.acquire(inode_lock(at), Mode::shared);
+    if (!pin) co_return fail(std::move(pin).error());
+    auto block = co_await core_.load_inode(at);
+    if (!block && block.error().code != Errc::stale) co_return fail(std::move(block).error());
+    // That lock keeps nobody from removing it.
+    if (!block || !InodeView(block->bytes()).is_directory()) co_return fail(Errc::no_entry);
+    if (!visited.emplace(at, InodeView(block->bytes()).generation()).second) {
+      co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (its own ancestor)"));
+    }
+    const InodeNumber up{InodeView(block->bytes()).parent()};
+    if (raw(up) == 0) {
+      co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (directory without parent)"));
+    }
+    at = up;
+  }
+}
+
+// What tells a union of file systems that there is nothing: a device of number 0.
+void FileSystem::make_whiteout(Transaction& transaction, const PinnedPiece& piece,
+                               InodeNumber number, ByteView parent) {
+  NewInode kind;
+  kind.mode = S_IFCHR;
+  const BlockRef block = core_.cache.create(format::inode_block(raw(number)), inode_lock(number));
+  format_new(transaction, block, piece.next_version(), number, InodeView(parent), kind);
+  allocator_.use(transaction, piece, Unit::inode, raw(number));
+  core_.sole.insert(number);
+  lost_unsaid_.erase(number);
+}
+
+// False: something changed since the peek.
+Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const RenamePeek& peek,
+                                          wal::Reservation& room) {
+  const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
+  if (exchange && !peek.target) co_return fail(Errc::no_entry);
+  if ((request.flags & RENAME_NOREPLACE) != 0 && peek.target) co_return fail(Errc::exist);
+  std::vector<InodeNumber> inodes{request.parent, request.new_parent, peek.source->inode};
+  if (peek.target) inodes.push_back(peek.target->inode);
+  std::sort(inodes.begin(), inodes.end());
+  inodes.erase(std::unique(inodes.begin(), inodes.end()), inodes.end());
+  std::vector<Pin> pins;
+  for (InodeNumber inode : inodes) {
+    auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
+    if (!pin) co_return fail(std::move(pin).error());
+    pins.push_back(std::move(*pin));
+  }
+  auto from = co_await load_parent(request.parent);
+  if (!from) co_return fail(std::move(from).error());
+  auto to = co_await load_parent(request.new_parent);
+  if (!to) co_return fail(std::move(to).error());
+  if (InodeView(to->bytes()).links() == 0) co_return fail(Errc::no_entry);
+  auto old_place = co_await find_name(core_, *from, request.name);
+  if (!old_place) co_return fail(std::move(old_place).error());
+  auto new_place = co_await find_name(core_, *to, request.new_name);
+  if (!new_place) co_return fail(std::move(new_place).error());
+  const auto same = [](const std::optional<FoundName>& a, const std::optional<FoundName>& b) {
+    return a.has_value() == b.has_value() && (!a || (a->inode == b->inode && a->type == b->type));
+  };
+  if (!same(old_place->found, peek.source) || !same(new_place->found, peek.target)) {
+    rarely<"fs: a rename finds other names than it saw">();
+    co_return false;
+  }
+  const InodeNumber source_number = peek.source->inode;
+  if (peek.target && peek.target->inode == source_number) co_return true;  // two links of one file
+  auto source = co_await core_.load_inode(source_number);
+  if (!source) co_return fail(std::move(source).error());
+  CO_TRY_STATUS(check_sticky(*from, *source, request.acts_as));
+  const bool source_is_directory = InodeView(source->bytes()).is_directory();
+  // Who writes a file anew and puts it in the place of the old one would replace it by less than he
+  // wrote, and if he does not sync, this is the last time to tell him.
+  if (!source_is_directory && core_.check_handles(*source)) {
+    CO_TRY_STATUS(tell_of_loss(source_number));
+  }
+  BlockRef target;
+  bool target_is_directory = false;
+  if (peek.target) {
+    auto loaded = co_await core_.load_inode(peek.target->inode);
+    if (!loaded) co_return fail(std::move(loaded).error());
+    target = std::move(*loaded);
+    CO_TRY_STATUS(check_sticky(*to, target, request.acts_as));
+    const InodeView view(target.bytes());
+    target_is_directory = view.is_directory();
+    if (exchange && !target_is_directory && core_.check_handles(target)) {
+      CO_TRY_STATUS(tell_of_loss(peek.target->inode));
+    }
+    if (!exchange) {
+      if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
+      if (!source_is_directory && target_is_directory) co_return fail(Errc::is_directory);
+      if (target_is_directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
+      // Who replaces a file by a new one does not want to find neither after a crash.
+      CO_TRY_STATUS(co_await commit_data(core_, source_number, SmallData::logged));
+      core_.forget_if_idle(source_number);
+    }
+  }
+  const Dentry old_name{request.parent, request.name},
+      new_name{request.new_parent, request.new_name};
+  const auto is_other = [&](const BlockRef& inode, Dentry dentry) {
+    return request.is_meant && !request.is_meant(attributes_of(inode.bytes(), nullptr), dentry);
+  };
+  if (is_other(*source, old_name) || (exchange && is_other(target, new_name))) {
+    co_return fail(Errc::stale);
+  }
+  const bool leaves_whiteout = (request.flags & RENAME_WHITEOUT) != 0;
+  std::optional<PinnedPiece> piece;
+  if (!peek.target || leaves_whiteout) {
+    Needs needs;
+    needs.inodes = leaves_whiteout ? 1 : 0;
+    needs.directory_blocks = peek.target ? 0 : insert_blocks_max;
+    auto pinned = co_await allocator_.pin(needs);
+    if (!pinned) co_return fail(std::move(pinned).error());
+    piece = std::move(*pinned);
+  }
+  CO_TRY_STATUS(co_await orphans_.make_room(3));
+  std::optional<Allocator::NewInode> whiteout;
+  if (leaves_whiteout) whiteout = allocator_.pick_inode(*piece);
+  if (leaves_whiteout && !whiteout) {
+    piece.reset();
+    pins.clear();
+    co_await allocator_.refill(/*stays=*/false);
+    co_return false;
+  }
+  const std::int64_t now = core_.now();
+  const std::uint8_t source_type = old_place->found->type;
+  LinkDrop drop;
+  if (target && !exchange) drop = plan_link_drop(target, 1);
+  Transaction transaction(core_.cache);
+  if (exchange) {
+    change_name(transaction, old_place->path, old_place->found->cookie, peek.target->inode,
+                new_place->found->type);
+    change_name(transaction, new_place->path, new_place->found->cookie, source_number, source_type);
+  } else {
+    if (whiteout) {
+      make_whiteout(transaction, *piece, whiteout->number, from->bytes());
+      change_name(transaction, old_place->path, old_place->found->cookie, whiteout->number,
+                  S_IFCHR >> 12);
+    } else {
+      remove_name(transaction, old_place->path, old_place->found->cookie);
+    }
+    if (peek.target) {
+      change_name(transaction, new_place->path, new_place->found->cookie, source_number,
+                  source_type);
+    } else {
+      CO_TRY_STATUS(insert_name(core_, transaction, new_place->path, *piece, request.new_name,
+                                source_number, source_type));
+    }
+  }
+  // Links that ".." entries are.
+  std::int64_t from_links = 0;
+  std::int64_t to_links = 0;
+  if (request.parent != request.new_parent) {
+    if (source_is_directory) --from_links, ++to_links;
+    if (exchange && target_is_directory) ++from_links, --to_links;
+  }
+  if (!exchange && target_is_directory) --to_links;
+  for (auto [directory, change] : {std::pair{*from, from_links}, std::pair{*to, to_links}}) {
+    MutableByteView bytes = transaction.edit(directory);
+    const InodeView view(bytes);
+    InodeEditor editor(bytes);
+    editor.links(static_cast<std::uint32_t>(view.links() + change));
+  }
+  core_.touch_directory(transaction.edit(*from), now);
+  if (request.new_parent != request.parent) core_.touch_directory(transaction.edit(*to), now);
+  MutableByteView source_bytes = transaction.edit(*source);
+  InodeEditor source_editor(source_bytes);
+  core_.touch_inode(source_bytes, now);
+  if (source_is_directory) source_editor.parent(raw(request.new_parent));
+  if (target && exchange) {
+    MutableByteView bytes = transaction.edit(target);
+    InodeEditor editor(bytes);
+    core_.touch_inode(bytes, now);
+    if (target_is_directory) editor.parent(raw(request.parent));
+  }
+  if (target && !exchange) drop_link(transaction, drop, 1, now);
+  auto position = transaction.commit(room);
+  if (!position) co_return fail(std::move(position).error());
+  if (target && !exchange) after_link_drop(drop, *position);
+  if (options_.renamed) options_.renamed(source_number, old_name, new_name);
+  if (options_.renamed && exchange) options_.renamed(peek.target->inode, new_name, old_name);
+  co_return true;
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,141 @@
+#include "fs/xattr/xattr_blocks.h"
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "base/rare.h"
+#include "format/directory.h"
+
+namespace plumeria::fs {
+namespace {
+
+// So many blocks of attributes an operation's room in the log pays for, beside inode and piece.
+constexpr std::size_t xattr_blocks_usual = 8;
+constexpr std::uint64_t xattr_log_bytes =
+    operation_log_bytes + (format::xattr_blocks_max - xattr_blocks_usual) * format::block_size;
+static_assert(xattr_log_bytes <= wal::record_size_max);
+
+// Up to the name `last`, if there is one.
+Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std::string* last) {
+  const format::InodeView inode(inode_block.bytes());
+  const LockName lock = inode_lock(InodeNumber{inode.number()});
+  format::XattrChain chain(inode.number(), inode.xattr_block());
+  XattrBlocks all;
+  while (chain.next() && (last == nullptr || !chain.has_passed(*last))) {
+    CO_TRY(BlockRef block, co_await core.cache.get(*chain.next(), lock));
+    CO_TRY_STATUS(chain.add(block.bytes()));
+    all.blocks.push_back(std::move(block));
+  }
+  all.xattrs = std::move(chain.xattrs());
+  if (all.blocks.size() > 1 && !may_have(core, all.xattrs)) {
+    co_return fail(Errc::corrupt,
+                   absl::StrCat(to_string(all.blocks.front()->id()),
+                                " (more extended attributes than this store allows)"));
+  }
+  co_return all;
+}
+
+Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint64_t inode,
+                                 const PinnedPiece& piece) {
+  const auto number = core.allocator->take(transaction, piece, Unit::directory_block);
+  if (!number) return fail(Errc::no_space, "no block left for extended attributes");
+  BlockRef fresh =
+      transaction.create(format::directory_block(*number), inode_lock(InodeNumber{inode}));
+  format::format_block(transaction.edit(fresh), format::BlockType::xattrs, inode,
+                       piece.next_version());
+  return fresh;
+}
+
+void note_chain(Transaction& transaction, const BlockRef& inode_block,
+                const std::vector<BlockRef>& blocks) {
+  format::InodeEditor editor(transaction.edit(inode_block));
+  editor.xattr_block(blocks.front()->id().number);
+  editor.more_xattr_blocks(static_cast<std::uint32_t>(blocks.size() - 1));
+}
+
+// Blocks behind the one in which the row ends stay as they are.
+void put_row(Transaction& transaction, const std::vector<BlockRef>& blocks,
+             const format::Xattrs& xattrs) {
+  const Bytes row = format::encode_xattrs(xattrs);
+  ByteView rest = row;
+  for (const BlockRef& block : blocks) {
+    const ByteView part = rest.first(std::min(rest.size(), format::xattr_part_max));
+    format::set_xattr_part(transaction.edit(block), part);
+    rest = rest.subspan(part.size());
+    if (part.size() < format::xattr_part_max) break;
+  }
+  CHECK(rest.empty());
+}
+
+}  // namespace
+
+std::uint32_t XattrBlocks::blocks_missing() const {
+  return static_cast<std::uint32_t>(std::max(format::blocks_for(xattrs), blocks.size()) -
+                                    blocks.size());
+}
+
+Task<Result<XattrBlocks>> load_xattrs(Core& core, BlockRef inode_block) {
+  return load_chain(core, std::move(inode_block), nullptr);
+}
+
+Task<Result<std::optional<Bytes>>> load_xattr(Core& core, BlockRef inode_block, std::string name) {
+  CO_TRY(XattrBlocks some, co_await load_chain(core, std::move(inode_block), &name));
+  const auto found = some.xattrs.find(name);
+  if (found == some.xattrs.end()) co_return std::nullopt;
+  co_return std::move(found->second);
+}
+
+bool may_have(const Core& core, const format::Xattrs& xattrs) {
+  const bool has_chains = (core.superblock.features & format::feature_xattr_chains) != 0;
+  return format::blocks_for(xattrs) <= (has_chains ? format::xattr_blocks_max : 1);
+}
+
+// Out of what is kept for revokes, as a lock is pinned, for which others may wait with their room.
+Task<Status> make_room_to_save(Core& core, const XattrBlocks* all, wal::Reservation* room) {
+  if (format::blocks_for(all->xattrs) <= xattr_blocks_usual) co_return Status();
+  rarely<"fs: extended attributes need a long record">();
+  *room = {};  // Those who wait for room must not have any.
+  CO_TRY(*room, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
+  co_return Status();
+}
+
+Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_block,
+                   const XattrBlocks& all, const PinnedPiece* piece) {
+  CHECK(may_have(core, all.xattrs));
+  const std::uint64_t inode = format::InodeView(inode_block.bytes()).number();
+  std::vector<BlockRef> blocks = all.blocks;
+  for (std::uint32_t missing = all.blocks_missing(); missing > 0; --missing) {
+    CHECK(piece != nullptr);
+    TRY(BlockRef fresh, add_xattr_block(core, transaction, inode, *piece));
+    if (!blocks.empty()) {
+      format::set_next_xattr_block(transaction.edit(blocks.back()), fresh->id().number);
+    }
+    blocks.push_back(std::move(fresh));
+  }
+  if (blocks.size() > all.blocks.size()) note_chain(transaction, inode_block, blocks);
+  put_row(transaction, blocks, all.xattrs);
+  return {};
+}
+
+Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBlocks* all) {
+  const std::size_t needed = std::max<std::size_t>(1, format::blocks_for(all->xattrs));
+  std::vector<BlockRef>& blocks = all->blocks;
+  while (blocks.size() > needed) {
+    const BlockRef spare = blocks.back();
+    const std::uint64_t number = spare->id().number;
+    CO_TRY(wal::Reservation room, co_await core.log.reserve(operation_log_bytes, true));
+    CO_TRY(const PinnedPiece piece,
+           co_await core.allocator->pin_number(format::piece_of(Unit::directory_block, number)));
+    Transaction transaction(core.cache);
+    blocks.pop_back();
+    format::set_next_xattr_block(transaction.edit(blocks.back()), 0);
+    note_chain(transaction, inode_block, blocks);
+    put_row(transaction, blocks, all->xattrs);
+    core.allocator->free(transaction, piece, Unit::directory_block, number, spare->version() + 1);
+    CO_TRY_STATUS(transaction.commit(room));
+    core.allocator->block_freed(spare);
+  }
+  co_return Status();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,84 @@
+// Reads metadata blocks as they are after a replay of all logs, which nobody has done yet.
+//
+// Threads: the executor's. Ownership: borrows the disk. Errors: those of the disk; blocks are not
+// verified here, unless one leads to the next.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+#include <absl/strings/str_cat.h>
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/result.h"
+#include "base/task.h"
+#include "base/world.h"
+#include "disk/disk.h"
+#include "format/block.h"
+#include "format/geometry.h"
+#include "format/xattrs.h"
+
+namespace plumeria::fsck {
+
+constexpr std::uint64_t root_inode = 1;
+// Blocks of zeros within an orphan list. What lies behind more is taken for a stray write.
+constexpr std::uint64_t orphan_gap_max = 4096;
+
+// As reports call it.
+inline std::string segment_name(std::uint64_t segment) {
+  return absl::StrCat("data segment ", absl::Hex(segment));
+}
+
+class StoreReader {
+ public:
+  using Visitor = absl::AnyInvocable<void(format::BlockId, ByteView)>;
+
+  // `replayed`: what a replay would write (recovery/replay.h, preview()).
+  StoreReader(World world, disk::VirtualDisk& disk, format::Geometry geometry,
+              std::map<format::BlockId, Bytes> replayed);
+
+  format::Geometry geometry() const { return geometry_; }
+
+  // In the order of the ids.
+  Task<Result<std::vector<Bytes>>> blocks(std::vector<format::BlockId> ids);
+  // Every block of the segment that was ever written, in ascending order.
+  Task<Status> each_block(std::uint64_t segment, Visitor visit);
+  // All segments in [first, end) that hold something, ascending.
+  Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
+
+  // Whether the region of small blocks is there at all. A hole in it may be a copy's of zeros.
+  Task<Result<bool>> has_small_blocks();
+
+  // What a data segment holds, in bytes.
+  struct Span {
+    std::uint64_t end = 0, bytes = 0;
+  };
+  Task<Result<Span>> span_of(std::uint64_t segment);
+
+  struct XattrsRead {
+    std::vector<std::uint64_t> blocks;  // numbers, as far as they were read
+    Result<format::Xattrs> xattrs;      // Errc::corrupt names the block
+  };
+  // The extended attributes of an inode, whose `first` block the caller has read.
+  Task<Result<XattrsRead>> xattrs(std::uint64_t inode, std::uint64_t number, Bytes first);
+
+  // Block numbers [first, end).
+  struct Range {
+    std::uint64_t first = 0, end = 0;
+  };
+  Task<Result<std::vector<Range>>> written_ranges(std::uint64_t segment);  // ascending
+
+ private:
+  Task<Result<Bytes>> in_place(format::BlockId first, std::uint64_t count);
+  Task<Result<Bytes>> block(format::BlockId id);
+
+  World world_;
+  disk::VirtualDisk& disk_;
+  const format::Geometry geometry_;
+  const std::map<format::BlockId, Bytes> replayed_;
+};
+
+}  // namespace plumeria::fsck

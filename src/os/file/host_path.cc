@@ -1,0 +1,61 @@
+#include "os/file/host_path.h"
+
+#include <limits.h>
+#include <mntent.h>
+#include <sys/stat.h>
+
+#include <array>
+#include <cstdlib>
+#include <filesystem>
+
+namespace plumeria::os {
+
+std::string absolute_path(const std::string& path) { return std::filesystem::absolute(path); }
+
+std::string normal_path(const std::string& path) {
+  std::string named = std::filesystem::absolute(path).lexically_normal();
+  if (named.size() > 1 && named.back() == '/') named.pop_back();
+  return named;
+}
+
+Result<std::string> real_directory(const std::string& path) {
+  char* whole = ::realpath(path.c_str(), nullptr);
+  if (whole == nullptr) return fail(Errc::no_entry, path);
+  std::string result = whole;
+  std::free(whole);
+  struct stat what {};
+  if (::stat(result.c_str(), &what) != 0) return fail(Errc::no_entry, path);
+  if (!S_ISDIR(what.st_mode)) return fail(Errc::not_directory, path);
+  return result;
+}
+
+bool has_entries(const std::string& directory) {
+  std::error_code error;
+  return !std::filesystem::is_empty(directory, error) && !error;
+}
+
+PathToReopen::PathToReopen(const std::string& path) {
+  std::error_code ignored;
+  name_ = std::filesystem::absolute(path, ignored);
+  // A process that begins anew may find it covered already.
+  real_at_first_ = name_;
+  if (check()) real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);
+}
+
+Status PathToReopen::check() const {
+  std::FILE* const table = ::setmntent("/proc/self/mounts", "re");
+  if (table == nullptr) return {};
+  bool is_covered = false;
+  std::array<char, 2 * PATH_MAX> line;
+  for (mntent mount{}; ::getmntent_r(table, &mount, line.data(), line.size()) != nullptr;) {
+    const std::string_view type = mount.mnt_type;
+    if (type != "fuse.plumeria" && type != "fuseblk.plumeria") continue;
+    const std::string point = std::filesystem::path(mount.mnt_dir) / "";
+    is_covered |= (name_ + '/').starts_with(point) || (real_at_first_ + '/').starts_with(point);
+  }
+  ::endmntent(table);
+  if (!is_covered) return {};
+  return fail(Errc::not_permitted, name_ + " lies on a Plumeria mount");
+}
+
+}  // namespace plumeria::os

@@ -1,0 +1,558 @@
+#include "os/net/asio_transport.h"
+
+#include <absl/strings/str_cat.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <asio/basic_socket_acceptor.hpp>
+#include <asio/generic/stream_protocol.hpp>
+#include <asio/io_context.hpp>
+#include <asio/ip/tcp.hpp>
+#include <asio/local/stream_protocol.hpp>
+#include <cstring>
+#include <deque>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/number.h"
+#include "os/net/connection.h"
+#include "os/net/peer_user.h"
+
+namespace plumeria::os {
+
+using net::Channel;
+using net::PeerId;
+
+namespace {
+
+using Endpoint = asio::generic::stream_protocol::endpoint;
+using Acceptor = asio::basic_socket_acceptor<asio::generic::stream_protocol>;
+
+constexpr std::string_view local_peer = "unix socket";
+
+std::string describe_endpoint(const Endpoint& endpoint) {
+  if (endpoint.protocol().family() == AF_UNIX) return std::string(local_peer);
+  asio::ip::tcp::endpoint tcp;
+  if (endpoint.size() > tcp.capacity()) return "?";
+  std::copy_n(static_cast<const std::byte*>(static_cast<const void*>(endpoint.data())),
+              endpoint.size(), static_cast<std::byte*>(static_cast<void*>(tcp.data())));
+  tcp.resize(endpoint.size());
+  const std::string host = tcp.address().to_string();
+  return absl::StrCat(tcp.address().is_v6() ? "[" + host + "]" : host, ":", tcp.port());
+}
+
+ino_t inode_at(const std::string& path) {
+  struct stat status {};
+  return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
+}
+
+// Whether only processes of this machine get there.
+bool is_of_this_machine(const Endpoint& endpoint) {
+  if (endpoint.protocol().family() == AF_UNIX) return true;
+  const auto* const address = endpoint.data();
+  if (address->sa_family == AF_INET) {
+    in_addr v4{};
+    std::memcpy(&v4, &reinterpret_cast<const sockaddr_in*>(address)->sin_addr, sizeof v4);
+    return (ntohl(v4.s_addr) >> 24) == IN_LOOPBACKNET;
+  }
+  return IN6_IS_ADDR_LOOPBACK(&reinterpret_cast<const sockaddr_in6*>(address)->sin6_addr) != 0;
+}
+
+}  // namespace
+
+struct AsioTransport::State final : public ConnectionOwner,
+                                    public std::enable_shared_from_this<State> {
+  struct Peer {
+    std::string address;  // of a client's server; empty: it connected to us
+    std::string description;
+    std::shared_ptr<Connection> connection;  // null while there is none
+    std::uint64_t attempts = 0;              // to connect; names the present one
+    Duration retry{};
+    std::string last_error;
+    bool is_foreign = false;     // who answered last is no server for us
+    std::uint64_t identity = 0;  // of what it served when it was met first
+    bool is_guest = false;
+    bool was_trusted = false;  // a server of this machine that was run by root, or by our user
+  };
+  struct Listener {
+    Acceptor acceptor;
+    std::string address;
+    std::string unix_path;
+    ino_t unix_inode = 0;  // Another process may take the name over.
+  };
+
+  State(RealExecutor& e, Random& r, Options o)
+      : executor(e), random(r), options(o), io(e.io_context()), resolver(io) {
+    greeting.protocol_version = o.protocol_version;
+    greeting.features = o.features;
+    greeting.features_needed = o.features_needed;
+    greeting.identity = o.identity;
+  }
+
+  Status accepts(Connection& connection) override;
+  Status look_at_user(Peer& peer, Socket& socket);
+  void established(Connection& connection) override;
+  void message(Connection& connection, Channel channel, ByteView message) override;
+  void ended(Connection& connection, const Error& reason) override;
+
+  Result<std::string> listen(std::string_view address);
+  Result<std::vector<Endpoint>> endpoints_to_listen(const Place& place);
+  void accept(const std::shared_ptr<Listener>& listener);
+  void accepted(Socket socket);
+
+  void begin_attempt(PeerId peer);
+  void try_endpoints(PeerId peer, std::uint64_t attempt,
+                     std::shared_ptr<std::vector<Endpoint>> endpoints, std::size_t index);
+  void attempt_failed(PeerId peer, std::uint64_t attempt, const std::string& why);
+  void retry_later(PeerId peer);
+  // Null if that attempt is no more the present one.
+  Peer* find(PeerId peer, std::uint64_t attempt);
+
+  void look_for_patience();
+  void report(PeerId peer, bool connected);
+  void shut_down();
+
+  RealExecutor& executor;
+  Random& random;
+  const Options options;
+  asio::io_context& io;
+  asio::ip::tcp::resolver resolver;
+  Greeting greeting;
+  std::array<std::shared_ptr<MessageHandler>, net::channels> message_handlers;
+  std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
+  std::map<PeerId, Peer> peers;
+  std::uint64_t last_peer = 0;
+  std::size_t accepted_count = 0;
+  std::vector<std::shared_ptr<Listener>> listeners;
+  TimerId patience_timer{};
+  bool has_warned_of_users = false;
+};
+
+AsioTransport::AsioTransport(RealExecutor& executor, Random& random, Options options)
+    : state_(std::make_shared<State>(executor, random, options)) {}
+
+AsioTransport::~AsioTransport() { state_->shut_down(); }
+
+void AsioTransport::State::shut_down() {
+  for (auto& [id, peer] : peers) {
+    if (peer.connection) peer.connection->close();
+  }
+  peers.clear();
+  asio::error_code ignored;
+  for (const auto& listener : listeners) {
+    // First, because afterwards the name may be somebody else's.
+    const std::string& path = listener->unix_path;
+    if (!path.empty() && inode_at(path) == listener->unix_inode) ::unlink(path.c_str());
+    listener->acceptor.close(ignored);
+  }
+  listeners.clear();
+  executor.cancel(patience_timer);
+  resolver.cancel();
+  message_handlers = {};
+  connection_handlers = {};
+}
+
+// ---- listening
+
+Result<std::string> AsioTransport::listen(std::string_view address) {
+  return state_->listen(address);
+}
+
+Result<std::vector<Endpoint>> AsioTransport::State::endpoints_to_listen(const Place& place) {
+  std::vector<Endpoint> endpoints;
+  if (!place.unix_path.empty()) {
+    const asio::local::stream_protocol::endpoint endpoint(place.unix_path);
+    // A file that nobody listens at is left over from a process that died.
+    Socket probe(io);
+    asio::error_code error;
+    probe.connect(endpoint, error);
+    if (!error) return fail(Errc::in_use, absl::StrCat("unix:", place.unix_path));
+    struct stat status {};
+    if (error == asio::error::connection_refused &&
+        ::lstat(place.unix_path.c_str(), &status) == 0 && S_ISSOCK(status.st_mode)) {
+      ::unlink(place.unix_path.c_str());
+    }
+    endpoints.emplace_back(endpoint);
+    return endpoints;
+  }
+  asio::error_code error;
+  const auto resolved =
+      resolver.resolve(place.host, place.port, asio::ip::resolver_base::passive, error);
+  if (error) {
+    return fail(Errc::unavailable,
+                absl::StrCat("cannot find host ", place.host, " (", error.message(), ")"));
+  }
+  for (const auto& entry : resolved) endpoints.emplace_back(entry.endpoint());
+  return endpoints;
+}
+
+Result<std::string> AsioTransport::State::listen(std::string_view address) {
+  TRY(const Place place, parse_address(address));
+  TRY(const std::vector<Endpoint> endpoints, endpoints_to_listen(place));
+  asio::error_code error;
+  for (const Endpoint& endpoint : endpoints) {
+    auto listener = std::make_shared<Listener>(Listener{Acceptor(io), {}, place.unix_path});
+    Acceptor& acceptor = listener->acceptor;
+    error = {};
+    acceptor.open(endpoint.protocol(), error);
+    if (!error) acceptor.set_option(Acceptor::reuse_address(true), error);
+    if (!error) acceptor.bind(endpoint, error);
+    if (!error && !options.tls && !options.listens_in_the_clear && !is_of_this_machine(endpoint)) {
+      return fail(Errc::not_permitted,
+                  absl::StrCat("listening at ", std::string(address), " without TLS"));
+    }
+    if (!error && !place.unix_path.empty()) (void)::chmod(place.unix_path.c_str(), 0600);
+    if (!error) acceptor.listen(Acceptor::max_listen_connections, error);
+    if (error) continue;
+    if (listeners.empty()) look_for_patience();
+    listener->unix_inode = inode_at(place.unix_path);
+    listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
+                                                : "unix:" + place.unix_path;
+    listeners.push_back(listener);
+    accept(listener);
+    return listener->address;
+  }
+  if (error.value() == EADDRNOTAVAIL) {
+    return fail(Errc::invalid, absl::StrCat("cannot listen at ", std::string(address),
+                                            ", which is no address of this machine"));
+  }
+  const Errc code = error == asio::error::address_in_use  ? Errc::in_use
+                    : error == asio::error::access_denied ? Errc::access
+                    : error.value() == ENOENT             ? Errc::no_entry
+                                                          : Errc::io;
+  const std::string why = code == Errc::io ? absl::StrCat(" (", error.message(), ")") : "";
+  return fail(code, absl::StrCat("cannot listen at ", std::string(address), why));
+}
+
+void AsioTransport::State::accept(const std::shared_ptr<Listener>& listener) {
+  listener->acceptor.async_accept(
+      [weak = weak_from_this(), listener](asio::error_code error, Socket socket) {
+        const auto state = weak.lock();
+        if (!state || !listener->acceptor.is_open()) return;
+        if (!error) {
+          state->accepted(std::move(socket));
+          return state->accept(listener);
+        }
+        // Out of descriptors or memory: others may end meanwhile.
+        log_warning(absl::StrCat("cannot accept connections at ", listener->address, " (",
+                                 error.message(), "); trying again in a second"));
+        state->executor.at(state->executor.now() + 1s, [weak, listener] {
+          const auto still_there = weak.lock();
+          if (still_there && listener->acceptor.is_open()) still_there->accept(listener);
+        });
+      });
+}
+
+// Again and again while it listens.
+void AsioTransport::State::look_for_patience() {
+  std::vector<std::shared_ptr<Connection>> accepted_ones;
+  for (const auto& [id, peer] : peers) {
+    if (peer.address.empty() && peer.connection) accepted_ones.push_back(peer.connection);
+  }
+  for (const auto& connection : accepted_ones) connection->look_for_patience(options);
+  const Duration often = std::min({options.silence_max, options.pause_max, Duration(20s)}) / 4;
+  patience_timer = executor.at(executor.now() + often, [weak = weak_from_this()] {
+    if (const auto state = weak.lock()) state->look_for_patience();
+  });
+}
+
+void AsioTransport::State::accepted(Socket socket) {
+  asio::error_code error;
+  const Endpoint remote = socket.remote_endpoint(error);
+  if (error) return;
+  if (accepted_count >= options.connections_max) {
+    log_warning(absl::StrCat("refused a connection of ", describe_endpoint(remote), ": ",
+                             accepted_count, " are open already"));
+    return;
+  }
+  ++accepted_count;
+  const PeerId id{++last_peer};
+  Peer& peer = peers[id];
+  peer.description = describe_endpoint(remote);
+  peer.connection = std::make_shared<Connection>(executor, *this, id, std::move(socket), greeting,
+                                                 options.tls.get(), "");
+  peer.connection->start(options.handshake_timeout);
+}
+
+// ---- connecting
+
+PeerId AsioTransport::connect(std::string_view address) { return connect_to_store(address, 0); }
+
+PeerId AsioTransport::connect_to_store(std::string_view address, std::uint64_t identity) {
+  const PeerId id{++state_->last_peer};
+  State::Peer& peer = state_->peers[id];
+  peer.address = peer.description = std::string(address);
+  peer.identity = identity;
+  peer.retry = state_->options.retry_min;
+  state_->executor.post([weak = std::weak_ptr<State>(state_), id] {
+    if (const auto state = weak.lock()) state->begin_attempt(id);
+  });
+  return id;
+}
+
+AsioTransport::State::Peer* AsioTransport::State::find(PeerId peer, std::uint64_t attempt) {
+  const auto found = peers.find(peer);
+  if (found == peers.end() || found->second.attempts != attempt) return nullptr;
+  return &found->second;
+}
+
+void AsioTransport::State::begin_attempt(PeerId id) {
+  const auto found = peers.find(id);
+  if (found == peers.end()) return;
+  Peer& peer = found->second;
+  const std::uint64_t attempt = ++peer.attempts;
+  const Result<Place> place = parse_address(peer.address);
+  if (!place) return attempt_failed(id, attempt, place.error().message());
+  auto endpoints = std::make_shared<std::vector<Endpoint>>();
+  if (!place->unix_path.empty()) {
+    endpoints->emplace_back(asio::local::stream_protocol::endpoint(place->unix_path));
+    return try_endpoints(id, attempt, endpoints, 0);
+  }
+  resolver.async_resolve(
+      place->host, place->port,
+      [weak = weak_from_this(), id, attempt, endpoints, host = place->host](
+          asio::error_code error, const asio::ip::tcp::resolver::results_type& results) {
+        const auto state = weak.lock();
+        if (!state) return;
+        if (error) {
+          return state->attempt_failed(
+              id, attempt, absl::StrCat("cannot find host ", host, ": ", error.message()));
+        }
+        for (const auto& entry : results) {
+          endpoints->emplace_back(entry.endpoint());
+        }
+        state->try_endpoints(id, attempt, endpoints, 0);
+      });
+}
+
+void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,
+                                         std::shared_ptr<std::vector<Endpoint>> endpoints,
+                                         std::size_t index) {
+  if (find(id, attempt) == nullptr) return;
+  if (index >= endpoints->size()) return attempt_failed(id, attempt, "has no address");
+  auto socket = std::make_shared<Socket>(io);
+  const TimerId timeout = executor.at(executor.now() + options.handshake_timeout, [socket] {
+    asio::error_code ignored;
+    socket->close(ignored);
+  });
+  socket->async_connect(endpoints->at(index), [weak = weak_from_this(), id, attempt, endpoints,
+                                               index, socket, timeout](asio::error_code error) {
+    const auto state = weak.lock();
+    if (!state) return;
+    state->executor.cancel(timeout);
+    Peer* const peer = state->find(id, attempt);
+    if (peer == nullptr) return;
+    if (!error && socket->is_open()) {
+      const auto place = parse_address(peer->address);
+      const std::string host = place->unix_path.empty() ? place->host : place->unix_path;
+      peer->connection =
+          std::make_shared<Connection>(state->executor, *state, id, std::move(*socket),
+                                       state->greeting, state->options.tls.get(), host);
+      return peer->connection->start(state->options.handshake_timeout);
+    }
+    if (index + 1 < endpoints->size()) {
+      return state->try_endpoints(id, attempt, endpoints, index + 1);
+    }
+    const bool timed_out = error == asio::error::operation_aborted;
+    state->attempt_failed(id, attempt, timed_out ? "no answer" : error.message());
+  });
+}
+
+void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt,
+                                          const std::string& why) {
+  Peer* const peer = find(id, attempt);
+  if (peer == nullptr) return;
+  if (peer->last_error != why) {
+    log_info(absl::StrCat("cannot connect to ", peer->address, " (", why, "); trying again"));
+  }
+  peer->last_error = why;
+  peer->is_foreign = false;
+  retry_later(id);
+}
+
+void AsioTransport::State::retry_later(PeerId id) {
+  Peer& peer = peers.at(id);
+  // Many clients of one server that has come back must not all knock at once.
+  const auto jitter =
+      Duration(random.below(static_cast<std::uint64_t>(peer.retry.count()) / 4 + 1));
+  const TimePoint when = executor.now() + peer.retry + jitter;
+  peer.retry = std::min(2 * peer.retry, options.retry_max);
+  executor.at(when, [weak = weak_from_this(), id, attempt = peer.attempts] {
+    const auto state = weak.lock();
+    if (state && state->find(id, attempt) != nullptr) state->begin_attempt(id);
+  });
+}
+
+// ---- what connections report
+
+Status AsioTransport::State::accepts(Connection& connection) {
+  Peer& peer = peers.at(connection.peer());
+  TRY_STATUS(look_at_user(peer, connection.socket()));
+  if (peer.identity == 0) peer.identity = connection.identity();
+  if (peer.identity == connection.identity()) return {};
+  return fail(Errc::corrupt, "serves another store than before");
+}
+
+// Unlike a socket's file, a port of loopback is open to all users: to connect to it, and to listen
+// there while the server is away.
+Status AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
+  asio::error_code error;
+  const Endpoint ours = socket.local_endpoint(error);
+  if (error) return fail(Errc::unavailable, error.message());
+  if (options.tls || options.listens_in_the_clear || ours.protocol().family() == AF_UNIX ||
+      !is_of_this_machine(ours)) {
+    return {};
+  }
+  const bool is_server = !peer.address.empty();
+  const Result<std::uint32_t> user = user_of_peer(socket.native_handle());
+  if (!user && user.error().code == Errc::not_supported) {
+    if (is_server || std::exchange(has_warned_of_users, true)) return {};
+    log_warning(absl::StrCat("without the kernel's ", user.error().what, " all users of this ",
+                             "machine can change the store; use a Unix socket, or --tls"));
+    return {};
+  }
+  const bool is_trusted = user && (*user == 0 || *user == ::geteuid());
+  if (is_server && !peer.was_trusted) {
+    peer.was_trusted = is_trusted;
+    return {};
+  }
+  if (!user && (is_server || user.error().code != Errc::no_entry)) {
+    return fail(Errc::unavailable, "cannot tell whose it is: " + user.error().message());
+  }
+  if (is_server && !is_trusted) {
+    return fail(Errc::corrupt, absl::StrCat("is run by another user than before (", *user, ")"));
+  }
+  peer.is_guest = !is_trusted;
+  return {};
+}
+
+void AsioTransport::State::established(Connection& connection) {
+  Peer& peer = peers.at(connection.peer());
+  peer.last_error.clear();
+  peer.is_foreign = false;
+  peer.retry = options.retry_min;
+  log_debug(absl::StrCat("connected: ", peer.description));
+  report(connection.peer(), true);
+}
+
+void AsioTransport::State::message(Connection& connection, Channel channel, ByteView message) {
+  const auto handler = message_handlers.at(raw(channel));
+  if (handler && *handler) (*handler)(connection.peer(), message);
+}
+
+void AsioTransport::State::ended(Connection& connection, const Error& reason) {
+  const PeerId id = connection.peer();
+  Peer& peer = peers.at(id);
+  const std::string why = reason.code == Errc::version || reason.code == Errc::corrupt
+                              ? absl::StrCat(peer.description, " ", reason.what)
+                              : reason.what;
+  const bool first_time = peer.last_error != why;
+  peer.last_error = why;
+  peer.is_foreign = !connection.is_established() && reason.code != Errc::unavailable;
+  if (first_time) {
+    // Commands that ask a daemon of this machine end as soon as they know.
+    const bool is_local =
+        peer.address.empty() && peer.description == local_peer && is_end_of_peer(reason);
+    const Severity severity = is_local ? Severity::debug
+                              : reason.code == Errc::unavailable && connection.is_established()
+                                  ? Severity::info
+                                  : Severity::warning;
+    log_line(severity, absl::StrCat("connection with ", peer.description, " ended: ", reason.what));
+  }
+  peer.connection = nullptr;
+  if (peer.address.empty()) {
+    peers.erase(id);
+    --accepted_count;
+  } else {
+    retry_later(id);
+  }
+  if (!connection.is_established()) return;
+  // In a later turn: whoever calls disconnect() does not expect its own handlers to run.
+  executor.post([weak = weak_from_this(), id] {
+    if (const auto state = weak.lock()) state->report(id, false);
+  });
+}
+
+void AsioTransport::State::report(PeerId peer, bool connected) {
+  const auto self = shared_from_this();  // A handler may end the transport.
+  for (std::size_t channel = 0; channel < net::channels; ++channel) {
+    const auto handler = connection_handlers.at(channel);
+    if (handler && *handler) (*handler)(peer, connected);
+  }
+}
+
+// ---- Transport
+
+void AsioTransport::send(PeerId to, Channel channel, Bytes head, SharedBytes payload) {
+  CHECK(head.size() + payload.size() <= net::message_size_max);
+  const auto found = state_->peers.find(to);
+  if (found == state_->peers.end() || !found->second.connection) return;
+  found->second.connection->send(channel, std::move(head), std::move(payload));
+}
+
+void AsioTransport::on_message(Channel channel, MessageHandler handler) {
+  state_->message_handlers.at(raw(channel)) = std::make_shared<MessageHandler>(std::move(handler));
+}
+
+void AsioTransport::on_connection(Channel channel, ConnectionHandler handler) {
+  state_->connection_handlers.at(raw(channel)) =
+      std::make_shared<ConnectionHandler>(std::move(handler));
+}
+
+std::size_t AsioTransport::queued(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  if (found == state_->peers.end() || !found->second.connection) return 0;
+  return found->second.connection->queued();
+}
+
+bool AsioTransport::is_guest(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() || found->second.is_guest;
+}
+
+void AsioTransport::disconnect(PeerId peer, std::string_view reason) {
+  const auto found = state_->peers.find(peer);
+  if (found == state_->peers.end() || !found->second.connection) return;
+  const std::shared_ptr<Connection> connection = found->second.connection;
+  connection->close();
+  state_->ended(*connection, Error{Errc::unavailable, std::string(reason)});
+}
+
+void AsioTransport::forget(PeerId peer) {
+  const auto found = state_->peers.find(peer);
+  if (found == state_->peers.end()) return;
+  CHECK(!found->second.address.empty());
+  if (found->second.connection) found->second.connection->close();
+  state_->peers.erase(found);
+}
+
+std::string AsioTransport::last_error(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? std::string() : found->second.last_error;
+}
+
+AsioTransport::Contact AsioTransport::contact(PeerId id) const {
+  const auto found = state_->peers.find(id);
+  if (found == state_->peers.end()) return Contact::none;
+  const State::Peer& peer = found->second;
+  if (peer.connection && peer.connection->is_established()) return Contact::standing;
+  return peer.is_foreign ? Contact::foreign : Contact::none;
+}
+
+std::uint64_t AsioTransport::identity_of(PeerId id) const {
+  const auto found = state_->peers.find(id);
+  return found == state_->peers.end() ? 0 : found->second.identity;
+}
+
+std::string AsioTransport::describe(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? std::string("?") : found->second.description;
+}
+
+}  // namespace plumeria::os

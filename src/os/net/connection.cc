@@ -1,0 +1,395 @@
+#include "os/net/connection.h"
+
+#include <fcntl.h>
+#include <netinet/tcp.h>
+
+#include <algorithm>
+#include <cstring>
+
+namespace plumeria::os {
+
+using net::Channel;
+using net::PeerId;
+
+namespace {
+
+// A peer that has never filled the first size may be one of thousands that say little.
+constexpr std::size_t buffer_size_first = 4u << 10, buffer_size_min = 64u << 10;
+constexpr std::size_t buffers_per_write = 48;
+// So much is written before others get their turn.
+constexpr std::size_t bytes_per_turn = 4u << 20;
+// Back-pressure: a server reads nothing of a client that has left so much about locks or
+// administration unread. Clients always read, so the two never wait for each other. Disk sessions
+// have bounds of their own.
+constexpr std::size_t backlog_max = 1u << 20;
+// After so many small messages in a row a large buffer is given back.
+constexpr int small_messages_to_shrink = 1000;
+
+void set_options(Socket& socket) {
+  asio::error_code ignored;
+  socket.non_blocking(true, ignored);
+  (void)::fcntl(socket.native_handle(), F_SETFD,
+                FD_CLOEXEC);  // Commands that we start need it not.
+  const auto set = [&](int level, int name, int value) {
+    (void)::setsockopt(socket.native_handle(), level, name, &value, sizeof value);
+  };
+  asio::error_code error;
+  if (socket.local_endpoint(error).protocol().family() == AF_UNIX || error) return;
+  set(IPPROTO_TCP, TCP_NODELAY, 1);
+  set(SOL_SOCKET, SO_KEEPALIVE, 1);
+  set(IPPROTO_TCP, TCP_KEEPIDLE, 10);
+  set(IPPROTO_TCP, TCP_KEEPINTVL, 5);
+  set(IPPROTO_TCP, TCP_KEEPCNT, 3);
+  set(IPPROTO_TCP, TCP_USER_TIMEOUT, 30'000);
+}
+
+bool is_unix(const Socket& socket) {
+  asio::error_code error;
+  return socket.local_endpoint(error).protocol().family() == AF_UNIX;
+}
+
+}  // namespace
+
+Connection::Connection(RealExecutor& executor, ConnectionOwner& owner, PeerId peer, Socket socket,
+                       const Greeting& greeting, const TlsIdentity* identity,
+                       const std::string& server)
+    : executor_(executor),
+      owner_(&owner),
+      peer_(peer),
+      socket_(std::move(socket)),
+      greeting_(greeting),
+      is_client_(!server.empty()),
+      buffer_(buffer_size_first) {
+  if (identity == nullptr || is_unix(socket_)) return;
+  tls_ = std::make_unique<TlsSession>(*identity, server);
+  encrypted_.resize(buffer_size_first);
+}
+
+void Connection::start(Duration handshake_timeout) {
+  const auto alive = shared_from_this();  // A peer that is gone already ends us in write_now().
+  set_options(socket_);
+  handshake_timer_ = executor_.at(executor_.now() + handshake_timeout, [weak = weak_from_this()] {
+    const auto self = weak.lock();
+    if (!self) return;
+    self->end(Error{Errc::unavailable, "did not greet in time"});
+  });
+  const Handshake handshake = encode_handshake(greeting_);
+  Outgoing greeting{{}, 0, Bytes(handshake.begin(), handshake.end()), {}};
+  queued_ += greeting.size();
+  outgoing_.push_back(std::move(greeting));
+  write_now();
+  if (owner_ != nullptr) read_more();
+}
+
+void Connection::close() {
+  if (owner_ == nullptr) return;
+  owner_ = nullptr;
+  executor_.cancel(handshake_timer_);
+  outgoing_.clear();
+  queued_ = 0;
+  asio::error_code ignored;
+  socket_.close(ignored);
+}
+
+void Connection::end(Error reason) {
+  if (owner_ == nullptr) return;
+  ConnectionOwner* const owner = owner_;
+  const auto self = shared_from_this();
+  close();
+  owner->ended(*self, reason);
+}
+
+void Connection::read_more() {
+  reading_waits_ = backlog_ > backlog_max;
+  if (reading_waits_) return;
+  const asio::mutable_buffer room =
+      tls_ ? asio::buffer(encrypted_) : asio::buffer(buffer_.data() + end_, buffer_.size() - end_);
+  socket_.async_read_some(
+      room, [self = shared_from_this()](asio::error_code error, std::size_t count) {
+        if (self->owner_ == nullptr) return;
+        if (error) {
+          const bool half = self->begin_ < self->end_;
+          return self->end(Error{Errc::unavailable,
+                                 half ? "closed in the middle of a message" : error.message()});
+        }
+        if (self->tls_) {
+          self->came_encrypted(count);
+        } else {
+          self->came(count);
+        }
+        if (self->owner_ != nullptr) self->read_more();
+      });
+}
+
+// What has come already is taken first, in a later turn: this one may be inside send().
+void Connection::resume_reading() {
+  reading_waits_ = false;
+  since_ = last_came_ = executor_.now();  // The pause was ours.
+  executor_.post([self = shared_from_this()] {
+    self->take_messages();
+    if (self->tls_) self->take_decrypted();
+    if (self->owner_ != nullptr) self->read_more();
+  });
+}
+
+// So many bytes stand behind `end_` now.
+void Connection::came(std::size_t count) {
+  last_came_ = executor_.now();
+  if (begin_ == end_) since_ = last_came_;
+  end_ += count;
+  if (!established_ && !take_handshake()) return;
+  take_messages();
+}
+
+void Connection::take_messages() {
+  while (owner_ != nullptr && backlog_ <= backlog_max && take_message()) {
+  }
+}
+
+// The library says nothing to who speaks no TLS, who then could not tell his user what is missing.
+void Connection::tell_that_tls_is_wanted() {
+  asio::error_code ignored;
+  (void)socket_.write_some(asio::buffer(tls_alert), ignored);
+}
+
+void Connection::came_encrypted(std::size_t count) {
+  const ByteView come = ByteView(encrypted_).first(count);
+  const bool is_clear = !tls_->is_open() && begins_handshake(come);
+  if (is_clear && is_client_) {
+    return end(Error{Errc::corrupt,
+                     "speaks without TLS, and this side has a certificate: give `serve` one, too, "
+                     "or leave out --tls and PLUMERIA_TLS"});
+  }
+  const Status taken = tls_->receive(come);
+  if (count == encrypted_.size()) encrypted_.resize(buffer_size_min);
+  if (is_clear) tell_that_tls_is_wanted();
+  write_now();  // our part of the negotiation, or why we end it
+  if (owner_ == nullptr) return;
+  if (!taken) return end(taken.error());
+  take_decrypted();
+}
+
+void Connection::take_decrypted() {
+  while (owner_ != nullptr && backlog_ <= backlog_max) {
+    const MutableByteView room = MutableByteView(buffer_).subspan(end_);
+    const Result<std::size_t> plain = tls_->read(room);
+    if (!plain) return end(plain.error());
+    if (*plain == 0) return;
+    came(*plain);
+  }
+}
+
+bool Connection::take_handshake() {
+  const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
+  const Status so_far = check_handshake_start(come, greeting_);
+  if (!so_far) {
+    end(so_far.error());
+    return false;
+  }
+  if (come.size() < handshake_size) return false;
+  const Result<Greeting> theirs = decode_handshake(come, greeting_);
+  if (!theirs) {
+    end(theirs.error());
+    return false;
+  }
+  identity_ = theirs->identity;
+  if (const Status accepted = owner_->accepts(*this); !accepted) {
+    end(accepted.error());
+    return false;
+  }
+  begin_ += handshake_size;
+  established_ = true;
+  since_ = executor_.now();
+  executor_.cancel(handshake_timer_);
+  owner_->established(*this);
+  return owner_ != nullptr;
+}
+
+bool Connection::take_message() {
+  const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
+  if (come.size() < frame_header_size) {
+    make_room(frame_header_size);
+    return false;
+  }
+  const Result<Frame> frame = decode_frame(come);
+  if (!frame) {
+    end(frame.error());
+    return false;
+  }
+  const std::size_t whole = frame_header_size + frame->body;
+  if (come.size() < whole) {
+    // Not more than twice what has come: the length alone is only a claim.
+    make_room(std::min(whole, std::max(2 * come.size(), buffer_size_min)));
+    return false;
+  }
+  const ByteView body = come.subspan(frame_header_size, frame->body);
+  const Status checked = check_head(*frame, body);
+  if (!checked) {
+    end(checked.error());
+    return false;
+  }
+  small_messages_ = whole > buffer_size_min ? 0 : small_messages_ + 1;
+  begin_ += whole;
+  has_spoken_ = true;
+  since_ = last_came_;
+  owner_->message(*this, frame->channel, body);
+  return true;
+}
+
+void Connection::look_for_patience(const AsioTransport::Options& options) {
+  if (owner_ == nullptr || !established_ || reading_waits_) return;
+  const TimePoint now = executor_.now();
+  const bool half = begin_ < end_;
+  if (!has_spoken_ && now - since_ > options.silence_max) {
+    end(Error{Errc::corrupt, "greeted and said nothing more"});
+  } else if (half &&
+             (now - last_came_ > options.pause_max || now - since_ > options.message_time_max)) {
+    end(Error{Errc::corrupt, "did not finish a message"});
+  }
+}
+
+// Brings what has come to the front, in a buffer that can hold `wanted` bytes.
+void Connection::make_room(std::size_t wanted) {
+  const std::size_t come = end_ - begin_;
+  const bool shrink = buffer_.size() > buffer_size_min && come <= buffer_size_min &&
+                      wanted <= buffer_size_min && small_messages_ > small_messages_to_shrink;
+  const bool first_is_full = end_ == buffer_.size() && end_ < buffer_size_min;
+  if (wanted > buffer_.size() || shrink || first_is_full) {
+    Bytes other(std::max(wanted, buffer_size_min));
+    std::copy_n(buffer_.begin() + static_cast<std::ptrdiff_t>(begin_), come, other.begin());
+    buffer_ = std::move(other);
+  } else if (begin_ + wanted > buffer_.size() || begin_ == end_) {
+    std::memmove(buffer_.data(), buffer_.data() + begin_, come);
+  } else {
+    return;
+  }
+  begin_ = 0;
+  end_ = come;
+}
+
+void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
+  if (owner_ == nullptr || !established_) return;
+  Outgoing outgoing{encode_frame(channel, head, payload.size()), frame_header_size, std::move(head),
+                    std::move(payload)};
+  outgoing.holds_reading_up = !is_client_ && channel != Channel::disk;
+  if (outgoing.holds_reading_up) backlog_ += outgoing.size();
+  queued_ += outgoing.size();
+  outgoing_.push_back(std::move(outgoing));
+  // So many locks are worth a system call of their own: the peer can begin with them. An error is
+  // met again in the later turn.
+  constexpr std::size_t many_locks = 2048;  // bytes
+  if (channel == Channel::lock && !tls_ && outgoing_.size() == 1 && queued_ >= many_locks) {
+    std::vector<asio::const_buffer> buffers;
+    gather(buffers);
+    asio::error_code ignored;
+    consume(socket_.write_some(buffers, ignored));
+  }
+  schedule_write();
+}
+
+// In a later turn, so that what is sent in this one leaves with one system call.
+void Connection::schedule_write() {
+  if (write_scheduled_) return;
+  write_scheduled_ = true;
+  executor_.post([self = shared_from_this()] {
+    self->write_scheduled_ = false;
+    self->write_now();
+  });
+}
+
+std::size_t Connection::gather(std::vector<asio::const_buffer>& buffers) const {
+  std::size_t skip = front_written_, total = 0;
+  const auto add = [&](const std::byte* data, std::size_t size) {
+    const std::size_t skipped = std::min(skip, size);
+    skip -= skipped;
+    if (size > skipped) buffers.emplace_back(data + skipped, size - skipped);
+    total += size - skipped;
+  };
+  for (const Outgoing& outgoing : outgoing_) {
+    if (buffers.size() + 3 > buffers_per_write) break;
+    add(outgoing.header.data(), outgoing.header_size);
+    add(outgoing.head.data(), outgoing.head.size());
+    add(outgoing.payload.view().data(), outgoing.payload.size());
+  }
+  return total;
+}
+
+void Connection::write_now() {
+  if (tls_) return write_encrypted();
+  std::vector<asio::const_buffer> buffers;
+  for (std::size_t done = 0; owner_ != nullptr && !outgoing_.empty();) {
+    if (done > bytes_per_turn) return schedule_write();
+    buffers.clear();
+    const std::size_t wanted = gather(buffers);
+    asio::error_code error;
+    const std::size_t written = socket_.write_some(buffers, error);
+    if (error && error != asio::error::would_block && error != asio::error::interrupted) {
+      return end(Error{Errc::unavailable, error.message()});
+    }
+    consume(written);
+    done += written;
+    if (written < wanted && error != asio::error::interrupted) break;  // The socket is full.
+  }
+  if (owner_ != nullptr && !outgoing_.empty()) wait_to_write();
+}
+
+void Connection::write_encrypted() {
+  std::vector<asio::const_buffer> buffers;
+  for (std::size_t done = 0; owner_ != nullptr;) {
+    if (tls_->output().empty()) {
+      if (!tls_->is_open() || outgoing_.empty()) return;
+      if (done > bytes_per_turn) return schedule_write();
+      buffers.clear();
+      const std::size_t wanted = gather(buffers);
+      for (const asio::const_buffer& buffer : buffers) {
+        const Status encrypted =
+            tls_->write({static_cast<const std::byte*>(buffer.data()), buffer.size()});
+        if (!encrypted) return end(encrypted.error());
+      }
+      consume(wanted);
+    }
+    const ByteView output = tls_->output();
+    asio::error_code error;
+    const std::size_t written =
+        socket_.write_some(asio::const_buffer(output.data(), output.size()), error);
+    if (error && error != asio::error::would_block && error != asio::error::interrupted) {
+      return end(Error{Errc::unavailable, error.message()});
+    }
+    tls_->sent(written);
+    done += written;
+    if (written < output.size() && error != asio::error::interrupted) return wait_to_write();
+  }
+}
+
+void Connection::wait_to_write() {
+  if (write_scheduled_) return;
+  write_scheduled_ = true;
+  socket_.async_wait(Socket::wait_write, [self = shared_from_this()](asio::error_code error) {
+    self->write_scheduled_ = false;
+    if (self->owner_ == nullptr) return;
+    if (error) return self->end(Error{Errc::unavailable, error.message()});
+    self->write_now();
+  });
+}
+
+void Connection::consume(std::size_t written) {
+  queued_ -= written;
+  front_written_ += written;
+  while (!outgoing_.empty() && front_written_ >= outgoing_.front().size()) {
+    front_written_ -= outgoing_.front().size();
+    if (outgoing_.front().holds_reading_up) backlog_ -= outgoing_.front().size();
+    outgoing_.pop_front();
+  }
+  if (reading_waits_ && backlog_ <= backlog_max) resume_reading();
+}
+
+bool is_end_of_peer(const Error& reason) {
+  for (const asio::error_code error :
+       {asio::error_code(asio::error::eof), asio::error_code(asio::error::broken_pipe),
+        asio::error_code(asio::error::connection_reset)}) {
+    if (reason.what == error.message()) return true;
+  }
+  return false;
+}
+
+}  // namespace plumeria::os

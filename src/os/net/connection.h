@@ -1,0 +1,120 @@
+// One connected socket of an AsioTransport (docs/protocol.md, "Connections").
+//
+// Threads  The executor's.
+#pragma once
+
+#include <asio/buffer.hpp>
+#include <asio/generic/stream_protocol.hpp>
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "net/transport.h"
+#include "os/loop/real_world.h"
+#include "os/net/asio_transport.h"
+#include "os/net/frame.h"
+#include "os/net/tls.h"
+
+namespace plumeria::os {
+
+using Socket = asio::generic::stream_protocol::socket;
+
+class Connection;
+
+// What a connection reports to its transport.
+class ConnectionOwner {
+ public:
+  // Asked when the peer has greeted.
+  virtual Status accepts(Connection& connection) = 0;
+  virtual void established(Connection& connection) = 0;
+  virtual void message(Connection& connection, net::Channel channel, ByteView message) = 0;
+  virtual void ended(Connection& connection, const Error& reason) = 0;
+
+ protected:
+  ~ConnectionOwner() = default;
+};
+
+// One connected socket: handshake, frames in, frames out. close() is final; afterwards the owner
+// hears nothing more. Kept alive by what waits on its socket.
+class Connection final : public std::enable_shared_from_this<Connection> {
+ public:
+  // `server`: the host or socket file that we have connected to; empty: the peer has connected to
+  // us.
+  Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
+             const Greeting& greeting, const TlsIdentity* identity, const std::string& server);
+
+  void start(Duration handshake_timeout);
+  void send(net::Channel channel, Bytes head, SharedBytes payload);
+  void close();
+
+  net::PeerId peer() const { return peer_; }
+  Socket& socket() { return socket_; }
+  std::size_t queued() const { return queued_; }
+  std::uint64_t identity() const { return identity_; }  // of what the peer serves
+  // Ends it if its peer keeps us waiting.
+  void look_for_patience(const AsioTransport::Options& options);
+  bool is_established() const { return established_; }
+
+ private:
+  struct Outgoing {
+    FrameHeader header;
+    std::size_t header_size;
+    Bytes head;
+    SharedBytes payload;
+    bool holds_reading_up = false;
+    std::size_t size() const { return header_size + head.size() + payload.size(); }
+  };
+
+  void end(Error reason);
+  void read_more();
+  void resume_reading();
+  void came(std::size_t count);
+  void came_encrypted(std::size_t count);
+  // Both stop when reading has to wait.
+  void take_messages();
+  void take_decrypted();
+  void tell_that_tls_is_wanted();
+  // False: not enough has come for the next part.
+  bool take_handshake();
+  bool take_message();
+  void make_room(std::size_t wanted);
+  void schedule_write();
+  void write_now();
+  void write_encrypted();
+  void wait_to_write();
+  void consume(std::size_t written);
+  std::size_t gather(std::vector<asio::const_buffer>& buffers) const;
+
+  RealExecutor& executor_;
+  ConnectionOwner* owner_;  // null: closed
+  const net::PeerId peer_;
+  Socket socket_;
+  const Greeting greeting_;
+  bool established_ = false;
+  std::uint64_t identity_ = 0;
+  TimerId handshake_timer_{};
+
+  const bool is_client_;
+  std::unique_ptr<TlsSession> tls_;  // null: in the clear
+  Bytes encrypted_;                  // what comes then
+  Bytes buffer_;
+  std::size_t begin_ = 0, end_ = 0;  // of what has come and is not taken
+  bool has_spoken_ = false;          // a whole message has come
+  TimePoint since_{};                // the handshake, or the last whole message, or the one begun
+  TimePoint last_came_{};
+  int small_messages_ = 0;
+
+  std::deque<Outgoing> outgoing_;
+  std::size_t front_written_ = 0;  // bytes of the first one
+  std::size_t queued_ = 0;
+  std::size_t backlog_ = 0;  // of queued_, what holds reading up
+  bool reading_waits_ = false;
+  bool write_scheduled_ = false;
+};
+
+// Whether the peer closed the connection, before or after it had read all.
+bool is_end_of_peer(const Error& reason);
+
+}  // namespace plumeria::os

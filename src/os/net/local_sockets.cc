@@ -1,0 +1,73 @@
+#include "os/net/local_sockets.h"
+
+#include <absl/strings/str_cat.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdlib>
+
+namespace plumeria::os {
+namespace {
+
+// Returns an errno, or 0.
+int connect_locally(const std::string& path, FileDescriptor& socket) {
+  sockaddr_un where{};
+  where.sun_family = AF_UNIX;
+  if (path.size() >= sizeof where.sun_path) return ENOENT;
+  std::copy(path.begin(), path.end(), where.sun_path);
+  socket = FileDescriptor(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  const auto* const address = reinterpret_cast<const sockaddr*>(&where);
+  return socket && ::connect(socket.get(), address, sizeof where) == 0 ? 0 : errno;
+}
+
+// Whether a process listens at this socket, or may do so: its file stays behind when it was killed.
+bool listens(const std::string& path) {
+  FileDescriptor socket;
+  const int error = connect_locally(path, socket);
+  return error != ECONNREFUSED && error != ENOENT;
+}
+
+}  // namespace
+
+std::string socket_folder() {
+  const char* chosen = std::getenv("PLUMERIA_RUN");
+  if (chosen != nullptr && *chosen != '\0') return chosen;
+  if (::geteuid() == 0) return "/run/plumeria";
+  const char* runtime = std::getenv("XDG_RUNTIME_DIR");
+  if (runtime != nullptr && *runtime != '\0') return absl::StrCat(runtime, "/plumeria");
+  return absl::StrCat("/tmp/plumeria-", ::geteuid());
+}
+
+void make_socket_folder() { ::mkdir(socket_folder().c_str(), ::geteuid() == 0 ? 0755 : 0700); }
+
+void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
+
+Status probe_socket(const std::string& path) {
+  if (!listens(path)) return fail(Errc::unavailable, "no daemon of this machine");
+  if (::access(path.c_str(), W_OK) != 0 && errno == EACCES) {
+    return fail(Errc::access, "only its owner, mostly root, may ask the daemon");
+  }
+  return {};
+}
+
+FileDescriptor process_at_socket(const std::string& path) {
+  FileDescriptor socket;
+  if (connect_locally(path, socket) != 0) return {};
+  ucred peer{};
+  socklen_t size = sizeof peer;
+  if (::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return {};
+  return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, peer.pid, 0)));
+}
+
+bool wait_for_end(const FileDescriptor& process, Duration patience) {
+  pollfd ended{process.get(), POLLIN, 0};
+  return ::poll(&ended, 1, static_cast<int>(patience / 1ms)) == 1;
+}
+
+}  // namespace plumeria::os

@@ -1,0 +1,246 @@
+#include "os/net/tls.h"
+
+#include <absl/strings/str_cat.h>
+#include <arpa/inet.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <cstring>
+#include <ctime>
+#include <mutex>
+#include <utility>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "os/file/host_path.h"
+
+namespace plumeria::os {
+namespace {
+
+// The latest complaint of the library, which then forgets it.
+std::string ssl_error() {
+  const unsigned long code = ::ERR_peek_last_error();
+  ::ERR_clear_error();
+  const char* const reason = ::ERR_reason_error_string(code);
+  return reason != nullptr ? reason : "unknown";
+}
+
+struct FreeContext {
+  void operator()(SSL_CTX* context) const { ::SSL_CTX_free(context); }
+};
+struct FreeSession {
+  void operator()(SSL* session) const { ::SSL_free(session); }
+};
+
+using TlsContext = std::unique_ptr<SSL_CTX, FreeContext>;
+
+Result<TlsContext> read_context(const std::string& folder, bool may_ask_for_password) {
+  TlsContext owned(::SSL_CTX_new(::TLS_method()));
+  SSL_CTX* const context = owned.get();
+  CHECK(context != nullptr && ::SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1);
+  if (!may_ask_for_password) {
+    ::SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
+  }
+  const std::string ca = folder + "/ca.crt", certificate = folder + "/node.crt",
+                    key = folder + "/node.key";
+  const auto wrong = [](const std::string& file) {
+    std::string why = ssl_error();
+    if (::access(file.c_str(), R_OK) != 0) why = std::strerror(errno);
+    return fail(Errc::invalid, absl::StrCat("TLS: ", file, ": ", why));
+  };
+  if (::SSL_CTX_load_verify_locations(context, ca.c_str(), nullptr) != 1) return wrong(ca);
+  if (::SSL_CTX_use_certificate_chain_file(context, certificate.c_str()) != 1) {
+    return wrong(certificate);
+  }
+  if (::SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1) return wrong(key);
+  if (::SSL_CTX_check_private_key(context) != 1) return wrong(key);
+  ::SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
+  ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
+  ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+  return owned;
+}
+
+bool certificate_expires(const TlsContext& context, int within_days) {
+  std::time_t then = std::time(nullptr) + std::time_t{within_days} * 86400;
+  return ::X509_cmp_time(::X509_get0_notAfter(::SSL_CTX_get0_certificate(context.get())), &then) <
+         0;
+}
+
+bool is_of_a_server(const TlsContext& context) {
+  X509* const certificate = ::SSL_CTX_get0_certificate(context.get());
+  return ::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
+}
+
+}  // namespace
+
+struct TlsIdentity::State {
+  explicit State(const std::string& path) : folder(path) {}
+
+  SSL* new_session(bool as_server) {
+    const std::lock_guard lock(mutex);
+    serves |= as_server;
+    const std::time_t now = std::time(nullptr);
+    // Not each time, as any stranger can make sessions fail.
+    if (now != read_again_at && (has_failed.exchange(false) || certificate_expires(context, 0))) {
+      read_again_at = now;
+      const Status renewed = renew();
+      const std::string why_not = renewed ? "" : renewed.error().what;
+      if (std::exchange(told, why_not) != why_not && !renewed) {
+        log_warning("the certificate of before is kept: " + why_not);
+      }
+    }
+    return ::SSL_new(context.get());
+  }
+
+  Status renew() {
+    TRY_STATUS(folder.check());
+    TRY(TlsContext found, read_context(folder.name(), /*may_ask_for_password=*/false));
+    if (serves && !is_of_a_server(found)) {
+      return fail(Errc::invalid, "that in " + folder.name() + " is not one of a server");
+    }
+    if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
+      return fail(Errc::invalid, "that in " + folder.name() + " has expired");
+    }
+    context = std::move(found);  // Sessions keep the one that they began with.
+    return {};
+  }
+
+  const PathToReopen folder;
+  std::atomic<bool> has_failed = false;
+  std::mutex mutex;  // for what follows
+  TlsContext context;
+  std::time_t read_again_at = 0;
+  bool serves = false;
+  std::string told;  // why the folder was of no use the last time
+};
+
+TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)) {}
+TlsIdentity::~TlsIdentity() = default;
+
+Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& folder) {
+  auto state = std::make_shared<State>(folder);
+  TRY(state->context, read_context(folder, /*may_ask_for_password=*/true));
+  return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
+}
+
+bool TlsIdentity::may_serve(const std::string& host) const {
+  const std::lock_guard lock(state_->mutex);
+  X509* const certificate = ::SSL_CTX_get0_certificate(state_->context.get());
+  if (!is_of_a_server(state_->context)) return false;
+  return host.empty() || ::X509_check_ip_asc(certificate, host.c_str(), 0) == 1 ||
+         ::X509_check_host(certificate, host.data(), host.size(), 0, nullptr) == 1;
+}
+
+bool TlsIdentity::expires_within(int days) const {
+  const std::lock_guard lock(state_->mutex);
+  return certificate_expires(state_->context, days);
+}
+
+struct TlsSession::State {
+  std::shared_ptr<TlsIdentity::State> identity;
+  std::unique_ptr<SSL, FreeSession> session;
+  BIO* incoming = nullptr;  // both owned by the session
+  BIO* outgoing = nullptr;
+};
+
+TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server)
+    : state_(std::make_unique<State>()) {
+  state_->identity = identity.state_;
+  SSL* const session = state_->identity->new_session(/*as_server=*/server.empty());
+  state_->session.reset(session);
+  state_->incoming = ::BIO_new(::BIO_s_mem());
+  state_->outgoing = ::BIO_new(::BIO_s_mem());
+  CHECK(session != nullptr && state_->incoming != nullptr && state_->outgoing != nullptr);
+  ::SSL_set_bio(session, state_->incoming, state_->outgoing);
+  if (server.empty()) {
+    ::SSL_set_accept_state(session);
+    return;
+  }
+  ::SSL_set_connect_state(session);
+  X509_VERIFY_PARAM* const expected = ::SSL_get0_param(session);
+  if (::X509_VERIFY_PARAM_set1_ip_asc(expected, server.c_str()) != 1) {
+    CHECK(::SSL_set1_host(session, server.c_str()) == 1);
+    ::SSL_set_tlsext_host_name(session, server.c_str());
+  }
+  const Status began = proceed();  // The first message is the client's.
+  CHECK(began.has_value());
+}
+
+TlsSession::~TlsSession() = default;
+
+bool TlsSession::is_open() const { return ::SSL_is_init_finished(state_->session.get()) == 1; }
+
+Error TlsSession::failure(const std::string& why) {
+  state_->identity->has_failed = true;
+  return Error{Errc::access, "TLS: " + why};
+}
+
+Status TlsSession::proceed() {
+  if (is_open()) return {};
+  ::ERR_clear_error();
+  SSL* const session = state_->session.get();
+  const int done = ::SSL_do_handshake(session);
+  const int error = done == 1 ? SSL_ERROR_NONE : ::SSL_get_error(session, done);
+  collect_output();
+  if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return {};
+  const long verified = ::SSL_get_verify_result(session);
+  const std::string why =
+      verified != X509_V_OK ? ::X509_verify_cert_error_string(verified) : ssl_error();
+  ::ERR_clear_error();
+  const bool is_foreign = verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+                          verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
+  return fail(failure(why + (is_foreign ? "; the two sides have different authorities" : "")));
+}
+
+Status TlsSession::receive(ByteView encrypted) {
+  CHECK(::BIO_write(state_->incoming, encrypted.data(), static_cast<int>(encrypted.size())) ==
+        static_cast<int>(encrypted.size()));
+  return proceed();
+}
+
+Result<std::size_t> TlsSession::read(MutableByteView into) {
+  if (!is_open()) return std::size_t{0};
+  ::ERR_clear_error();
+  SSL* const session = state_->session.get();
+  std::size_t size = 0;
+  const int done = ::SSL_read_ex(session, into.data(), into.size(), &size);
+  const int error = done == 1 ? SSL_ERROR_NONE : ::SSL_get_error(session, done);
+  collect_output();  // an answer to a change of keys
+  if (error == SSL_ERROR_NONE) return size;
+  if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_ZERO_RETURN) return std::size_t{0};
+  return fail(failure(ssl_error()));
+}
+
+Status TlsSession::write(ByteView plain) {
+  CHECK(is_open());
+  if (plain.empty()) return {};
+  ::ERR_clear_error();
+  std::size_t size = 0;
+  const int done = ::SSL_write_ex(state_->session.get(), plain.data(), plain.size(), &size);
+  collect_output();
+  if (done == 1 && size == plain.size()) return {};
+  return fail(failure(ssl_error()));
+}
+
+void TlsSession::collect_output() {
+  const char* data = nullptr;
+  const long size = ::BIO_get_mem_data(state_->outgoing, &data);
+  if (size <= 0) return;
+  const auto* const bytes = reinterpret_cast<const std::byte*>(data);
+  output_.insert(output_.end(), bytes, bytes + size);
+  (void)BIO_reset(state_->outgoing);
+}
+
+void TlsSession::sent(std::size_t size) {
+  sent_ += size;
+  if (sent_ < output_.size()) return;
+  output_.clear();
+  sent_ = 0;
+}
+
+}  // namespace plumeria::os

@@ -1,0 +1,199 @@
+// Who may connect, and what others are told.
+#include "os/net/tls.h"
+
+#include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <mutex>
+
+#include "base/log.h"
+#include "os/net/asio_transport.h"
+#include "os/net/certificates.h"
+
+namespace plumeria::os::tls_test {
+namespace {
+
+using net::Channel;
+using net::PeerId;
+using testing::ElementsAre;
+using testing::HasSubstr;
+
+std::mutex log_mutex;
+std::vector<std::string> warnings;
+void keep_warning(Severity severity, std::string_view text) {
+  const std::lock_guard lock(log_mutex);
+  if (severity >= Severity::warning) warnings.emplace_back(text);
+}
+
+class TlsTest : public testing::Test {
+ protected:
+  TlsTest() {
+    std::string pattern = testing::TempDir() + "plumeria-tls-XXXXXX";
+    folder = ::mkdtemp(pattern.data());
+    previous = set_log_sink(keep_warning);
+    warnings.clear();
+    EXPECT_TRUE(make_authority(folder + "/ca", 10).has_value());
+    server_identity = issue("server", {"127.0.0.1", "localhost"});
+  }
+  ~TlsTest() override {
+    set_log_sink(previous);
+    std::filesystem::remove_all(folder);
+  }
+
+  std::shared_ptr<const TlsIdentity> issue(const std::string& name,
+                                           const std::vector<std::string>& names, int days = 10,
+                                           const std::string& authority = "ca") {
+    const std::string to = folder + "/" + name;
+    const Status issued = issue_certificate(folder + "/" + authority, to, name, names, days);
+    EXPECT_TRUE(issued.has_value()) << (issued ? "" : issued.error().message());
+    return *TlsIdentity::load(to);
+  }
+
+  // What a client hears of a server that answers every message with the same: what it said last, or
+  // why it is not connected.
+  std::string talk(std::shared_ptr<const TlsIdentity> client_identity, std::size_t size = 5) {
+    AsioTransport server(executor, random, {.tls = server_identity});
+    AsioTransport client(executor, random,
+                         {.retry_min = 1h, .retry_max = 1h, .tls = client_identity});
+    std::string heard;
+    server.on_message(Channel::disk, [&](PeerId from, ByteView message) {
+      server.send(from, Channel::disk, to_bytes(message), {});
+    });
+    client.on_message(Channel::disk, [&](PeerId, ByteView message) {
+      heard = as_text(message);
+      executor.stop();
+    });
+    client.on_connection(Channel::disk, [&](PeerId peer, bool connected) {
+      if (connected) client.send(peer, Channel::disk, Bytes(size, std::byte{'x'}), {});
+    });
+    const PeerId peer = client.connect(*server.listen("127.0.0.1:0"));
+    watch(client, peer);
+    executor.run();
+    executor.cancel(timer);
+    return heard.empty() ? client.last_error(peer) : heard;
+  }
+
+  void watch(const AsioTransport& client, PeerId peer) {
+    timer = executor.at(executor.now() + 1ms, [&, peer] {
+      if (!client.last_error(peer).empty()) return executor.stop();
+      watch(client, peer);
+    });
+  }
+
+  std::string folder;
+  LogSink previous{};
+  RealExecutor executor;
+  RealRandom random;
+  TimerId timer{};
+  std::shared_ptr<const TlsIdentity> server_identity;
+};
+
+TEST_F(TlsTest, MachinesOfOneAuthorityTalk) {
+  const auto client = issue("client", {});
+  EXPECT_EQ(talk(client), "xxxxx");
+  EXPECT_EQ(talk(client, net::message_size_max), std::string(net::message_size_max, 'x'));
+  EXPECT_THAT(warnings, ElementsAre());
+}
+
+TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
+  constexpr int questions = 20;
+  AsioTransport server(executor, random, {.tls = server_identity});
+  AsioTransport client(executor, random, {.tls = issue("client", {})});
+  server.on_message(Channel::lock, [&](PeerId from, ByteView) {
+    EXPECT_LE(server.queued(from), 1u << 20);
+    server.send(from, Channel::lock, Bytes(600'000), {});
+  });
+  int answers = 0;
+  client.on_message(Channel::lock, [&](PeerId, ByteView) {
+    if (++answers == questions) executor.stop();
+  });
+  client.on_connection(Channel::lock, [&](PeerId peer, bool) {
+    for (int i = 0; i < questions; ++i) client.send(peer, Channel::lock, Bytes(10), {});
+  });
+  client.connect(*server.listen("127.0.0.1:0"));
+  timer = executor.at(executor.now() + 60s, [this] { executor.stop(); });
+  executor.run();
+  executor.cancel(timer);
+  EXPECT_EQ(answers, questions);
+}
+
+// Both ends are in this process, so each tells its side.
+TEST_F(TlsTest, OthersGetAClosedConnectionAndALineInTheLog) {
+  EXPECT_TRUE(make_authority(folder + "/foreign", 10).has_value());
+  const struct {
+    std::shared_ptr<const TlsIdentity> client;
+    const char* line;
+  } rows[] = {
+      {nullptr, "TLS: wrong version number"},
+      {issue("late", {}, -1), "TLS: certificate has expired"},
+  };
+  for (const auto& row : rows) {
+    warnings.clear();
+    EXPECT_NE(talk(row.client), "xxxxx") << row.line;
+    int lines = 0;
+    for (const std::string& line : warnings) lines += absl::StrContains(line, row.line) ? 1 : 0;
+    EXPECT_EQ(lines, 1) << absl::StrCat(row.line, ": ", warnings.size(), " lines, first ",
+                                        warnings.empty() ? "" : warnings[0]);
+  }
+  EXPECT_THAT(talk(issue("stranger", {}, 10, "foreign")), HasSubstr("TLS: "));
+}
+
+TEST_F(TlsTest, WhoHasNoCertificateWhereOneIsWantedOrTheOtherWayRoundIsTold) {
+  EXPECT_THAT(talk(nullptr), HasSubstr("speaks TLS, and this side has no certificate"));
+  server_identity = nullptr;
+  EXPECT_THAT(talk(issue("client", {})), HasSubstr("speaks without TLS"));
+}
+
+TEST_F(TlsTest, AClientKnowsItsServer) {
+  const auto client = issue("client", {});
+  server_identity = issue("elsewhere", {"192.0.2.1", "elsewhere.example"});
+  EXPECT_THAT(talk(client), HasSubstr("TLS: IP address mismatch"));
+  server_identity = issue("another client", {});
+  EXPECT_THAT(talk(client), HasSubstr("TLS: "));
+}
+
+TEST_F(TlsTest, AServerDoesNotGiveItsCertificateUpForOneThatNobodyWouldTake) {
+  const auto client = issue("client", {});
+  const struct {
+    std::vector<std::string> names;
+    int days;
+    const char* line;
+  } rows[] = {{{}, 10, "is not one of a server"}, {{"127.0.0.1"}, -1, "has expired"}};
+  for (const auto& row : rows) {
+    std::filesystem::remove_all(folder + "/server");
+    server_identity = issue("server", {"127.0.0.1"});
+    std::filesystem::remove_all(folder + "/server");
+    issue("server", row.names, row.days);
+    EXPECT_NE(talk(nullptr), "xxxxx");  // After that the folder is read again.
+    EXPECT_EQ(talk(client), "xxxxx");
+    EXPECT_THAT(warnings, testing::Contains(HasSubstr(row.line)));
+  }
+}
+
+TEST_F(TlsTest, NobodyListensInTheClearByMistake) {
+  AsioTransport plain(executor, random, {});
+  const auto refused = plain.listen("0.0.0.0:0");
+  ASSERT_FALSE(refused.has_value());
+  EXPECT_EQ(refused.error().code, Errc::not_permitted);
+  EXPECT_TRUE(plain.listen("localhost:0").has_value());
+  AsioTransport insists(executor, random, {.listens_in_the_clear = true});
+  EXPECT_TRUE(insists.listen("0.0.0.0:0").has_value());
+  AsioTransport encrypted(executor, random, {.tls = server_identity});
+  EXPECT_TRUE(encrypted.listen("0.0.0.0:0").has_value());
+}
+
+TEST_F(TlsTest, MistakesAreNamed) {
+  const auto none = TlsIdentity::load(folder + "/none");
+  ASSERT_FALSE(none.has_value());
+  EXPECT_THAT(none.error().message(), HasSubstr("none/ca.crt"));
+  EXPECT_EQ(make_authority(folder + "/ca", 10).error().code, Errc::exist);
+  EXPECT_EQ(issue_certificate(folder + "/ca", folder + "/x", "x", {"a,b"}, 10).error().code,
+            Errc::invalid);
+}
+
+}  // namespace
+}  // namespace plumeria::os::tls_test

@@ -1,0 +1,344 @@
+#include "os/process/daemon.h"
+
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <linux/close_range.h>
+#include <malloc.h>
+#include <spdlog/sinks/stdout_color_sinks.h>
+#include <spdlog/sinks/syslog_sink.h>
+#include <spdlog/spdlog.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <syslog.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <fstream>
+#include <memory>
+#include <vector>
+
+#include "base/log.h"
+
+namespace plumeria::os {
+namespace {
+
+void to_spdlog(Severity severity, std::string_view text) {
+  switch (severity) {
+    case Severity::debug:
+      return spdlog::debug("{}", text);
+    case Severity::info:
+      return spdlog::info("{}", text);
+    case Severity::warning:
+      return spdlog::warn("{}", text);
+    case Severity::error:
+      return spdlog::error("{}", text);
+  }
+}
+
+// Standard error is the log, so that lines of libraries and a failed CHECK are in it as well.
+void log_to_stderr(const std::string& name) {
+  spdlog::set_default_logger(spdlog::stderr_color_mt("stderr"));
+  spdlog::set_pattern(absl::StrCat("%Y-%m-%d %H:%M:%S.%e %P ", name, " %^%l%$ %v"));
+}
+
+// For the same lines. Not through a pipe, which nobody would read any more when the process aborts.
+void send_stderr_to_syslog() {
+  cookie_io_functions_t functions{};
+  functions.write = [](void*, const char* text, std::size_t size) {
+    ::syslog(LOG_ERR, "%.*s", static_cast<int>(size), text);
+    return static_cast<ssize_t>(size);
+  };
+  std::FILE* const stream = ::fopencookie(nullptr, "w", functions);
+  if (stream == nullptr) return;
+  ::setlinebuf(stream);
+  stderr = stream;
+}
+
+void open_log(const DaemonOptions& options) {
+  if (!options.foreground && options.log == "syslog") {
+    spdlog::set_default_logger(spdlog::syslog_logger_mt("syslog", "plumeria", LOG_PID, LOG_DAEMON));
+    spdlog::set_pattern(absl::StrCat(options.name, " %v"));
+    send_stderr_to_syslog();
+  } else {
+    log_to_stderr(options.name);
+  }
+  spdlog::set_level(std::getenv("PLUMERIA_DEBUG") != nullptr ? spdlog::level::debug
+                                                             : spdlog::level::info);
+  spdlog::flush_on(spdlog::level::info);
+  set_log_sink(to_spdlog);
+}
+
+int open_log_file(const std::string& path) {
+  return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0644);
+}
+
+// If that fails the old one stays.
+void reopen_log_file(const PathToReopen& path) {
+  if (const Status safe = path.check(); !safe) {
+    return log_warning("the log file is not opened again: " + safe.error().what);
+  }
+  const int file = open_log_file(path.name());
+  if (file < 0) {
+    return log_warning(absl::StrCat("log file ", path.name(), ": ", std::strerror(errno)));
+  }
+  ::dup2(file, STDERR_FILENO);
+  ::close(file);
+}
+
+// Replaces the three standard descriptors. Returns an empty text or what went wrong.
+std::string redirect(const std::string& log) {
+  const int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
+  if (null < 0) return absl::StrCat("/dev/null: ", std::strerror(errno));
+  int messages = null;
+  if (log != "syslog") {
+    messages = open_log_file(log);
+    if (messages < 0) {
+      return absl::StrCat("log file ", log, ": ", std::strerror(errno),
+                          ::geteuid() == 0 ? "" : " (a daemon is started by root, or with --log)");
+    }
+  }
+  ::dup2(null, STDIN_FILENO);
+  ::dup2(null, STDOUT_FILENO);
+  ::dup2(messages, STDERR_FILENO);
+  return {};
+}
+
+pid_t daemon_that_starts = 0;
+
+// Whoever interrupts the command means the daemon as well, which may have a session of its own.
+void pass_on(int /*signal*/) { ::kill(daemon_that_starts, SIGTERM); }
+
+// What the daemon says while it starts: notes, each with this before it and a zero behind, and last
+// its exit code and a message.
+constexpr char note_mark = '\x7f';
+
+// Prints the notes that have come whole, and takes them out of what was told.
+void pass_on_notes(std::string& told, Daemon::Complain complain) {
+  while (!told.empty() && told[0] == note_mark) {
+    const std::size_t end = told.find('\0');
+    if (end == std::string::npos) return;
+    complain(std::string_view(told).substr(1, end - 1));
+    told.erase(0, end + 1);
+  }
+}
+
+// The command's own process: passes on how the start of the daemon ended.
+[[noreturn]] void wait_for_daemon(int from_daemon, pid_t daemon, Daemon::Complain complain) {
+  daemon_that_starts = daemon;
+  struct sigaction passing {};
+  passing.sa_handler = pass_on;
+  for (const int signal : {SIGINT, SIGTERM, SIGHUP}) ::sigaction(signal, &passing, nullptr);
+  std::string told;
+  char buffer[4096];
+  ssize_t got = 0;
+  while ((got = ::read(from_daemon, buffer, sizeof buffer)) != 0) {
+    if (got > 0) told.append(buffer, static_cast<std::size_t>(got));
+    pass_on_notes(told, complain);
+    if (got < 0 && errno != EINTR) break;
+  }
+  if (told.empty()) {  // It died without a word; its last words are in the log.
+    int status = 0;
+    ::waitpid(daemon, &status, 0);
+    complain(WIFSIGNALED(status) ? absl::StrCat("the daemon died of signal ", WTERMSIG(status),
+                                                " while it started; see its log")
+                                 : std::string("the daemon ended while it started; see its log"));
+    ::_exit(EXIT_FAILURE);
+  }
+  const int exit_code = told[0];
+  const std::string message = told.substr(1);
+  if (exit_code != EXIT_SUCCESS) complain(message);
+  if (exit_code == EXIT_SUCCESS && !message.empty()) std::printf("%s\n", message.c_str());
+  std::fflush(stdout);
+  ::_exit(exit_code);
+}
+
+void take_priority(std::optional<int> nice) {
+  constexpr int usual = 0, ours = -10;
+  const int now = ::getpriority(PRIO_PROCESS, 0);
+  const int wanted = nice.value_or(now == usual ? ours : now);
+  if (wanted == now || ::setpriority(PRIO_PROCESS, 0, wanted) == 0) return;
+  log_info(absl::StrCat("runs at nice level ", now, ", not ", wanted, ": ", std::strerror(errno)));
+}
+
+// Left to itself glibc gives the memory of a few large messages back to the kernel as soon as they
+// are sent, and has it cleared and mapped again for the next: more than half of what a server
+// spent on a sequential read.
+void keep_memory_of_messages() {
+  constexpr int mapped_from = 8 << 20, kept_max = 16 << 20;  // bytes
+  (void)::mallopt(M_MMAP_THRESHOLD, mapped_from);
+  (void)::mallopt(M_TRIM_THRESHOLD, kept_max);
+}
+
+// Returns an empty text or what went wrong.
+std::string write_pid_file(const std::string& path) {
+  if (path.empty()) return {};
+  std::FILE* file = std::fopen(path.c_str(), "we");
+  bool written = file != nullptr && std::fprintf(file, "%d\n", static_cast<int>(::getpid())) > 0;
+  if (file != nullptr) written = std::fclose(file) == 0 && written;
+  return written ? std::string() : absl::StrCat("pid file ", path, ": ", std::strerror(errno));
+}
+
+// A successor may have written his number into it.
+void remove_pid_file(const std::string& path) {
+  pid_t written = 0;
+  if (std::ifstream(path) >> written && written == ::getpid()) ::unlink(path.c_str());
+}
+
+std::string absolute(const std::string& path) {
+  if (path.empty() || path[0] == '/' || path == "syslog") return path;
+  char* here = ::getcwd(nullptr, 0);
+  std::string whole = absl::StrCat(here == nullptr ? "" : here, "/", path);
+  std::free(here);
+  return whole;
+}
+
+constexpr const char* attempts_variable = "PLUMERIA_ATTEMPTS";
+constexpr int pause_max = 30;  // seconds
+
+int count_attempts() {
+  const char* text = std::getenv(attempts_variable);
+  const int attempts = text == nullptr ? 0 : std::atoi(text);
+  ::unsetenv(attempts_variable);
+  return attempts;
+}
+
+// A signal ends it meanwhile, if it is one that asks for that.
+void wait_for_better_times(int attempts, bool foreground) {
+  sigset_t all;
+  sigfillset(&all);
+  if (!foreground) sigdelset(&all, SIGHUP);
+  ::pthread_sigmask(SIG_UNBLOCK, &all, nullptr);
+  ::sleep(std::min(1 << std::min(attempts - 1, 10), pause_max));
+}
+
+std::vector<std::string> arguments_of_this_process() {
+  std::ifstream file("/proc/self/cmdline");
+  std::vector<std::string> words;
+  for (std::string word; std::getline(file, word, '\0');) words.push_back(word);
+  return words;
+}
+
+}  // namespace
+
+Daemon::Daemon(DaemonOptions options, Complain complain)
+    : options_(std::move(options)), started_in_(absolute(".")), attempts_(count_attempts()) {
+  options_.log = absolute(options_.log);
+  options_.pid_file = absolute(options_.pid_file);
+  if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
+  std::string wrong;
+  if (is_again()) {
+    wait_for_better_times(attempts_, options_.foreground);
+    if (!options_.foreground && ::chdir("/") != 0) wrong = "cannot change to /";
+  } else if (!options_.foreground) {
+    int ends[2];
+    if (::pipe2(ends, O_CLOEXEC) != 0) {
+      complain(absl::StrCat("pipe: ", std::strerror(errno)));
+      std::exit(EXIT_FAILURE);
+    }
+    std::fflush(nullptr);
+    const pid_t daemon = ::fork();
+    if (daemon < 0) {
+      complain(absl::StrCat("fork: ", std::strerror(errno)));
+      std::exit(EXIT_FAILURE);
+    }
+    if (daemon > 0) {
+      ::close(ends[1]);
+      wait_for_daemon(ends[0], daemon, complain);
+    }
+    ::close(ends[0]);
+    to_command_ = ends[1];
+    wrong = redirect(options_.log);
+    // Else a lock or a pipe of whoever started it would be held for as long as it runs.
+    ::close_range(STDERR_FILENO + 1, to_command_ - 1, 0);
+    ::close_range(to_command_ + 1, ~0u, 0);
+    if (wrong.empty() && ::chdir("/") != 0) wrong = "cannot change to /";
+  }
+  open_log(options_);
+  take_priority(options_.nice);
+  keep_memory_of_messages();
+  if (wrong.empty()) wrong = write_pid_file(options_.pid_file);
+  if (!wrong.empty()) {
+    if (options_.foreground) complain(wrong);
+    tell(EXIT_FAILURE, wrong);
+    std::exit(EXIT_FAILURE);
+  }
+}
+
+Daemon::~Daemon() {
+  remove_pid_file(options_.pid_file);
+  set_log_sink(nullptr);
+}
+
+void Daemon::tell(int exit_code, std::string_view message) {
+  if (to_command_ < 0) return;
+  std::string told(1, static_cast<char>(exit_code));
+  told += message;
+  // The pipe takes a message of this size at once; if the command is gone nobody needs it.
+  if (::write(to_command_, told.data(), told.size()) < 0) log_debug("nobody waits for our start");
+  ::close(to_command_);
+  to_command_ = -1;
+}
+
+void Daemon::still_waits(std::string_view message) {
+  log_warning(message);
+  if (to_command_ < 0) return;
+  std::string note(1, note_mark);
+  note.append(message).push_back('\0');
+  if (::write(to_command_, note.data(), note.size()) < 0) log_debug("nobody waits for our start");
+}
+
+void Daemon::ready(std::string_view message) {
+  attempts_ = 0;
+  is_ready_ = true;
+  // Not before: autofs lets only the process group of its own daemon (systemd) get at a mount point
+  // for which it waits.
+  if (to_command_ >= 0) ::setsid();
+  if (!message.empty()) log_info(message);
+  tell(EXIT_SUCCESS, message);
+}
+
+bool Daemon::is_next_life() { return std::getenv(attempts_variable) != nullptr; }
+
+bool Daemon::take_signal(int signal) {
+  const bool asks_for_end = signal != SIGHUP || options_.foreground;
+  if (!asks_for_end && log_file_) reopen_log_file(*log_file_);
+  log_info(absl::StrCat("signal ", signal));
+  return asks_for_end;
+}
+
+void Daemon::end_if_starting(int signal) {
+  if (is_ready_) return;
+  die(Error{Errc::interrupted, absl::StrCat("signal ", signal, " before it was ready")},
+      EXIT_FAILURE);
+}
+
+void Daemon::die(const Error& error, int exit_code) {
+  failed(error, exit_code);
+  remove_pid_file(options_.pid_file);
+  std::_Exit(exit_code);
+}
+
+void Daemon::begin_again(const Error& error) {
+  log_error(absl::StrCat(error.message(), "; beginning anew"));
+  std::vector<std::string> words = arguments_of_this_process();
+  std::vector<char*> pointers;
+  for (std::string& word : words) pointers.push_back(word.data());
+  pointers.push_back(nullptr);
+  ::setenv(attempts_variable, std::to_string(attempts_ + 1).c_str(), 1);
+  ::close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC);
+  // Where the arguments' relative paths lead from.
+  if (::chdir(started_in_.c_str()) == 0) ::execv("/proc/self/exe", pointers.data());
+  die(Error{Errc::io, absl::StrCat("cannot begin anew: ", std::strerror(errno))}, EXIT_FAILURE);
+}
+
+void Daemon::failed(const Error& error, int exit_code) {
+  log_error(error.message());
+  tell(exit_code, error.message());
+}
+
+}  // namespace plumeria::os

@@ -1,0 +1,60 @@
+#include "os/process/signals.h"
+
+#include <absl/strings/str_cat.h>
+#include <sys/epoll.h>
+#include <sys/signalfd.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <utility>
+
+#include "base/log.h"
+
+namespace plumeria::os {
+namespace {
+
+sigset_t ending_signals() {
+  sigset_t set;
+  sigemptyset(&set);
+  for (int signal : {SIGTERM, SIGINT, SIGHUP}) sigaddset(&set, signal);
+  return set;
+}
+
+}  // namespace
+
+EndingSignals::EndingSignals() {
+  const sigset_t set = ending_signals();
+  ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
+  arrived_ = FileDescriptor(::signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC));
+}
+
+EndingSignals::~EndingSignals() {
+  if (executor_ != nullptr) executor_->unwatch(arrived_.get());
+}
+
+std::optional<int> EndingSignals::take() {
+  signalfd_siginfo info;
+  if (::read(arrived_.get(), &info, sizeof info) != sizeof info) return std::nullopt;
+  return static_cast<int>(info.ssi_signo);
+}
+
+void EndingSignals::watch(RealExecutor& executor, std::function<void(int)> handler) {
+  const Status watched =
+      executor.watch(arrived_.get(), EPOLLIN, [this, handler = std::move(handler)] {
+        while (const std::optional<int> signal = take()) handler(*signal);
+      });
+  if (!watched) return log_warning(absl::StrCat("signals: ", watched.error().message()));
+  executor_ = &executor;
+}
+
+void EndingSignals::let_through() {
+  const sigset_t set = ending_signals();
+  ::pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
+}
+
+void ignore_signals_of_writes() {
+  std::signal(SIGPIPE, SIG_IGN);
+  std::signal(SIGXFSZ, SIG_IGN);
+}
+
+}  // namespace plumeria::os

@@ -1,0 +1,62 @@
+#include "os/process/this_process.h"
+
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <cerrno>
+#include <cstdlib>
+
+#include "base/check.h"
+
+namespace plumeria::os {
+
+int process_id() { return ::getpid(); }
+
+std::string host_name() {
+  char name[256] = {};
+  if (::gethostname(name, sizeof name - 1) != 0) return "localhost";
+  return name;
+}
+
+std::string process_label(const std::string& what) {
+  return absl::StrCat(host_name(), ":", process_id(), " ",
+                      what.empty() ? program_invocation_short_name : what.c_str());
+}
+
+int fork_depth() {
+  static std::atomic<int> depth = 0;
+  static const bool is_counted = ::pthread_atfork(nullptr, nullptr, [] { ++depth; }) == 0;
+  CHECK(is_counted);
+  return depth;
+}
+
+void fill_standard_descriptors() {
+  for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; ++fd) {
+    if (::fcntl(fd, F_GETFD) < 0) CHECK(::open("/dev/null", O_RDWR) == fd);
+  }
+}
+
+bool is_terminal(std::FILE* stream) { return ::isatty(::fileno(stream)) == 1; }
+
+void raise_open_files_max() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;
+  limit.rlim_cur = limit.rlim_max;
+  (void)::setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+std::size_t open_files_max() {
+  constexpr std::size_t modest = 512;
+  rlimit limit{};
+  return ::getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : modest;
+}
+
+void pass_on_variable(const char* name, const std::string& value) {
+  ::setenv(name, value.c_str(), 1);
+}
+
+}  // namespace plumeria::os

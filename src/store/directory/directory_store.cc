@@ -1,0 +1,501 @@
+#include "store/directory/directory_store.h"
+
+#include <absl/strings/str_cat.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+#include <vector>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/run_all.h"
+#include "disk/lacking.h"
+#include "store/directory/directory_store_state.h"
+
+namespace plumeria::stores {
+namespace {
+
+// Beyond this many files one syncfs() is cheaper than so many fdatasync()s.
+constexpr std::size_t files_synced_singly = 32;
+// Freeing more than this at once goes to the pool.
+constexpr std::uint64_t inline_discard_max = 16u << 20;
+// A region that was synced so often is filled ahead in such steps.
+constexpr std::uint32_t syncs_to_fill = 4;
+constexpr std::uint64_t fill_step = 256u << 10;
+constexpr std::uint64_t write_behind_step = 4u << 20, write_behind_least = 64u << 10;
+
+std::size_t choose_open_files_max(std::size_t asked) {
+  if (asked > 0) return asked;
+  rlimit limit{};
+  if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return 64;
+  return static_cast<std::size_t>(std::clamp<rlim_t>(limit.rlim_cur / 4, 16, 1024));
+}
+
+// Reads what is in the host's page cache, without waiting for a device. Returns how many bytes
+// came.
+std::size_t read_cached(const SegmentFile& file, std::uint64_t offset, MutableByteView into) {
+  iovec part{into.data(), into.size()};
+  const ssize_t got = ::preadv2(file.file.get(), &part, 1, static_cast<off_t>(offset), RWF_NOWAIT);
+  return got < 0 ? 0 : static_cast<std::size_t>(got);
+}
+
+// The host's page cache keeps what was written at once in large pieces, and ext4 goes through all
+// pages of such a piece for each later change in it: with pieces of 1 MiB, 4 KiB that are written
+// over take 15 to 30 us instead of 5.
+Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data) {
+  constexpr std::uint64_t piece = 64u << 10;
+  while (!data.empty()) {
+    const std::size_t length = std::min<std::uint64_t>(data.size(), piece - offset % piece);
+    TRY_STATUS(os::write_at(file.file.get(), file.path, offset, data.first(length)));
+    offset += length;
+    data = data.subspan(length);
+  }
+  return {};
+}
+
+// Data of files are flushed within seconds anyway. Left alone the host would begin to write them
+// only then, and the disk be idle until somebody waits for it. Errors are told by that flush.
+// One file at a time, because it may wait for the disk, and others need the pool too. Small writes
+// do not count: their neighbours may follow, and the disk do the same pages again and again.
+void write_behind(os::ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
+                  const SegmentFilePointer& file, std::uint64_t bytes) {
+  if (bytes < write_behind_least) return;
+  if ((file->unsent += bytes) < write_behind_step || std::exchange(*is_busy, true)) return;
+  file->unsent = 0;
+  pool.submit([file] { (void)::sync_file_range(file->file.get(), 0, 0, SYNC_FILE_RANGE_WRITE); },
+              [is_busy] { *is_busy = false; });
+}
+
+// Where the host has not written before, a sync has to commit its journal, also if the space was
+// reserved: 0.8 to 1.2 ms on ext4, and 0.2 ms otherwise. So holes that somebody is about to write
+// and sync are filled with zeros, which is what they hold, many at a time. On the executor's thread
+// like every write, so nothing can come between.
+void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
+  if (from >= file.filled_from && end <= file.filled_end) return;
+  const int fd = file.file.get();
+  const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_HOLE);
+  if (begin < 0 && errno != ENXIO) return;
+  // Beyond the end of the file all is a hole.
+  const std::uint64_t hole =
+      begin < 0 ? from / os::host_page * os::host_page : static_cast<std::uint64_t>(begin);
+  std::uint64_t filled_end = hole;
+  if (hole < end) {
+    const off_t data = ::lseek(fd, static_cast<off_t>(hole), SEEK_DATA);
+    if (data < 0 && errno != ENXIO) return;
+    filled_end = (end + fill_step - 1) / fill_step * fill_step;
+    if (data >= 0) filled_end = std::min(filled_end, static_cast<std::uint64_t>(data));
+    static const Bytes zeros(fill_step);
+    for (std::uint64_t at = hole; at < filled_end; at += fill_step) {
+      const ByteView part = ByteView(zeros).first(std::min(fill_step, filled_end - at));
+      // No space: what was asked for may have some.
+      if (!os::write_at(fd, file.path, at, part)) return;
+    }
+    file.length = std::max(file.length, filled_end);
+  }
+  file.filled_from = from;
+  file.filled_end = filled_end;
+}
+
+// How long a file of the host's file system can be: ext4 ends at 16 TiB. Seeking beyond fails
+// (EINVAL) and changes nothing.
+std::uint64_t longest_file(const std::string& folder) {
+  const os::FileDescriptor file(::open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
+  if (file.get() < 0) return disk::segment_limit;
+  std::uint64_t possible = 0, impossible = disk::segment_limit + 1;
+  while (possible + 1 < impossible) {
+    const std::uint64_t length = possible + (impossible - possible) / 2;
+    const bool fits = ::lseek(file.get(), static_cast<off_t>(length), SEEK_SET) >= 0;
+    (fits ? possible : impossible) = length;
+  }
+  return possible;
+}
+
+}  // namespace
+
+HostStore::State::State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o,
+                        StoreDirectory d, SnapshotFiles s)
+    : executor(e),
+      pool(p),
+      path(std::move(store_path)),
+      options(o),
+      directory(std::move(d)),
+      snapshots(std::move(s)),
+      files(path, o.read_only, choose_open_files_max(o.open_files_max),
+            [this] { return directory.still_there().has_value(); }) {
+  if (!options.read_only) far = FarParts(longest_file(path));
+}
+
+void HostStore::State::mark_dirty(const SegmentFilePointer& file) {
+  if (too_many_dirty) return;
+  dirty_files.insert_or_assign(file->segment, file);
+  if (dirty_files.size() <= files_synced_singly) return;
+  too_many_dirty = true;
+  dirty_files.clear();
+}
+
+Status HostStore::State::break_down(Error error) {
+  if (!broken) {
+    log_error(absl::StrCat("the store cannot be written any more: ", error.message(),
+                           "; what no flush has covered may be lost. It is opened again as soon as "
+                           "that works"));
+    broken = Error{Errc::io, error.what};
+    files.drop_cached_pages();  // Whoever opens the store next may not know of this.
+    if (broken_handler) broken_handler(*broken);
+  }
+  return fail(*broken);
+}
+
+Result<SegmentFilePointer> HostStore::State::find(Segment segment) {
+  auto file = files.find(segment);
+  if (file && !*file) TRY_STATUS(directory.still_there());
+  return file;
+}
+
+Result<SegmentFilePointer> HostStore::State::find_or_make(Segment segment) {
+  bool made = false;
+  auto file = files.find_or_make(segment, &made);
+  if (!file && file.error().code == Errc::no_entry) {
+    const Status there = directory.still_there();
+    return fail(break_down(there ? file.error() : there.error()).error());
+  }
+  if (file && made) file_made(segment);
+  return file;
+}
+
+HostStore::HostStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
+HostStore::~HostStore() { state_->pool.wait_until_idle(); }
+
+bool HostStore::was_clean() const { return state_->directory.was_clean(); }
+std::uint64_t HostStore::incarnation() const { return state_->directory.incarnation(); }
+std::uint64_t HostStore::identity() const { return state_->directory.identity(); }
+const std::string& HostStore::path() const { return state_->path; }
+const std::string& HostStore::half_damaged() const { return state_->directory.half_damaged(); }
+void HostStore::on_broken(std::function<void(const Error&)> handler) {
+  state_->broken_handler = std::move(handler);
+}
+bool HostStore::is_fenced(LeaseNumber lease) const {
+  return state_->directory.admission.is_fenced(lease);
+}
+std::map<LeaseNumber, disk::LateChanges> HostStore::late_changes() const {
+  return state_->directory.admission.late();
+}
+
+void HostStore::ending() { state_->directory.say_ending(); }
+
+Task<Status> HostStore::close() {
+  State& state = *state_;
+  if (state.options.read_only) co_return Status();
+  CO_TRY_STATUS(co_await flush());
+  CHECK(state.under_way.empty());
+  const Status marked = co_await state.pool.run([at = &state]() -> Status {
+    TRY_STATUS(at->snapshots.settle());
+    return at->directory.mark_clean();
+  });
+  state.broken = Error{Errc::shut_down, state.path};
+  co_return marked;
+}
+
+Task<Result<Bytes>> HostStore::read(Address from, std::uint64_t length) {
+  CHECK(length > 0 && length <= disk::transfer_max);
+  if (end_of(from, length) > state_->far.reach() && state_->far.has(from.segment)) {
+    const State::Runs runs = state_->far.runs(from, end_of(from, length));
+    co_return co_await State::read_runs(*this, disk::SnapshotId::none, runs, from.offset, length);
+  }
+  CO_TRY(const SegmentFilePointer file, state_->find(from.segment));
+  Bytes bytes(length);
+  if (!file || from.offset >= file->length) co_return bytes;
+  const std::uint64_t stored = std::min(length, file->length - from.offset);
+  const MutableByteView wanted = MutableByteView(bytes).first(stored);
+  const std::size_t done = read_cached(*file, from.offset, wanted);
+  if (done == stored) co_return bytes;
+  const auto read_rest = [file, from, done, stored,
+                          bytes = std::move(bytes)]() mutable -> Result<Bytes> {
+    const MutableByteView rest = MutableByteView(bytes).subspan(done, stored - done);
+    TRY_STATUS(os::read_at(file->file.get(), file->path, from.offset + done, rest));
+    return std::move(bytes);
+  };
+  Task<Result<Bytes>> reading = state_->pool.run(std::move(read_rest));
+  co_return co_await reading;
+}
+
+Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, disk::Durability) {
+  CHECK(!data.empty() && data.size() <= disk::transfer_max);
+  State& state = *state_;
+  CO_TRY_STATUS(state.may_change(lease));
+  const std::uint64_t end = end_of(to, data.size());
+  if (end > disk::segment_limit) {
+    co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(to)));
+  }
+  if (end > state.far.reach()) co_return co_await state.write_far(*this, to, data, lease);
+  std::optional<State::UnderWay> guard;
+  while (state.snapshots.needs(to.segment, {to.offset, end})) {
+    if (!guard) guard.emplace(state, lease);
+    CO_TRY_STATUS(co_await state.keep(to.segment, {to.offset, end}));
+  }
+  CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
+  // Also after an error: part of it may have been written.
+  file->length = std::max(file->length, end);
+  state.mark_dirty(file);
+  const bool is_region = folder_of(to.segment) == regions_folder;
+  if (is_region && file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill) {
+    fill_ahead(*file, to.offset, end);
+  }
+  CO_TRY_STATUS(write_cached(*file, to.offset, data.view()));
+  if (!is_region) write_behind(state.pool, state.writes_behind, file, data.size());
+  co_return Status();
+}
+
+Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber lease) {
+  State& state = *state_;
+  CO_TRY_STATUS(state.may_change(lease));
+  const std::uint64_t end = end_of(from, length);
+  if (state.far.has(from.segment)) {
+    CO_TRY_STATUS(co_await state.discard_far(*this, from, end, lease));
+    CO_TRY_STATUS(state.may_change(lease));
+  }
+  if (from.offset == 0 && end == no_end) {
+    const State::UnderWay guard(state, lease);
+    while (state.snapshot_waits) {
+      co_await state.until_no_snapshot_waits();
+      CO_TRY_STATUS(state.may_change(lease));
+    }
+    if (state.snapshots.needs(from.segment, {0, no_end})) {
+      co_return co_await state.move_to_snapshot(from.segment);
+    }
+    CO_TRY(SegmentFilePointer gone, state.files.unlink(from.segment));
+    if (!gone) co_return Status();
+    state.file_gone(from.segment);
+    Task<bool> freeing = state.pool.run([file = std::move(gone)]() mutable {
+      file.reset();
+      return true;
+    });
+    (void)co_await freeing;  // Then its space is there for others.
+    co_return Status();
+  }
+  CO_TRY(SegmentFilePointer file, state.files.find(from.segment));
+  if (!file || from.offset >= file->length) co_return Status();
+  std::uint64_t stored_end = std::min(end, file->length);
+  const State::UnderWay guard(state, lease);
+  while (state.snapshot_waits || state.snapshots.needs(from.segment, {from.offset, stored_end})) {
+    CO_TRY(from.offset,
+           co_await state.keep_and_discard_some(from.segment, {from.offset, stored_end}, lease));
+    CO_TRY(file, state.files.find(from.segment));
+    if (!file || from.offset >= std::min(end, file->length)) co_return Status();
+    stored_end = std::min(end, file->length);
+  }
+  file->filled_end = file->filled_from;
+  // Only ext4 gives a file's last page back for a hole that ends with the file, inside that page.
+  const std::uint64_t page_end = (stored_end + os::host_page - 1) / os::host_page * os::host_page;
+  stored_end = std::max(stored_end, std::min({end, page_end, state.far.reach()}));
+  if (stored_end - from.offset <= inline_discard_max) {
+    state.mark_dirty(file);
+    co_return punch(*file, from.offset, stored_end);
+  }
+  const State::ChangeInPool changing(state);
+  Task<Status> punching =
+      state.pool.run([file, from, stored_end] { return punch(*file, from.offset, stored_end); });
+  const Status punched = co_await punching;
+  state.mark_dirty(file);
+  co_return punched;
+}
+
+Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNumber lease) {
+  State& state = *state_;
+  CO_TRY_STATUS(state.may_change(lease));
+  const std::uint64_t end = end_of(from, length);
+  if (length == 0) co_return Status();
+  if (end > disk::segment_limit) {
+    co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(from)));
+  }
+  // Else the host fills the disk before it says that there is not enough, and others get nothing.
+  CO_TRY(const disk::Usage room, co_await usage());
+  if (room.available < length) {
+    CO_TRY(const std::uint64_t has, co_await allocated(from.segment));
+    CO_TRY(const SegmentFilePointer there, state.find(from.segment));
+    const std::uint64_t wanted =
+        disk::lacking({from.offset, length}, has, there ? there->length : 0);
+    if (room.available < wanted) co_return fail(Errc::no_space, state.path);
+  }
+  if (end > state.far.reach()) co_return co_await state.preallocate_far(*this, from, end, lease);
+  const State::UnderWay guard(state, lease);
+  if (state.snapshots.any()) CO_TRY_STATUS(co_await state.keep_end(from.segment));
+  CO_TRY(const SegmentFilePointer file, state.find_or_make(from.segment));
+  const std::uint64_t length_before = file->length;
+  Task<int> allocating = state.pool.run([file, from, length] {
+    const int result = ::fallocate(file->file.get(), 0, static_cast<off_t>(from.offset),
+                                   static_cast<off_t>(length));
+    return result == 0 ? 0 : errno;
+  });
+  const int error_number = co_await allocating;
+  state.mark_dirty(file);
+  if (error_number == 0) {
+    file->length = std::max(file->length, end);
+    co_return Status();
+  }
+  // The host may have allocated a part. What lies beyond the old end is given back, unless somebody
+  // wrote there meanwhile.
+  if (file->length == length_before) {
+    (void)!::ftruncate(file->file.get(), static_cast<off_t>(length_before));
+  }
+  co_return fail(os::host_error(error_number, "preallocate", place_in(*file, from.offset)));
+}
+
+// Everybody who calls while a round runs is served by the next one: only a round that began after
+// the call surely covers what was acknowledged before it.
+Task<Status> HostStore::flush() {
+  State& state = *state_;
+  if (state.options.read_only) co_return Status();
+  co_return co_await state.flush();
+}
+
+Task<Status> HostStore::State::flush() {
+  const std::uint64_t wanted = flushes_begun + 1;
+  while (flushes_ended < wanted) {
+    if (flushing) {
+      co_await flush_ended.next();
+      continue;
+    }
+    flushing = true;
+    const std::uint64_t round = ++flushes_begun;
+    const Status synced = co_await sync_dirty();
+    if (!synced) (void)break_down(synced.error());
+    flushes_ended = round;
+    flushing = false;
+    flush_ended.notify_all();
+  }
+  if (broken) co_return fail(*broken);
+  co_return Status();
+}
+
+Task<Status> HostStore::flush_segments(std::vector<Segment> segments) {
+  State& state = *state_;
+  if (state.options.read_only) co_return Status();
+  if (state.broken) co_return fail(*state.broken);
+  for (const Segment segment : segments) {
+    if (state.far.has(segment)) co_return co_await state.flush();  // It has many files.
+  }
+  const Status synced = co_await state.sync_segments(std::move(segments));
+  if (!synced) co_return state.break_down(synced.error());
+  if (state.broken) co_return fail(*state.broken);  // What it was to cover may be lost.
+  co_return Status();
+}
+
+Task<Status> HostStore::State::sync_dirty() {
+  CO_TRY_STATUS(directory.still_there());
+  const auto synced_files = std::exchange(dirty_files, {});
+  const auto synced_folders = dirty_folders;
+  const bool all = std::exchange(too_many_dirty, false);
+  if (all || synced_files.size() + synced_folders.size() > files_synced_singly) {
+    Task<Status> syncing = run_and_count([at = &directory] { return at->sync_host_file_system(); });
+    CO_TRY_STATUS(co_await std::move(syncing));
+    for (const auto& [folder, version] : synced_folders) folder_is_durable(folder, version);
+    co_return Status();
+  }
+  std::vector<Task<Status>> syncs;
+  for (const auto& [segment, file] : synced_files) {
+    syncs.push_back(run_and_count([file = file] { return sync_segment(*file, file->path); }));
+  }
+  for (const auto& [folder, version] : synced_folders) {
+    syncs.push_back(folder_syncs.sync(folder));
+  }
+  co_return co_await run_all(executor, std::move(syncs));
+}
+
+// Without a look at what is dirty: another flush that is under way may have taken that over, and
+// has not made it durable yet.
+Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
+  if (segments.empty()) co_return directory.still_there();
+  std::vector<Task<Status>> syncs;
+  std::set<int> folders;
+  for (const Segment segment : segments) {
+    syncs.push_back(segment_syncs.sync(segment));
+    folders.insert(folder_of(segment));
+  }
+  for (const int folder : folders) {
+    if (dirty_folders.contains(folder)) syncs.push_back(folder_syncs.sync(folder));
+  }
+  if (syncs.size() == 1) co_return co_await std::move(syncs.front());
+  co_return co_await run_all(executor, std::move(syncs));
+}
+
+// Once for all who wait for it.
+Task<Status> HostStore::State::sync_file(Segment segment) {
+  CO_TRY_STATUS(directory.still_there());
+  CO_TRY(const SegmentFilePointer file, files.find(segment));
+  if (!file) co_return Status();
+  Task<Status> syncing = run_and_count([file] { return sync_segment(*file, file->path); });
+  co_return co_await std::move(syncing);
+}
+
+Task<Status> HostStore::State::sync_folder(int folder) {
+  const auto changed = dirty_folders.find(folder);
+  if (changed == dirty_folders.end()) co_return Status();
+  const std::uint64_t version = changed->second;
+  Task<Status> syncing = run_and_count(
+      [folder_path = segment_folder(path, folder)] { return os::sync_directory(folder_path); });
+  CO_TRY_STATUS(co_await std::move(syncing));
+  folder_is_durable(folder, version);
+  co_return Status();
+}
+
+Task<Result<std::optional<Extent>>> HostStore::next_extent(Segment segment, std::uint64_t from) {
+  std::optional<Extent> extent;
+  CO_TRY(const SegmentFilePointer file, state_->find(segment));
+  const int fd = file && from < file->length ? file->file.get() : -1;
+  const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
+  if (fd < 0 || (begin < 0 && errno == ENXIO)) {
+    const State::Runs runs = state_->far.far_runs({segment, from});
+    co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
+  }
+  if (begin < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
+  const off_t end = ::lseek(fd, begin, SEEK_HOLE);
+  if (end < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
+  extent = Extent{static_cast<std::uint64_t>(begin), static_cast<std::uint64_t>(end - begin)};
+  co_return extent;
+}
+
+Task<Result<std::uint64_t>> HostStore::allocated(Segment segment) {
+  std::uint64_t far_bytes = 0;
+  const State::Runs runs = state_->far.far_runs({segment, 0});
+  for (const FarParts::Run& run : runs) {
+    CO_TRY(const std::uint64_t bytes, co_await allocated(run.place.segment));
+    far_bytes += bytes;
+  }
+  CO_TRY(const SegmentFilePointer file, state_->find(segment));
+  if (!file) co_return far_bytes;
+  struct stat found {};
+  if (::fstat(file->file.get(), &found) != 0) {
+    co_return fail(os::host_error(errno, "stat", place_in(*file, 0)));
+  }
+  co_return far_bytes + static_cast<std::uint64_t>(found.st_blocks) * 512;
+}
+
+Task<Result<std::vector<Segment>>> HostStore::list_segments(Segment first, std::size_t limit) {
+  CO_TRY(std::vector<Segment> found, co_await state_->index.stored(first, limit));
+  co_return state_->far.visible(std::move(found), first, limit);
+}
+
+Task<Result<disk::Usage>> HostStore::usage() {
+  struct statvfs status {};
+  if (::statvfs(state_->path.c_str(), &status) != 0) {
+    co_return fail(os::host_error(errno, "statvfs", state_->path));
+  }
+  disk::Usage usage;
+  usage.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
+  usage.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
+  if (state_->snapshots.any()) {
+    const std::uint64_t reserve = state_->snapshot_reserve();
+    usage.available -= std::min(usage.available, reserve);
+  }
+  co_return usage;
+}
+
+}  // namespace plumeria::stores

@@ -1,0 +1,135 @@
+// Making and opening a host store, also after a crash or a breakdown.
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+
+#include <utility>
+#include <vector>
+
+#include "base/check.h"
+#include "store/directory/directory_store_state.h"
+
+namespace plumeria::stores {
+namespace {
+
+// After a breakdown each file is synced by itself: to sync all of a host's file system whose disk
+// still fails can make it read-only for good. What cannot be written is dropped all the same.
+Status drop_cached_in(const std::string& folder, bool had_broken) {
+  TRY(const std::vector<std::string> names, os::names_in(folder));
+  for (const std::string& name : names) {
+    const std::string path = absl::StrCat(folder, "/", name);
+    if (had_broken) {
+      if (const auto file = os::open_file(path, O_RDONLY)) (void)os::sync_data(file->get(), path);
+    }
+    os::drop_cached(path);
+  }
+  return {};
+}
+
+// A store that was not closed: the host's cache may have what is not on its disk. What a killed
+// process has left to be written no flush of ours would cover; and pages whose write has failed
+// stay readable, as if they were clean.
+Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
+                      const HostStore::Options& options) {
+  // The first one also tells of errors that are over.
+  if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
+    TRY_STATUS(directory.sync_host_file_system());
+  }
+  TRY_STATUS(drop_cached_in(segment_folder(store, regions_folder), options.had_broken));
+  const std::string snapshots = store + "/snapshots/";
+  for (const std::string& name : os::names_in(snapshots).value_or(std::vector<std::string>())) {
+    (void)drop_cached_in(snapshots + name, options.had_broken);
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<std::unique_ptr<HostStore>> HostStore::create(os::RealExecutor& executor,
+                                                     os::ThreadPool& pool, std::string path,
+                                                     Options options) {
+  TRY_STATUS(StoreDirectory::make(path));
+  auto store = open(executor, pool, path, options);
+  if (!store && store.error().code != Errc::in_use) remove(path);
+  return store;
+}
+
+void HostStore::remove(const std::string& path) { StoreDirectory::unmake(path); }
+
+Result<std::unique_ptr<HostStore>> HostStore::open(os::RealExecutor& executor, os::ThreadPool& pool,
+                                                   std::string path, Options options) {
+  TRY(std::unique_ptr<State> state, open_state(executor, pool, std::move(path), options, nullptr));
+  return std::unique_ptr<HostStore>(new HostStore(std::move(state)));
+}
+
+Result<std::unique_ptr<HostStore::State>> HostStore::open_state(os::RealExecutor& executor,
+                                                                os::ThreadPool& pool,
+                                                                std::string path, Options options,
+                                                                const State* previous) {
+  TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only, options.salvage));
+  std::unique_ptr<HistoryFile> history;
+  if (!options.read_only) {
+    TRY(history, HistoryFile::read(path));
+  }
+  if (previous != nullptr && directory.identity() != previous->directory.identity()) {
+    return fail(Errc::stale, absl::StrCat(path, " holds another store now"));
+  }
+  if (previous != nullptr && !history->contains(previous->history->position())) {
+    return fail(Errc::stale, absl::StrCat(path, ": ", lock::rolled_back_text));
+  }
+  if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, directory, options));
+  TRY(SnapshotFiles snapshots,
+      SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
+  if (!options.read_only) {
+    // Only when nothing can be found wrong any more: else the next one would take the damage of a
+    // store that was left in peace for what a power cut may have torn.
+    TRY_STATUS(snapshots.write_decisions());
+    TRY_STATUS(directory.begin_incarnation());
+    TRY_STATUS(history->begin(directory.incarnation()));
+    // The data of large files may be many, so not at each attempt while the disk takes no writes.
+    for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
+      (void)drop_cached_in(segment_folder(path, folder), true);
+    }
+    TRY_STATUS(snapshots.tidy(directory.was_clean()));
+    if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));
+  }
+  options.salvage = nullptr;  // reopen() gives nothing up.
+  options.had_broken = true;  // before reopen()
+  auto state = std::make_unique<State>(executor, pool, std::move(path), options,
+                                       std::move(directory), std::move(snapshots));
+  state->history = std::move(history);
+  const auto& registers = state->directory.registers;
+  if (const auto table = registers.find(far_parts_register); table != registers.end()) {
+    TRY(state->far, FarParts::decode(table->second.content.value));
+  }
+  return state;
+}
+
+lock::StorePosition HostStore::position() const { return state_->history->position(); }
+
+bool HostStore::contains(const lock::StorePosition& position) const {
+  return state_->history->contains(position);
+}
+
+Task<Status> HostStore::reopen() {
+  State& old = *state_;
+  CHECK(old.broken && !old.options.read_only);
+  // What the pool still changes belongs to before.
+  const Mutex::Guard leases_are_written = co_await old.leases_mutex.lock();
+  while (!old.under_way.empty()) co_await old.change_ended.next();
+  while (old.keeping) co_await old.keep_ended.next();
+  while (old.flushing) co_await old.flush_ended.next();  // Last: one may begin, and use the lock.
+  old.directory.release();
+  CO_TRY(std::unique_ptr<State> fresh,
+         open_state(old.executor, old.pool, old.path, old.options, &old));
+  fresh->broken_handler = std::move(old.broken_handler);
+  // Else a file that is removed later keeps its space, and descriptors run out.
+  old.dirty_files.clear();
+  old.files.forget_all();
+  old.snapshots.close_list();
+  old.directory.close_files();
+  old.history->close();
+  former_.push_back(std::exchange(state_, std::move(fresh)));
+  co_return Status();
+}
+
+}  // namespace plumeria::stores

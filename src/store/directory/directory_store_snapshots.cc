@@ -1,0 +1,460 @@
+// What HostStore does for snapshots.
+#include <absl/container/btree_set.h>
+#include <absl/strings/str_cat.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "store/directory/directory_store_state.h"
+
+namespace plumeria::stores {
+namespace {
+
+// What snapshots need is copied in rounds of at most this.
+constexpr std::uint64_t kept_at_once_max = 32u << 20;
+constexpr std::uint64_t discard_step = 4u << 20;
+constexpr std::uint64_t kept_reserve_max = 512u << 20;
+// Who changes what follows the last change will go on: more is copied at once, up to this.
+constexpr std::uint64_t keep_ahead_max = 1u << 20;
+constexpr std::uint64_t new_segments_ahead = 64;
+
+// Data segments are handed out in the order of their numbers: that the next ones had nothing
+// either is noted with the same sync. An error is met again by who writes to that segment.
+void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, Range>>& wanted) {
+  const auto is_new = [&files](Segment segment) {
+    if (folder_of(segment) == regions_folder || is_stand_in(segment)) return false;
+    const Result<SegmentFilePointer> file = files.find(segment);
+    return file && !*file;
+  };
+  const Segment last = wanted.back().first;
+  if (!is_new(last)) return;
+  for (std::uint64_t i = 1; i < new_segments_ahead && is_new(Segment{raw(last) + i}); ++i) {
+    wanted.emplace_back(Segment{raw(last) + i}, Range{0, no_end});
+  }
+}
+
+}  // namespace
+
+// What logs and metadata take may have to be copied before they are written again.
+std::uint64_t HostStore::State::snapshot_reserve() const {
+  const auto regions = os::space_in(segment_folder(path, regions_folder));
+  return std::min(regions.value_or(kept_reserve_max), kept_reserve_max);
+}
+
+Task<Status> HostStore::State::keep(Segment segment, Range range) {
+  // A round may fail for what others want, or for what lies ahead: then the range is tried alone.
+  bool alone = false;
+  while (snapshots.needs(segment, range)) {
+    if (!alone) to_keep.emplace_back(segment, range);
+    if (keeping) {
+      co_await keep_ended.next();
+      continue;
+    }
+    keeping = true;
+    std::vector<std::pair<Segment, Range>> wanted{{segment, range}};
+    if (!alone) wanted = std::exchange(to_keep, {});
+    const Status kept = co_await keep_round(std::move(wanted), /*looks_ahead=*/!alone);
+    keeping = false;
+    keep_ended.notify_all();
+    if (!kept && (broken || std::exchange(alone, true))) co_return kept;
+  }
+  if (broken) co_return fail(*broken);
+  co_return Status();
+}
+
+Task<Status> HostStore::State::keep_end(Segment segment) {
+  CO_TRY(const SegmentFilePointer file, find(segment));
+  const std::uint64_t page_end =
+      file ? (file->length + os::host_page - 1) / os::host_page * os::host_page : 0;
+  co_return co_await keep(segment, {page_end, no_end});
+}
+
+// How much beyond the range is to be kept with it.
+std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
+  constexpr std::size_t remembered_max = 1000;
+  if (ahead.size() > remembered_max) ahead.clear();
+  Ahead& last = ahead[segment];
+  const bool follows = last.end != 0 && last.end / os::host_page == range.from / os::host_page;
+  last.window =
+      follows ? std::clamp<std::uint64_t>(2 * last.window, 4 * os::host_page, keep_ahead_max) : 0;
+  const std::uint64_t end = range.end > no_end - last.window ? no_end : range.end + last.window;
+  last.end = end;
+  return end;
+}
+
+Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
+                                          bool looks_ahead) {
+  if (looks_ahead) add_next_new_segments(files, wanted);
+  std::vector<ToKeep> round;
+  std::uint64_t bytes = 0;
+  std::map<Segment, KeptRanges> planned;
+  for (const auto& [segment, range] : wanted) {
+    CO_TRY(const SegmentFilePointer file, files.find(segment));
+    const std::uint64_t length = file ? file->length : 0;
+    Range whole{range.from / os::host_page * os::host_page,
+                range.end > no_end - os::host_page ? no_end : range.end};
+    if (whole.end < no_end)
+      whole.end = (whole.end + os::host_page - 1) / os::host_page * os::host_page;
+    if (looks_ahead && whole.end < length) whole.end = look_ahead(segment, whole);
+    // There was nothing behind the end: then all of that is settled.
+    if (whole.end >= length) whole.end = no_end;
+    if (whole.from > length)
+      whole.from = (length + os::host_page - 1) / os::host_page * os::host_page;
+    for (const Range& gap : snapshots.gaps(segment, whole)) {
+      for (Range part : planned[segment].gaps(gap.from, gap.end)) {
+        const std::uint64_t stored = std::clamp(length, part.from, part.end) - part.from;
+        if (bytes + stored > kept_at_once_max) {
+          if (bytes >= kept_at_once_max) break;
+          part.end = part.from + (kept_at_once_max - bytes) / os::host_page * os::host_page;
+          if (part.from >= part.end) break;
+        }
+        bytes += std::min(stored, part.end - part.from);
+        planned[segment].insert(part, KeptRanges::zeros);
+        round.push_back({segment, part, file, length});
+      }
+    }
+  }
+  if (round.empty()) co_return Status();
+  const KeptSnapshotPointer to = snapshots.newest();
+  Task<Result<std::vector<NowKept>>> copying =
+      pool.run([to, round = std::move(round)] { return copy_away(*to, round); });
+  const Result<std::vector<NowKept>> done = co_await copying;
+  if (!done && done.error().code == Errc::io) co_return break_down(done.error());
+  if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);
+  if (!done) co_return fail(done.error());
+  for (const NowKept& one : *done) to->kept[one.segment].insert(one.range, one.place);
+  co_return Status();
+}
+
+// What is copied away takes as much space as its discard gives back, so little more than a step's
+// is needed, however full the disk is. Holes stay holes, and need not be kept.
+Task<Result<std::uint64_t>> HostStore::State::keep_and_discard_some(Segment segment, Range range,
+                                                                    LeaseNumber lease) {
+  const Mutex::Guard alone = co_await discard_mutex.lock();
+  co_await yield_to(executor);  // Thousands of steps in a row may have nothing to wait for.
+  for (;;) {
+    co_await until_no_snapshot_waits();
+    CO_TRY_STATUS(may_change(lease));
+    CO_TRY(const SegmentFilePointer file, files.find(segment));
+    if (!file) co_return range.end;
+    const off_t found = ::lseek(file->file.get(), static_cast<off_t>(range.from), SEEK_DATA);
+    if (found < 0 && errno != ENXIO) co_return fail(os::host_error(errno, "seek", file->path));
+    const std::uint64_t data =
+        found < 0 ? range.end : std::min(static_cast<std::uint64_t>(found), range.end);
+    const Range step{data,
+                     std::min(range.end, data / os::host_page * os::host_page + discard_step)};
+    if (step.from < step.end && snapshots.needs(segment, step)) {
+      CO_TRY_STATUS(co_await keep(segment, step));
+      continue;
+    }
+    file->filled_end = file->filled_from;
+    mark_dirty(file);
+    CO_TRY_STATUS(punch(*file, range.from, step.end));
+    co_return step.end;
+  }
+}
+
+// A segment that is discarded as a whole goes to the snapshot that needs it, as a file.
+Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
+  // What is being copied from it has to arrive first.
+  while (keeping) co_await keep_ended.next();
+  if (!snapshots.needs(segment, {0, no_end})) {
+    CO_TRY_STATUS(files.unlink(segment));
+    file_gone(segment);
+    co_return Status();
+  }
+  const KeptSnapshotPointer to = snapshots.newest();
+  CO_TRY(const SegmentFilePointer file, files.move_to(segment, to->whole_path(segment)));
+  if (!file) co_return Status();
+  // What is kept elsewhere need not be kept here.
+  const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
+  to->whole.insert(segment);
+  file_gone(segment);
+  const std::string old_folder = segment_folder(path, folder_of(segment));
+  const ChangeInPool moving(*this);  // It is for the new snapshot's flush, and not in dirty_files.
+  Task<Status> syncing = pool.run([file, to, had, old_folder]() -> Status {
+    for (const Range& range : had) (void)punch(*file, range.from, range.end);
+    TRY_STATUS(sync_segment(*file, to->whole_path(file->segment)));
+    TRY_STATUS(os::sync_directory(to->folder + "/segments"));
+    return os::sync_directory(old_folder);
+  });
+  const Status synced = co_await syncing;
+  if (!synced) co_return break_down(synced.error());
+  co_return Status();
+}
+
+// After an error either list may be on the disk: nothing must change until it is read again.
+Task<Status> HostStore::State::write_snapshot_list(Bytes encoded) {
+  if (broken) co_return fail(*broken);
+  const auto list = std::make_shared<const Bytes>(std::move(encoded));
+  Task<Status> writing =
+      run_and_count([files = &snapshots, list] { return files->write_list(*list); });
+  const Status written = co_await writing;
+  co_return written ? written : break_down(written.error());
+}
+
+Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, WallTime created,
+                                                          LeaseNumber lease) {
+  State& state = *state_;
+  CO_TRY_STATUS(disk::check_snapshot_name(name));
+  CO_TRY_STATUS(state.may_change(lease));
+  const State::UnderWay guard(state, lease);
+  const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
+  for (const KeptSnapshotPointer& other : state.snapshots.chain()) {
+    if (!other->is_rest && other->name == name) {
+      co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
+    }
+  }
+  if (!state.snapshots.list_has_room_for(name)) {
+    co_return fail(
+        Errc::no_space,
+        absl::StrCat("the list of snapshots of ", state.path,
+                     " is full, counting deleted ones that older ones need; delete the oldest"));
+  }
+  // Else the logs cannot be written any more, for want of a place for what they overwrite.
+  struct statvfs space {};
+  if (::statvfs(state.path.c_str(), &space) != 0) {
+    co_return fail(os::host_error(errno, "statvfs", state.path));
+  }
+  const std::uint64_t needed = state.snapshot_reserve();
+  if (static_cast<std::uint64_t>(space.f_bavail) * space.f_frsize < needed) {
+    co_return fail(Errc::no_space,
+                   absl::StrCat("a snapshot of ", state.path, " needs ", (needed >> 20) + 1,
+                                " MiB of its disk to begin with"));
+  }
+  // A program that knows no snapshots keeps nothing for them.
+  Task<Status> marking = state.pool.run([directory = &state.directory] {
+    return directory->set_format(host_store_format_snapshots);
+  });
+  CO_TRY_STATUS(co_await marking);
+  CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
+  co_return state.snapshots.newest()->id;
+}
+
+// From when it is in the chain things are kept for it. In the list it is a rest until all is
+// durable: a crash leaves what older ones may need by then, and nothing to be seen.
+Task<Status> HostStore::State::make_snapshot(std::string name, WallTime created) {
+  Registers registers;
+  {
+    const Mutex::Guard settled = co_await registers_mutex.lock();
+    for (const auto& [register_name, stored] : directory.registers) {
+      registers.emplace(register_name, stored.content);
+    }
+  }
+  Task<Result<KeptSnapshotPointer>> making =
+      pool.run([store = path, id = snapshots.take_id(), name, created, registers] {
+        return make_snapshot_files(store, id, name, created, registers);
+      });
+  CO_TRY(const KeptSnapshotPointer made, co_await making);
+  // What is not in the list is removed at the next start, with all that was kept in it.
+  Bytes with_a_rest = snapshots.encode_list(made);
+  CO_TRY_STATUS(co_await write_snapshot_list(std::move(with_a_rest)));
+  // A round that is under way keeps things for the one before.
+  co_await come_to_rest();
+  snapshots.add(made);
+  go_on();
+  const Status flushed = co_await flush();
+  while (changing_in_pool > 0) co_await pool_changed.next();
+  if (!flushed) co_return flushed;  // The store has broken down, and the next open finds a rest.
+  made->is_made = true;
+  Bytes whole = snapshots.encode_list();
+  co_return co_await write_snapshot_list(std::move(whole));
+}
+
+Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
+  State& state = *state_;
+  CO_TRY_STATUS(state.may_change(lease));
+  const State::UnderWay guard(state, lease);
+  const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
+  const KeptSnapshotPointer snapshot = state.snapshots.find(id);
+  if (!snapshot) co_return fail(state.no_snapshot(id));
+  // As long as a crash may leave it, things are kept for it.
+  Bytes list = state.snapshots.encode_list({}, snapshot);
+  CO_TRY_STATUS(co_await state.write_snapshot_list(std::move(list)));
+  snapshot->is_rest = true;
+  co_return co_await state.free_unneeded(snapshot);
+}
+
+// What no snapshot shows any more. Requires: snapshots_mutex.
+Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
+  co_await come_to_rest();
+  std::vector<KeptSnapshotPointer> gone = snapshots.take_unneeded();
+  std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
+  for (const KeptSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
+  go_on();
+  if (!gone.empty()) {
+    Bytes list = snapshots.encode_list();
+    CO_TRY_STATUS(co_await write_snapshot_list(std::move(list)));
+  }
+  const bool none_left = !snapshots.any();
+  Task<Status> freeing = pool.run([directory = &directory, gone, parts, none_left]() -> Status {
+    for (const KeptSnapshotPointer& one : gone) remove_snapshot_files(*one);
+    for (const Unneeded& one : parts) give_back(one);
+    if (none_left) TRY_STATUS(directory->set_format(host_store_format_plain));
+    return {};
+  });
+  gone.clear();
+  co_return co_await freeing;
+}
+
+Task<Result<std::vector<disk::Snapshot>>> HostStore::list_snapshots() {
+  std::vector<KeptSnapshotPointer> shown;
+  for (const KeptSnapshotPointer& snapshot : state_->snapshots.chain()) {
+    if (snapshot->is_made && !snapshot->is_rest) shown.push_back(snapshot);
+  }
+  std::vector<disk::Snapshot> all;
+  if (shown.empty()) co_return all;
+  Task<std::vector<disk::Snapshot>> measuring = state_->pool.run([shown] {
+    std::vector<disk::Snapshot> found;
+    for (const KeptSnapshotPointer& one : shown) {
+      found.push_back({one->id, one->name, one->created, space_of(*one)});
+    }
+    return found;
+  });
+  all = co_await measuring;
+  co_return all;
+}
+
+Result<std::vector<HostStore::State::Part>> HostStore::State::parts_of(disk::SnapshotId id,
+                                                                       Address from,
+                                                                       std::uint64_t length) {
+  using Kind = SnapshotFiles::Source::Kind;
+  if (!snapshots.find(id)) return fail(no_snapshot(id));
+  std::vector<Part> parts;
+  const std::uint64_t end = end_of(from, length);
+  for (std::uint64_t at = from.offset; at < end;) {
+    Part part;
+    part.source = snapshots.where(id, from.segment, at);
+    part.at = at - from.offset;
+    part.length = std::min(part.source.end, end) - at;
+    if (part.source.kind == Kind::present) {
+      TRY(part.present, find(from.segment));
+    }
+    at += part.length;
+    if (part.source.kind == Kind::zeros) continue;
+    if (part.source.kind == Kind::present && !part.present) continue;
+    parts.push_back(std::move(part));
+  }
+  return parts;
+}
+
+Task<Result<Bytes>> HostStore::read_snapshot(disk::SnapshotId id, Address from,
+                                             std::uint64_t length) {
+  CHECK(length > 0 && length <= disk::transfer_max);
+  CO_TRY(const FarParts far, state_->far_parts_of(id));
+  if (end_of(from, length) > far.reach() && far.has(from.segment)) {
+    const State::Runs runs = far.runs(from, end_of(from, length));
+    co_return co_await State::read_runs(*this, id, runs, from.offset, length);
+  }
+  for (;;) {
+    CO_TRY(std::vector<State::Part> parts, state_->parts_of(id, from, length));
+    if (parts.empty()) co_return Bytes(length);
+    const std::vector<State::Part> before = parts;
+    Task<Result<Bytes>> reading = state_->pool.run([segment = from.segment, length,
+                                                    parts = std::move(parts)]() -> Result<Bytes> {
+      using Kind = SnapshotFiles::Source::Kind;
+      Bytes bytes(length);
+      for (const State::Part& part : parts) {
+        const MutableByteView into = MutableByteView(bytes).subspan(part.at, part.length);
+        const SnapshotFiles::Source& source = part.source;
+        if (source.kind == Kind::present) {
+          TRY_STATUS(os::read_at(part.present->file.get(), part.present->path, source.place, into));
+        } else {
+          const std::string path = source.kind == Kind::data ? source.snapshot->data_path()
+                                                             : source.snapshot->whole_path(segment);
+          TRY(const os::FileDescriptor file, os::open_file(path, O_RDONLY));
+          TRY_STATUS(os::read_at(file.get(), path, source.place, into));
+        }
+      }
+      return bytes;
+    });
+    Result<Bytes> bytes = co_await reading;
+    // The present may have become the past while it was read.
+    CO_TRY(const std::vector<State::Part> after, state_->parts_of(id, from, length));
+    if (after == before) co_return bytes;
+  }
+}
+
+Task<Result<std::optional<Extent>>> HostStore::next_snapshot_extent(disk::SnapshotId id,
+                                                                    Segment segment,
+                                                                    std::uint64_t from) {
+  using Kind = SnapshotFiles::Source::Kind;
+  State& state = *state_;
+  std::optional<Extent> extent;
+  for (std::uint64_t at = from; at < disk::segment_limit;) {
+    if (!state.snapshots.find(id)) co_return fail(state.no_snapshot(id));
+    const SnapshotFiles::Source source = state.snapshots.where(id, segment, at);
+    const std::uint64_t end = std::min(source.end, disk::segment_limit);
+    if (source.kind == Kind::data) {
+      extent = Extent{at, end - at};
+      break;
+    }
+    if (source.kind != Kind::zeros) {
+      os::FileDescriptor whole;
+      SegmentFilePointer present;
+      std::string where;
+      if (source.kind == Kind::whole) {
+        where = source.snapshot->whole_path(segment);
+        CO_TRY(whole, os::open_file(where, O_RDONLY));
+      } else {
+        CO_TRY(present, state.find(segment));
+        if (present) where = present->path;
+      }
+      const int fd = present ? present->file.get() : whole.get();
+      const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(at), SEEK_DATA);
+      if (fd >= 0 && begin < 0 && errno != ENXIO)
+        co_return fail(os::host_error(errno, "seek", where));
+      if (begin >= 0 && static_cast<std::uint64_t>(begin) < end) {
+        const off_t hole = ::lseek(fd, begin, SEEK_HOLE);
+        if (hole < 0) co_return fail(os::host_error(errno, "seek", where));
+        const auto first = static_cast<std::uint64_t>(begin);
+        extent = Extent{first, std::min(static_cast<std::uint64_t>(hole), end) - first};
+        break;
+      }
+    }
+    at = end;
+  }
+  if (extent) co_return extent;
+  CO_TRY(const FarParts far, state.far_parts_of(id));
+  const State::Runs runs = far.far_runs({segment, from});
+  co_return co_await State::first_extent(*this, id, runs);
+}
+
+Task<Result<std::vector<Segment>>> HostStore::list_snapshot_segments(disk::SnapshotId id,
+                                                                     Segment first,
+                                                                     std::size_t limit) {
+  State& state = *state_;
+  CO_TRY(const FarParts far, state.far_parts_of(id));
+  CO_TRY_STATUS(co_await state.index.load());
+  std::vector<Segment> found;
+  while (found.size() < limit) {
+    // Both at one moment, as files go from the present to snapshots. Many may be newer than it.
+    const std::size_t step = std::max<std::size_t>(limit, 1024);
+    absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
+    for (const Segment one : state.index.candidates(first, step)) with_files.insert(one);
+    const std::vector<Segment> next =
+        far.visible({with_files.begin(), with_files.end()}, first, step);
+    for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
+      CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
+      if (extent) found.push_back(*it);
+    }
+    if (next.size() < step || raw(next.back()) == no_end) break;
+    first = Segment{raw(next.back()) + 1};
+  }
+  co_return found;
+}
+
+Task<Result<disk::Register>> HostStore::read_snapshot_register(disk::SnapshotId id,
+                                                               std::string name) {
+  const KeptSnapshotPointer snapshot = state_->snapshots.find(id);
+  if (!snapshot) co_return fail(state_->no_snapshot(id));
+  const auto found = snapshot->registers.find(name);
+  co_return found == snapshot->registers.end() ? disk::Register() : found->second;
+}
+
+}  // namespace plumeria::stores

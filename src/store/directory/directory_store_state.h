@@ -1,0 +1,228 @@
+// What the parts of HostStore share: the files of the store, and what is known of them.
+//
+// Threads  The executor's.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/async.h"
+#include "base/number.h"
+#include "store/directory/control_files.h"
+#include "store/directory/directory_store.h"
+#include "store/directory/history_file.h"
+#include "store/directory/overflow_files.h"
+#include "store/directory/segment_files.h"
+#include "store/directory/segment_index.h"
+#include "store/directory/shared_syncs.h"
+#include "store/directory/snapshots/snapshot_files.h"
+
+namespace plumeria::stores {
+
+using disk::Address;
+using disk::Extent;
+using disk::LeaseNumber;
+using disk::Segment;
+
+inline std::uint64_t end_of(Address from, std::uint64_t length) {
+  return from.offset > no_end - length ? no_end : from.offset + length;
+}
+
+struct HostStore::State {
+  State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o, StoreDirectory d,
+        SnapshotFiles s);
+
+  // Asked before every change.
+  Status may_change(LeaseNumber lease) {
+    if (options.read_only) return fail(Errc::read_only, path);
+    if (broken) return fail(*broken);
+    return directory.admission.check(lease);
+  }
+
+  // A change that has left for the pool; fence() waits for those of its lease.
+  class UnderWay {
+   public:
+    UnderWay(State& state, LeaseNumber lease) : state_(state), lease_(lease) {
+      ++state_.under_way[lease_];
+    }
+    ~UnderWay() {
+      if (--state_.under_way[lease_] > 0) return;
+      state_.under_way.erase(lease_);
+      state_.change_ended.notify_all();
+    }
+    UnderWay(const UnderWay&) = delete;
+    UnderWay& operator=(const UnderWay&) = delete;
+
+   private:
+    State& state_;
+    const LeaseNumber lease_;
+  };
+
+  // Around a change of segments in the pool, which begins while no snapshot is being made.
+  class ChangeInPool {
+   public:
+    explicit ChangeInPool(State& state) : state_(state) { ++state_.changing_in_pool; }
+    ~ChangeInPool() {
+      if (--state_.changing_in_pool == 0) state_.pool_changed.notify_all();
+    }
+    ChangeInPool(const ChangeInPool&) = delete;
+    ChangeInPool& operator=(const ChangeInPool&) = delete;
+
+   private:
+    State& state_;
+  };
+  Task<void> until_no_snapshot_waits() {
+    while (snapshot_waits) co_await pool_changed.next();
+  }
+  // Once this is through nothing is on its way to a snapshot, nor changes in the pool, and so it
+  // stays until the end of the caller's step: he calls go_on() before he waits for anything.
+  // Requires: snapshots_mutex.
+  Task<void> come_to_rest() {
+    snapshot_waits = true;
+    while (keeping || changing_in_pool > 0) {
+      co_await (keeping ? keep_ended : pool_changed).next();
+    }
+  }
+  void go_on() {
+    snapshot_waits = false;
+    pool_changed.notify_all();
+  }
+
+  void mark_dirty(const SegmentFilePointer& file);
+  void file_made(Segment segment) {
+    dirty_folders[folder_of(segment)] = ++segments_version;
+    index.made(segment);
+  }
+  void file_gone(Segment segment) {
+    dirty_folders[folder_of(segment)] = ++segments_version;
+    dirty_files.erase(segment);
+    index.removed(segment);
+  }
+
+  void folder_is_durable(int folder, std::uint64_t version) {
+    const auto found = dirty_folders.find(folder);
+    if (found != dirty_folders.end() && found->second <= version) dirty_folders.erase(found);
+  }
+
+  // After a failed sync nobody knows which acknowledged data the host has dropped.
+  Status break_down(Error error);
+
+  // A segment without a file was never written, if the store is still there.
+  Result<SegmentFilePointer> find(Segment segment);
+  Result<SegmentFilePointer> find_or_make(Segment segment);
+
+  // Runs `make_durable` in the pool. If it succeeds, the history counts it there.
+  template <class Function>
+  Task<std::invoke_result_t<Function&>> run_and_count(Function make_durable) {
+    return pool.run([make_durable = std::move(make_durable), counter = history.get()] {
+      auto result = make_durable();
+      if (result) counter->advance();
+      return result;
+    });
+  }
+
+  Task<Status> flush();
+  Task<Status> sync_dirty();
+  Task<Status> sync_segments(std::vector<Segment> segments);
+  Task<Status> sync_file(Segment segment);
+  Task<Status> sync_folder(int folder);
+  Task<Status> persist_fences();
+
+  // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
+  // a new snapshot may need it, so he asks again.
+  Task<Status> keep(Segment segment, Range range);
+  // Notes that nothing was behind the segment's end: else the space that it gets there would go to
+  // a snapshot with its file.
+  Task<Status> keep_end(Segment segment);
+  Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
+  std::uint64_t look_ahead(Segment segment, Range range);
+  // Of the beginning of the range; returns where that ends.
+  Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,
+                                                    LeaseNumber lease);
+  Task<Status> move_to_snapshot(Segment segment);
+  Task<Status> write_snapshot_list(Bytes list);
+  Task<Status> free_unneeded(KeptSnapshotPointer deleted);
+  Task<Status> make_snapshot(std::string name, WallTime created);
+  // Bytes that stay free for copies of logs and metadata while there are snapshots.
+  std::uint64_t snapshot_reserve() const;
+  struct Part {
+    SnapshotFiles::Source source;
+    std::uint64_t at = 0, length = 0;  // in the result
+    SegmentFilePointer present;        // null: nothing is there
+    friend bool operator==(const Part&, const Part&) = default;
+  };
+  Result<std::vector<Part>> parts_of(disk::SnapshotId id, Address from, std::uint64_t length);
+  Error no_snapshot(disk::SnapshotId id) const {
+    return Error{Errc::stale, absl::StrCat(path, ": snapshot ", raw(id))};
+  }
+
+  // Beyond the longest file of the host (store/directory/overflow_files.h). SnapshotId::none is the present.
+  using Runs = std::vector<FarParts::Run>;
+  Result<FarParts> far_parts_of(disk::SnapshotId id) const;
+  Task<Status> save_far_parts(HostStore& store, FarParts next, LeaseNumber lease);
+  Task<Result<Runs>> place_far(HostStore& store, Address from, std::uint64_t end,
+                               LeaseNumber lease);
+  Task<Status> write_far(HostStore& store, Address to, SharedBytes data, LeaseNumber lease);
+  Task<Status> preallocate_far(HostStore& store, Address from, std::uint64_t end,
+                               LeaseNumber lease);
+  // Leaves the segment's own file to the caller.
+  Task<Status> discard_far(HostStore& store, Address from, std::uint64_t end, LeaseNumber lease);
+  static Task<Result<Bytes>> read_runs(HostStore& store, disk::SnapshotId id, Runs runs,
+                                       std::uint64_t from, std::uint64_t length);
+  static Task<Result<std::optional<Extent>>> first_extent(HostStore& store, disk::SnapshotId id,
+                                                          Runs runs);
+
+  os::RealExecutor& executor;
+  os::ThreadPool& pool;
+  const std::string path;
+  const Options options;
+  StoreDirectory directory;
+  std::unique_ptr<HistoryFile> history;  // null if read-only
+  SnapshotFiles snapshots;
+  SharedSyncs<Segment> segment_syncs{executor, [this](Segment one) { return sync_file(one); }};
+  SharedSyncs<int> folder_syncs{executor, [this](int one) { return sync_folder(one); }};
+  SegmentFiles files;
+  std::optional<Error> broken;
+  std::function<void(const Error&)> broken_handler;
+
+  std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
+  bool too_many_dirty = false;                        // then of all files
+  const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
+  std::map<int, std::uint64_t> dirty_folders;  // → segments_version of the last change
+  FarParts far;
+  std::uint64_t flushes_begun = 0, flushes_ended = 0;
+  bool flushing = false;
+  Event flush_ended{executor};
+
+  std::map<LeaseNumber, std::size_t> under_way;
+  Event change_ended{executor};
+  // Who writes the list of leases does so for all that wait behind him, too.
+  Mutex leases_mutex{executor};
+  std::vector<LeaseNumber> to_admit;
+  std::uint64_t fences_begun = 0, fences_durable = 0;
+  Mutex registers_mutex{executor};
+
+  Mutex snapshots_mutex{executor};  // one is made or deleted at a time
+  Mutex discard_mutex{executor};    // one step of keep_and_discard_some() at a time
+  std::vector<std::pair<Segment, Range>> to_keep;
+  bool keeping = false;
+  Event keep_ended{executor};
+  struct Ahead {
+    std::uint64_t end = 0, window = 0;
+  };
+  std::map<Segment, Ahead> ahead;  // of the last changes
+  // A change in the pool: what a snapshot of this moment would show there is not sure.
+  std::size_t changing_in_pool = 0;
+  bool snapshot_waits = false;
+  Event pool_changed{executor};
+
+  std::uint64_t segments_version = 0;  // counts files made and removed
+  SegmentIndex index{executor, pool, path};
+};
+
+}  // namespace plumeria::stores

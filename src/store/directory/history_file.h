@@ -1,0 +1,73 @@
+// The file `history` of a host store (docs/format.md, "History"): an id and a count of durable
+// changes for each of its last incarnations. See lock/store_history.h for their use.
+//
+// The count is written with every flush, but synced only once a second, so that a flush does not
+// cost two syncs. A copy of the file is therefore exact, while after a power cut the count may lag
+// behind. begin() decides which of the two has happened to the previous incarnation.
+//
+// Threads  read() and begin() block, and come before all other calls. advance() and close() block,
+//          and may be called from any thread. position() and contains() never wait.
+// Errors   A record that is missing or damaged contains no position, so its clients are refused.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "lock/store_history.h"
+#include "os/file/host_file.h"
+
+namespace plumeria::stores {
+
+class HistoryFile final : public lock::StoreHistory {
+ public:
+  static constexpr std::uint64_t incarnations_max = 1024;  // Older ones are overwritten.
+
+  // Changes nothing. A store without the file has an empty history.
+  static Result<std::unique_ptr<HistoryFile>> read(const std::string& store);
+  // Records a new incarnation, durably. If the disk has no space for that, the incarnation has no
+  // position.
+  Status begin(std::uint64_t incarnation);
+
+  // Counts one durable change. To be called after its bytes were written, and before it is
+  // acknowledged. If the count cannot be written, the position stays as it is.
+  void advance();
+  void close();  // Nothing is counted any more.
+
+  lock::StorePosition position() const override;
+  bool contains(const lock::StorePosition& position) const override;
+
+ private:
+  enum class State : std::uint64_t { open = 1, exact = 2, lower_bound = 3 };
+  // Which file was written during which boot of the host.
+  struct Origin {
+    std::uint64_t boot = 0, inode = 0, birth = 0;
+  };
+  struct Record {
+    std::uint64_t incarnation = 0, id = 0, count = 0;
+    Origin origin;
+    State state = State::open;
+  };
+
+  explicit HistoryFile(const std::string& store) : store_(store), path_(store + "/history") {}
+  Result<Origin> origin(bool* was_modified_by_others) const;
+  Status write(const Record& record) const;
+  Status record_new(std::uint64_t incarnation);
+
+  const std::string store_, path_;
+  std::map<std::uint64_t, Record> earlier_;  // by incarnation
+  std::vector<std::uint64_t> undecided_;     // those that the file has as open
+  Record current_;                           // Its count is `count_`.
+  std::mutex mutex_;                         // for the rest
+  os::FileDescriptor file_;
+  std::chrono::steady_clock::time_point sync_due_;
+  std::atomic<std::uint64_t> count_ = 0, synced_ = 0;
+};
+
+}  // namespace plumeria::stores

@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+"""What --help, the manual pages and README.md tell to type, typed on machines to be thrown away."""
+import re
+
+import harness
+from harness import PLUMERIA, TREE, run
+from harness.throwaway import Machine, blocks, section
+
+CERTIFICATES = """
+rm -rf /etc/plumeria; mkdir /etc/plumeria; plumeria cert init /root/ca
+plumeria cert issue /root/ca /etc/plumeria/tls 192.0.2.1 192.0.2.2
+"""
+STORE = "plumeria mkfs /srv/store\n"
+MOUNTED = STORE + "plumeria mount /srv/store /mnt\n"
+SERVED = CERTIFICATES + STORE + """
+export PLUMERIA_TLS=/etc/plumeria/tls
+plumeria serve /srv/store --listen 192.0.2.1:7411
+"""
+# What must have been done before the examples of a command: before the first, the second, ….
+BEFORE = {
+    "": ["", "", "", "mkdir /mnt/a /mnt/b"],
+    "mkfs": [],
+    "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],
+    "umount": [MOUNTED],
+    "sync": [MOUNTED],
+    "serve": [CERTIFICATES + STORE],
+    "lockd": [SERVED],
+    "fsck": [STORE],
+    "status": [SERVED + "plumeria mount 192.0.2.1:7411 /mnt"],
+    "lock": [SERVED + "ln -s /bin/ls /usr/local/bin/backup"],
+    "locks": [SERVED],
+    "who": [SERVED],
+    "logdump": [STORE],
+    "bench": [MOUNTED],
+    "bench lock": [STORE + "plumeria serve /srv/store"],
+    "snapshot": [MOUNTED + "mkdir /mnt.monday", "", "plumeria umount /mnt.monday"],
+    "snapshot create": [MOUNTED],
+    "snapshot list": [MOUNTED],
+    "snapshot mount": [MOUNTED + "plumeria snapshot create /mnt monday; mkdir /mnt.monday"],
+    "snapshot delete": [MOUNTED + "plumeria snapshot create /mnt monday"],
+    "cert": [],
+    "cert init": [],
+    "cert issue": ["plumeria cert init ca"],
+}
+
+
+def help_of(command):
+    return run(PLUMERIA, *command.split(), "--help").stdout
+
+
+def commands(command=""):
+    """All that the help of a command names, and what these name."""
+    names = re.findall(r"(?m)^  ([a-z]+) {2,}[A-Z]", help_of(command))
+    found = [f"{command} {name}".strip() for name in names]
+    return found + [below for one in found for below in commands(one)]
+
+
+def examples_of(text):
+    return re.findall(r"(?m)^  ((?:plumeria|cp) .*)$", text)
+
+
+class Examples(harness.Case):
+    seconds = 600
+
+    def test_of_every_help(self):
+        self.assertEqual(set(commands()) - set(BEFORE), {"version"}, "they have an example")
+        for command, before in BEFORE.items():
+            examples = examples_of(help_of(command))
+            self.assertTrue(examples, command)
+            steps = before + [""] * (len(examples) - len(before))
+            with self.subTest(command=command):
+                machine = Machine(self.world, f"machine {command}")
+                machine.sh("\n".join(line for step in zip(steps, examples) for line in step),
+                           timeout=300)
+                machine.close()
+
+    def test_of_every_manual(self):
+        """It has those of the help."""
+        for command in BEFORE:
+            page = "-".join(["plumeria", *command.split()[:1]])
+            manual = (TREE / f"man/{page}.1").read_text(encoding="utf-8").replace("\\-", "-")
+            if manual.startswith(".so man1/"):
+                manual = (TREE / "man" / manual.split("/")[1].strip()).read_text(encoding="utf-8")
+            shown = manual[manual.index("\n.SH EXAMPLE"):]
+            for example in examples_of(help_of(command)):
+                self.assertIn(re.split(" +#", example)[0], shown, page)
+
+    def test_of_the_readme(self):
+        # What it builds and installs first, and the library, are tests/install/package_test.py's.
+        _, one, several, snapshots, locks, _, closer = blocks(section("Use it"))
+        self.assertIn("cert issue ca server", several)
+        machine = Machine(self.world)
+        said = machine.sh("\n".join((
+            one,
+            "rm -rf /etc/plumeria; mkdir /etc/plumeria; ln -s /root/server /etc/plumeria/tls",
+            several,
+            "mkdir /mnt.monday", snapshots, "plumeria umount /mnt.monday",
+            "echo configured >/mnt/config; ln -s /bin/true /usr/local/bin/sleep", locks,
+            "plumeria umount /mnt; pkill -x plumeria; while pgrep -x plumeria; do :; done",
+            closer)))
+        for words in ("mine, fence ", "configured\n", "/srv/store: clean"):
+            self.assertIn(words, said)
+
+
+if __name__ == "__main__":
+    harness.main()

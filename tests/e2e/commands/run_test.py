@@ -1,0 +1,101 @@
+#!/usr/bin/env python3
+"""./run and the tour of README.md, to the letter, on a machine to be thrown away."""
+import re
+
+import harness
+from harness import TREE
+from harness.throwaway import Machine, blocks, section
+
+DEMO = "/var/tmp/plumeria-demo"
+LEASE, REPLAY = 10, 10  # seconds; the second one is patience with a busy machine
+# The build, what plumeria(1) names under FILES, and what mount(8) has for itself.
+STAYS = (f"{TREE}/build/", "/run/plumeria", "/var/log/plumeria.log", "/run/mount")
+
+
+class Run(harness.Case):
+    seconds = 600
+
+    def setUp(self):
+        super().setUp()
+        self.machine = Machine(self.world)
+
+    def run_it(self, *arguments, place=""):
+        """The repository's own ./run; what is built already is not built again."""
+        return self.machine.sh(f"cd {TREE} && {place} ./run {' '.join(arguments)}", timeout=400)
+
+    def mounts(self):
+        return re.findall(rf"(?m)^\S+ {DEMO}/(\S+) fuse(?:blk)?\.plumeria ",
+                          self.machine.sh("cat /proc/mounts"))
+
+    def test_run_the_tour_stop_clean(self):
+        said = self.run_it()
+        for words in (f"{DEMO}/a\n", f"{DEMO}/b\n", "./run --stop", "./run --clean"):
+            self.assertIn(words, said)
+        self.assertEqual(self.mounts(), ["a", "b"])
+        daemons = self.machine.sh("pgrep -a plumeria")
+        self.run_it()
+        self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons, "left alone")
+
+        self.take_the_tour()
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+
+        self.run_it()
+        self.assertEqual(self.machine.sh(f"cat {DEMO}/b/file"), "hello\nmore\n")
+        said = self.run_it("--stop")
+        self.assertIn(f"{DEMO}/store", said)
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+        self.assertIn("clean", self.machine.sh(f"plumeria fsck {DEMO}/store"))
+        self.run_it("--stop")  # does no harm
+
+        self.run_it()
+        self.run_another()
+        self.run_it("--clean")
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+        self.assertEqual([path for path in self.machine.changes() if not path.startswith(STAYS)],
+                         [])
+
+    def test_it_does_not_believe_what_another_user_has_put_there(self):
+        self.machine.sh("mkdir /srv/precious")
+        for planting in (f"ln -s /srv/precious {DEMO}", f"install -d -o nobody {DEMO}"):
+            self.machine.sh(planting)
+            for argument in ("--clean", ""):
+                said = self.machine.sh(f"cd {TREE} && ! ./run {argument} 2>&1", timeout=400)
+                self.assertIn("set PLUMERIA_DEMO", said)
+            self.assertEqual(self.machine.sh(f"ls {DEMO}/ && rm -d {DEMO}"), "")
+
+    def test_it_needs_nothing_that_only_tests_do(self):
+        self.machine.sh("rm -f $(which -a clang++-14 python3)")
+        self.machine.sh("! which clang++-14 python3")
+        self.machine.sh(f"cd {TREE} && cmake --preset release -B /var/tmp/fresh && "
+                        "ninja -C /var/tmp/fresh -n plumeria", timeout=400)
+
+    def run_another(self):
+        """Beside it, where its help says."""
+        self.assertIn("PLUMERIA_DEMO", self.run_it("--help"))
+        daemons = self.machine.sh("pgrep -a plumeria")
+        place = "PLUMERIA_DEMO=/srv/another PLUMERIA_ADDRESS=127.0.0.1:7500"
+        self.run_it(place=place)
+        self.assertEqual(len(self.machine.sh("pgrep -a plumeria").splitlines()),
+                         2 * len(daemons.splitlines()))
+        self.assertEqual(self.machine.sh("ls /srv/another/a"), "")
+        self.run_it("--clean", place=place)
+        self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons)
+
+    def take_the_tour(self):
+        tour = section("A tour")
+        path = re.search(r"`(PATH=.*?)`", tour)[1]
+        typed = [f"cd {TREE}; {path}\n", *blocks(tour)]
+        said = self.machine.sh("echo; echo =====\n".join(typed), timeout=120).split("\n=====\n")
+        together, snapshots, death, end = said[1:]
+        self.assertRegex(together, rf"(?s)^hello\nhello\nmore\n.*\n{DEMO}/b/moved\n"
+                                   "after four seconds\n")
+        self.assertRegex(snapshots, r"(?m)^file$")
+        before, after = re.findall(r"(?m)^([0-9a-f]{64})  [ab]/precious$", death)
+        self.assertEqual(before, after)
+        minutes, seconds = re.search(r"(?m)^real\s+(\d+)m([\d.]+)s$", death).groups()
+        self.assertLess(int(minutes) * 60 + float(seconds), LEASE + REPLAY)
+        self.assertRegex(end, r"(?m)^\S*store: clean$")
+
+
+if __name__ == "__main__":
+    harness.main()
