@@ -142,20 +142,20 @@ def measure_plumeria(address):
     return {part: rates[name] * times for part, (name, times) in PARTS.items()}
 
 
-def etcd_command(folder, port):
+def etcd_command(directory, port):
     url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
-    return ["etcd", "--data-dir", folder, "--logger", "zap", "--log-outputs", "/dev/null",
+    return ["etcd", "--data-dir", directory, "--logger", "zap", "--log-outputs", "/dev/null",
             "--listen-client-urls", url, "--advertise-client-urls", url,
             "--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url,
             "--initial-cluster", f"default={peer_url}"]
 
 
-def measure(folder, rounds, seconds):
+def measure(directory, rounds, seconds):
     ours, theirs = free_port(), free_port()
     address, etcd, found = f"127.0.0.1:{ours}", Etcd(theirs), []
-    subprocess.run([PLUMERIA, "mkfs", f"{folder}/store"], check=True, stdout=subprocess.DEVNULL)
-    serve = [PLUMERIA, "serve", f"{folder}/store", "--listen", address, "--foreground"]
-    with running(ours, *serve), running(theirs, *etcd_command(f"{folder}/etcd", theirs)):
+    subprocess.run([PLUMERIA, "mkfs", f"{directory}/store"], check=True, stdout=subprocess.DEVNULL)
+    serve = [PLUMERIA, "serve", f"{directory}/store", "--listen", address, "--foreground"]
+    with running(ours, *serve), running(theirs, *etcd_command(f"{directory}/etcd", theirs)):
         time.sleep(2)  # It elects itself.
         for _ in range(rounds):
             found.append((measure_plumeria(address), etcd.measure(seconds)))
@@ -168,8 +168,8 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2, help="for each part of etcd's")
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder:
-        found = measure(folder, arguments.rounds, arguments.seconds)
+    with tempfile.TemporaryDirectory() as directory:
+        found = measure(directory, arguments.rounds, arguments.seconds)
     print(f"{'locks a second, medians':32}{'plumeria':>10}{'etcd':>10}{'ratio':>8}")
     for part in PARTS:
         ours, theirs = (statistics.median(one[side][part] for one in found) for side in (0, 1))

@@ -3,7 +3,7 @@
 
     bench/memory.py [PROGRAM [FILES [BYTES]]]      the release build, a million, of no bytes
 
-An embedded mount of a new store in a temporary folder, files in folders of a thousand; root.
+An embedded mount of a new store in a temporary directory, files in directories of a thousand; root.
 Prints the resident memory (MiB) of the daemon, which has the lock server in it, and what of that is
 beyond --cache-size. Exits 1 if that reaches 150 MB with no more than a million files.
 """
@@ -25,9 +25,9 @@ def resident(process):
     return int(kibibytes) >> 10
 
 
-def measure(program, files, content, folder):
+def measure(program, files, content, directory):
     """Mounts, makes the files, prints a line for each quarter of them."""
-    store, mount = folder / "store", folder / "mount"
+    store, mount = directory / "store", directory / "mount"
     store.mkdir()
     mount.mkdir()
     subprocess.run([program, "mkfs", store], check=True, stdout=subprocess.DEVNULL)
@@ -56,8 +56,8 @@ def main():
     program = sys.argv[1] if len(sys.argv) > 1 else PROGRAM
     files = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
     content = bytes(int(sys.argv[3]) if len(sys.argv) > 3 else 0)
-    with tempfile.TemporaryDirectory() as folder:
-        measure(program, files, content, pathlib.Path(folder))
+    with tempfile.TemporaryDirectory() as directory:
+        measure(program, files, content, pathlib.Path(directory))
 
 
 if __name__ == "__main__":

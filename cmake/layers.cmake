@@ -1,15 +1,15 @@
-# One library per folder; what it links is what it may include (tests/lint checks the includes).
+# One library per directory; what it links is what it may include (tests/lint checks the includes).
 
-# Which tests this build folder has. The product's own ("") has all of them; asan those of code that
-# needs no kernel; tsan those of folders with threads.
+# Which tests this build directory has. The product's own ("") has all of them; asan those of code that
+# needs no kernel; tsan those of directories with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
-set(PLUMERIA_FOLDERS_WITH_THREADS os store bench disk diskd fuse cli)
+set(PLUMERIA_LAYERS_WITH_THREADS os store bench disk diskd fuse cli)
 
-# Everything that the tests of this build folder run, and what those of the first tier do.
+# Everything that the tests of this build directory run, and what those of the first tier do.
 add_custom_target(test_programs)
 add_custom_target(quick_test_programs)
 
-# add_layer(NAME [SOURCES file…] [LINKS library…]): the static library `NAME` of this folder.
+# add_layer(NAME [SOURCES file…] [LINKS library…]): the static library `NAME` of this directory.
 function(add_layer name)
   cmake_parse_arguments(ARG "" "" "SOURCES;LINKS" ${ARGN})
   if(ARG_SOURCES)
@@ -33,7 +33,7 @@ endfunction()
 # the variants named (release: the product's own).
 #   TIER   the first tier of ./test that has it; default: quick. With a sanitizer it is never quick.
 #   ALONE  it measures time or needs a quiet machine, so nothing else runs beside it.
-#   WAITS  it waits more than it computes. ./test has two of ctest's slots for each processor, and
+#   WAITS  it waits more than it computes. ./test has two of ctest's slots for each CPU, and
 #          such a test takes one of them, any other both.
 function(add_program_test)
   cmake_parse_arguments(ARG "ALONE;WAITS" "NAME;TIER;TIMEOUT;COST"
@@ -71,7 +71,7 @@ function(add_program_test)
   elseif(NOT ARG_WAITS)
     set_tests_properties(${name} PROPERTIES PROCESSORS 2)
   endif()
-  # What takes longest begins first, so that no processor is idle at the end.
+  # What takes longest begins first, so that no CPU is idle at the end.
   if(ARG_COST)
     set_tests_properties(${name} PROPERTIES COST ${ARG_COST})
   endif()
@@ -121,7 +121,7 @@ function(add_unit_tests layer)
     runs_briefly(${layer}_test)
   endif()
   set(variants release asan)
-  if(layer IN_LIST PLUMERIA_FOLDERS_WITH_THREADS)
+  if(layer IN_LIST PLUMERIA_LAYERS_WITH_THREADS)
     list(APPEND variants tsan)
   endif()
   add_program_test(NAME unit.${layer} COMMAND ${layer}_test VARIANTS ${variants} LABELS unit

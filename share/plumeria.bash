@@ -48,7 +48,7 @@ _plumeria_value() {
       ;;
     --block)
       compopt -o nospace
-      mapfile -t COMPREPLY < <(compgen -W "inode: piece: directory: orphans:" -- "$current")
+      mapfile -t COMPREPLY < <(compgen -W "inode: alloc_group: directory: orphans:" -- "$current")
       ;;
     --name-cache) mapfile -t COMPREPLY < <(compgen -W "auto always never" -- "$current") ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;

@@ -27,9 +27,9 @@ int main() { std::puts(plumeria_commit); }
 
 class Commit(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="plumeria-commit-")
-        self.addCleanup(folder.cleanup)
-        self.tree = pathlib.Path(folder.name) / "tree"
+        directory = tempfile.TemporaryDirectory(prefix="plumeria-commit-")
+        self.addCleanup(directory.cleanup)
+        self.tree = pathlib.Path(directory.name) / "tree"
         self.tree.mkdir()
         for name, text in FILES.items():
             (self.tree / name).write_text(text, encoding="utf-8")

@@ -52,10 +52,10 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   options.seed = seed;
   options.workload = workload_names()[random.below(3)];
   // Drawn apart, so that the other seeds run what they did before there was this one.
-  if (RandomStream(seed * 15485863 + 7).chance(1, 5)) options.workload = "operations";
+  if (RandomStream(seed * 15485863 + 7).with_probability(1, 5)) options.workload = "operations";
   const std::vector<Trouble> troubles = all_troubles();
   options.trouble = troubles[random.below(troubles.size())];
-  options.embedded = random.chance(1, 10);
+  options.embedded = random.with_probability(1, 10);
   options.mounts = arguments.mounts;
   options.calls = arguments.calls;
   if (!arguments.trim_above.empty()) {
@@ -81,7 +81,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   // Drawn apart, so that a seed runs the rest as it did before there were any.
   RandomStream servers(seed * 104729 + 5);
   options.lock_servers =
-      arguments.lock_servers.value_or(servers.chance(1, 3) ? servers.between(1, 4) : 0);
+      arguments.lock_servers.value_or(servers.with_probability(1, 3) ? servers.between(1, 4) : 0);
   return options;
 }
 
@@ -100,7 +100,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
   return hint;
 }
 
-// A broken promise inside the code under test ends the program, and somebody's patience a run that
+// A broken promise inside the code under test ends the program, and somebody's timeout a run that
 // spins within one event: say first how to repeat it.
 void on_abort(int signal) {
   std::signal(signal, SIG_DFL);  // The second time it ends the program.

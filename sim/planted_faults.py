@@ -29,7 +29,7 @@ PLANTED = {
     "renewal_counted_from_reply": (["--workload", "files", "--fault", "held_answer"], 12, 3),
     "locked_out_of_order": (["--workload", "tree", "--fault", "none"], 16, 1),
 }
-PATIENCE = 120  # seconds for one seed
+TIMEOUT = 120  # seconds for one seed
 FAILED = (1, -signal.SIGABRT, -signal.SIGSEGV)  # by a checker, or by the code under test itself
 
 
@@ -38,7 +38,7 @@ def outcome(program, seed, arguments, fault):
     command = [program, "--quiet", "--seed", str(seed), *arguments, "--plant", fault]
     try:
         done = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
-                              timeout=PATIENCE, check=False)
+                              timeout=TIMEOUT, check=False)
     except subprocess.TimeoutExpired:
         return "late"
     if done.returncode == 0:

@@ -1,4 +1,4 @@
-# Levels from the bottom up; a folder links lower levels only.
+# Levels from the bottom up; a directory links lower levels only.
 foreach(layer base format net lock disk os store diskd lockd clerk wal recovery cache
     fsck fs mount serve library fuse cli)
   add_subdirectory(${layer})

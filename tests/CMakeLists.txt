@@ -1,6 +1,6 @@
 # Tests that need a real kernel or several processes, and the rules about the source.
-foreach(folder lint lock model install stress e2e fsx fuzz)
-  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)
-    add_subdirectory(${folder})
+foreach(directory lint lock model install stress e2e fsx fuzz)
+  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${directory}/CMakeLists.txt)
+    add_subdirectory(${directory})
   endif()
 endforeach()

@@ -21,7 +21,7 @@
  * only this one can have changed what was read under the first.
  *
  * Errors   Functions return 0 or a number of errno.h:
- *            EINVAL        a name, table, mode, range, address or TLS folder that cannot be
+ *            EINVAL        a name, table, mode, range, address or TLS directory that cannot be
  *            EBUSY         a try: somebody uses the lock
  *            ETIMEDOUT     the lock was not free in time, or nobody answered
  *            EPROTO        the server is of another version, or a certificate is wrong or missing
@@ -56,7 +56,7 @@ typedef struct plumeria_lock plumeria_lock;               /* one hold on one loc
 typedef struct plumeria_lock_stop plumeria_lock_stop;     /* ends waits */
 
 enum { PLUMERIA_LOCK_EXCLUSIVE = 0, PLUMERIA_LOCK_SHARED = 1 }; /* modes */
-enum { PLUMERIA_LOCK_FOR_EVER = 0, PLUMERIA_LOCK_TRY = -1 };    /* patience_ms */
+enum { PLUMERIA_LOCK_FOR_EVER = 0, PLUMERIA_LOCK_TRY = -1 };    /* timeout_ms */
 
 /* What a holder is told. */
 enum {
@@ -72,15 +72,15 @@ typedef void (*plumeria_lock_handler)(void* context, plumeria_lock* lock, int ev
 
 typedef struct plumeria_lock_options {
   const char* label; /* what `plumeria locks` calls this program; NULL: host, number and name */
-  int patience_ms;   /* for the first answer; 0: 10 s */
-  const char* tls;   /* folder of `plumeria cert issue`; NULL: PLUMERIA_TLS, or in the clear */
+  int timeout_ms;    /* for the first answer; 0: 10 s */
+  const char* tls;   /* directory of `plumeria cert issue`; NULL: PLUMERIA_TLS, or in the clear */
 } plumeria_lock_options;
 
 typedef struct plumeria_lock_request {
   const char* name;         /* 1 to 4096 bytes */
   const char* table;        /* names of different tables are different locks; NULL: "default" */
   int mode;                 /* PLUMERIA_LOCK_EXCLUSIVE unless set */
-  int patience_ms;          /* how long to wait; PLUMERIA_LOCK_FOR_EVER unless set */
+  int timeout_ms;           /* how long to wait; PLUMERIA_LOCK_FOR_EVER unless set */
   plumeria_lock_stop* stop; /* what else ends the wait, or NULL */
   plumeria_lock_handler handler; /* told what happens to the lock while it is held, or NULL */
   void* context;

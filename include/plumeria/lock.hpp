@@ -122,17 +122,17 @@ class Client {
   // Nothing: somebody uses it.
   std::optional<Lock> try_acquire(const Target& target, Mode mode = Mode::exclusive,
                                   Handler handler = {}, const std::string& table = {}) {
-    return ask_with_patience(target, mode, handler, PLUMERIA_LOCK_TRY, table);
+    return ask_with_timeout(target, mode, handler, PLUMERIA_LOCK_TRY, table);
   }
 
   // Nothing: it was not to be had in time. A signal whose handler runs ends the wait: EINTR.
-  std::optional<Lock> acquire_for(std::chrono::milliseconds patience, const Target& target,
+  std::optional<Lock> acquire_for(std::chrono::milliseconds timeout, const Target& target,
                                   Mode mode = Mode::exclusive, Handler handler = {},
                                   const std::string& table = {}) {
-    if (patience.count() <= 0) return try_acquire(target, mode, std::move(handler), table);
+    if (timeout.count() <= 0) return try_acquire(target, mode, std::move(handler), table);
     const auto most = std::chrono::milliseconds(std::numeric_limits<int>::max());
-    return ask_with_patience(target, mode, handler,
-                             static_cast<int>(std::min(patience, most).count()), table);
+    return ask_with_timeout(target, mode, handler,
+                             static_cast<int>(std::min(timeout, most).count()), table);
   }
 
   // `co_await client.later(name)` is a Lock, or throws.
@@ -147,7 +147,7 @@ class Client {
     std::function<void(int error, plumeria_lock* lock)> acquired;
   };
 
-  static plumeria_lock_request request_of(const Target& target, Mode mode, int patience_ms,
+  static plumeria_lock_request request_of(const Target& target, Mode mode, int timeout_ms,
                                           const std::string& table, Context* context) {
     plumeria_lock_request request{};
     request.name = target.name.c_str();
@@ -155,7 +155,7 @@ class Client {
     request.length = target.length;
     request.table = table.empty() ? nullptr : table.c_str();
     request.mode = static_cast<int>(mode);
-    request.patience_ms = patience_ms;
+    request.timeout_ms = timeout_ms;
     if (context == nullptr) return request;
     request.context = context;
     request.forget = [](void* which) { delete static_cast<Context*>(which); };
@@ -166,18 +166,18 @@ class Client {
     return request;
   }
 
-  int ask(const Target& target, Mode mode, const Handler& handler, int patience_ms,
+  int ask(const Target& target, Mode mode, const Handler& handler, int timeout_ms,
           plumeria_lock_stop* stop, const std::string& table, plumeria_lock** lock) {
     Context* const context = handler ? new Context{handler, {}} : nullptr;
-    plumeria_lock_request request = request_of(target, mode, patience_ms, table, context);
+    plumeria_lock_request request = request_of(target, mode, timeout_ms, table, context);
     request.stop = stop;
     return plumeria_lock_acquire(client_, &request, lock);
   }
 
-  std::optional<Lock> ask_with_patience(const Target& target, Mode mode, const Handler& handler,
-                                        int patience_ms, const std::string& table) {
+  std::optional<Lock> ask_with_timeout(const Target& target, Mode mode, const Handler& handler,
+                                        int timeout_ms, const std::string& table) {
     plumeria_lock* lock = nullptr;
-    const int error = ask(target, mode, handler, patience_ms, nullptr, table, &lock);
+    const int error = ask(target, mode, handler, timeout_ms, nullptr, table, &lock);
     if (error == EBUSY || error == ETIMEDOUT) return std::nullopt;
     if (error != 0) throw error_of(error, target.name);
     return Lock(lock);

@@ -19,8 +19,8 @@ std::string place(std::source_location by) {
   constexpr std::string_view common = "plumeria::";
   if (name.starts_with(common)) name.remove_prefix(common.size());
   std::string_view file = by.file_name();
-  if (const std::size_t folder = file.rfind("src/"); folder != std::string_view::npos) {
-    file.remove_prefix(folder);
+  if (const std::size_t directory = file.rfind("src/"); directory != std::string_view::npos) {
+    file.remove_prefix(directory);
   }
   return absl::StrCat(std::string(name), " (", std::string(file), ":", by.line(), ")");
 }
@@ -30,7 +30,7 @@ std::string place(std::source_location by) {
 // Stands between a pin and the clerk that gave it.
 struct LockOrder::Held final : clerk::PinOwner {
   Held(LockOrder& o, clerk::PinOwner& c, lock::LockName n, lock::Mode m, std::source_location b)
-      : order(o), clerk(c.self()), errand(errand_of_now()), name(n), mode(m), by(b) {}
+      : order(o), clerk(c.self()), task_context(current_task_context()), name(n), mode(m), by(b) {}
 
   void unpin(lock::LockName unpinned, lock::Mode unpinned_mode) override {
     const std::shared_ptr<clerk::PinOwner*> owner = clerk;
@@ -41,12 +41,12 @@ struct LockOrder::Held final : clerk::PinOwner {
   bool may_be_held_before(lock::LockName asked) const {
     if (name.lock_class == lock::LockClass::slot) return true;
     if (name.lock_class == lock::LockClass::open && mode == lock::Mode::shared) return true;
-    return name < asked || (name == fs::preparation_lock && asked == fs::barrier_lock);
+    return name < asked || (name == fs::preparation_lock && asked == fs::freeze_lock);
   }
 
   LockOrder& order;
   const std::shared_ptr<clerk::PinOwner*> clerk;
-  const Errand errand;
+  const TaskContext task_context;
   const lock::LockName name;
   const lock::Mode mode;
   const std::source_location by;
@@ -57,16 +57,16 @@ LockOrder::LockOrder(std::function<void(std::string)> violate) : violate_(std::m
 LockOrder::~LockOrder() = default;
 
 void LockOrder::asked(lock::LockName name, std::source_location by) const {
-  const Errand errand = errand_of_now();
+  const TaskContext task_context = current_task_context();
   const auto complain = [&](const std::string& why) {
     violate_(absl::StrCat(place(by), " may wait for ", lock::to_string(name), " ", why));
   };
-  for (const auto& [given_up, by_errand] : giving_up_) {
-    if (by_errand != errand || given_up < name) continue;
-    complain(absl::StrCat("while it gives up ", lock::to_string(given_up),
+  for (const auto& [released, by_task_context] : releasing_) {
+    if (by_task_context != task_context || released < name) continue;
+    complain(absl::StrCat("while it gives up ", lock::to_string(released),
                           ", which lock/name.h does not order before it"));
   }
-  const auto found = operations_.find(errand);
+  const auto found = operations_.find(task_context);
   if (found == operations_.end()) return;
   for (const auto& held : found->second.held) {
     if (held->may_be_held_before(name)) continue;
@@ -81,13 +81,13 @@ void LockOrder::asked(lock::LockName name, std::source_location by) const {
 
 clerk::PinOwner& LockOrder::pinned(clerk::PinOwner& clerk, lock::LockName name, lock::Mode mode,
                                    std::source_location by) {
-  auto& held = operations_[errand_of_now()].held;
+  auto& held = operations_[current_task_context()].held;
   held.push_back(std::make_unique<Held>(*this, clerk, name, mode, by));
   return *held.back();
 }
 
 void LockOrder::drop(Held* held) {
-  const auto found = operations_.find(held->errand);
+  const auto found = operations_.find(held->task_context);
   Operation& operation = found->second;
   if (held->has_changed) operation.dropped = held->name;
   std::erase_if(operation.held, [held](const auto& other) { return other.get() == held; });
@@ -95,8 +95,8 @@ void LockOrder::drop(Held* held) {
 }
 
 void LockOrder::changed(lock::LockName name) {
-  if (name.lock_class != lock::LockClass::inode || giving_up_.contains(name)) return;
-  const auto found = operations_.find(errand_of_now());
+  if (name.lock_class != lock::LockClass::inode || releasing_.contains(name)) return;
+  const auto found = operations_.find(current_task_context());
   if (found != operations_.end()) {
     for (const auto& held : found->second.held) {
       if (held->name != name || held->mode != lock::Mode::exclusive) continue;
@@ -108,7 +108,7 @@ void LockOrder::changed(lock::LockName name) {
                         " is changed by who has not pinned that exclusively"));
 }
 
-void LockOrder::giving_up(lock::LockName name) { giving_up_[name] = errand_of_now(); }
-void LockOrder::given_up(lock::LockName name) { giving_up_.erase(name); }
+void LockOrder::releasing(lock::LockName name) { releasing_[name] = current_task_context(); }
+void LockOrder::released(lock::LockName name) { releasing_.erase(name); }
 
 }  // namespace plumeria::sim

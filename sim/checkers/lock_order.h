@@ -8,8 +8,8 @@
 //   - Who has changed something under an inode's lock, and has dropped that, takes no further lock
 //     before it has dropped all (two-phase).
 //
-// An operation is an errand (base/task_context.h) while it holds a pin. While a lock is given up, the
-// errand that does it counts as a holder. Not seen is what waits on an errand's behalf in tasks of
+// An operation is a task context (base/task_context.h) while it holds a pin. While a lock is given up, the
+// task context that does it counts as a holder. Not seen is what waits on a task context's behalf in tasks of
 // their own (gather()).
 //
 // Exempt from the order  Open locks that are held shared: who wants one exclusively, to reclaim the
@@ -20,7 +20,7 @@
 //                        Who makes a snapshot takes the lock that prepares it, snapshot:1, before
 //                        the barrier, snapshot:0. Nobody who has the barrier waits for the other
 //                        one.
-// Exempt from two-phase  Pieces. A large directory or file is freed in several records, each of
+// Exempt from two-phase  Allocation groups. A large directory or file is freed in several records, each of
 //                        which leaves everything whole, and others see nothing of what is free.
 //
 // Ownership: outlives the clerk and its pins. Threads: the simulation's.
@@ -52,8 +52,8 @@ class LockOrder {
   clerk::PinOwner& pinned(clerk::PinOwner& clerk, lock::LockName name, lock::Mode mode,
                           std::source_location by);
   void changed(lock::LockName name);
-  void giving_up(lock::LockName name);
-  void given_up(lock::LockName name);
+  void releasing(lock::LockName name);
+  void released(lock::LockName name);
 
  private:
   struct Held;
@@ -64,8 +64,8 @@ class LockOrder {
   void drop(Held* held);
 
   const std::function<void(std::string)> violate_;
-  std::map<Errand, Operation> operations_;
-  std::map<lock::LockName, Errand> giving_up_;
+  std::map<TaskContext, Operation> operations_;
+  std::map<lock::LockName, TaskContext> releasing_;
 };
 
 }  // namespace plumeria::sim

@@ -46,8 +46,8 @@ struct Cluster::LockChecker final : clerk::LockObserver {
     return order.pinned(clerk, name, mode, by);
   }
   void changed(lock::LockName name) override { order.changed(name); }
-  void giving_up(lock::LockName name) override { order.giving_up(name); }
-  void given_up(lock::LockName name) override { order.given_up(name); }
+  void releasing(lock::LockName name) override { order.releasing(name); }
+  void released(lock::LockName name) override { order.released(name); }
 
   Cluster& cluster;
   const std::size_t mount;
@@ -334,8 +334,8 @@ void Cluster::start_lock_server(std::size_t index) {
   if (!slot.node->alive()) slot.node->start();
   slot.tasks = std::make_unique<TaskScope>();
   slot.transport = std::make_unique<SimTransport>(network_, *slot.node);
-  const net::PeerId lead = slot.transport->connect(server_name);
-  slot.member = std::make_unique<lockd::Member>(slot.node->world(), *slot.transport, lead,
+  const net::PeerId coordinator = slot.transport->connect(server_name);
+  slot.member = std::make_unique<lockd::Member>(slot.node->world(), *slot.transport, coordinator,
                                                 lockd::MemberOptions{.address = slot.node->name()});
   slot.node->deliver(slot.node->life(), [&slot] { slot.member->start(); });
 }

@@ -115,11 +115,12 @@ void Kernel::truncate_pages(Inode& inode, std::uint64_t size) {
 
 void Kernel::shrink() {
   for (auto& [number, inode] : inodes_) {
-    if (random_.chance(1, 2)) inode->attributes.reset();
-    if (random_.chance(1, 2)) inode->entries.clear();
-    if (random_.chance(1, 2)) inode->listing.reset();
-    std::erase_if(inode->pages,
-                  [&](const auto& page) { return !page.second.dirty && random_.chance(1, 2); });
+    if (random_.with_probability(1, 2)) inode->attributes.reset();
+    if (random_.with_probability(1, 2)) inode->entries.clear();
+    if (random_.with_probability(1, 2)) inode->listing.reset();
+    std::erase_if(inode->pages, [&](const auto& page) {
+      return !page.second.dirty && random_.with_probability(1, 2);
+    });
   }
 }
 
@@ -302,8 +303,8 @@ Task<void> Kernel::drop_pages(InodeNumber number) {
     if (inode.pages.empty() && inode.writing.empty() && inode.reading == 0) break;
     if (inode.truncating) co_await answer_kept(number, RequestKind::truncate);
     // Also requests that block nothing may be answered under the lock.
-    if (random_.chance(1, 4)) co_await answer_kept(number, RequestKind::read);
-    if (random_.chance(1, 4)) co_await answer_kept(number, RequestKind::write);
+    if (random_.with_probability(1, 4)) co_await answer_kept(number, RequestKind::read);
+    if (random_.with_probability(1, 4)) co_await answer_kept(number, RequestKind::write);
     if (!inode.pages.empty()) {
       ++count_.dirty_pages_at_drop;
       (void)co_await write_back_page(number, inode.pages.begin()->first);

@@ -268,7 +268,7 @@ Task<Result<std::vector<ListedName>>> Kernel::list(std::string path) {
   for (bool first = true;; first = false) {
     co_await request_time();
     const std::size_t max = random_.between(3, 40);
-    const bool plus = random_.chance(1, 2);
+    const bool plus = random_.with_probability(1, 2);
     auto reply = co_await operations_->readdir(directory.number, cookie, max, plus);
     if (!reply) co_return fail(std::move(reply).error());
     if (first) versions_before = directory.names_dropped + directory.changes;

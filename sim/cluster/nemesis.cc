@@ -87,7 +87,8 @@ Nemesis::Nemesis(Cluster& cluster, Workload* workload, Trouble trouble, RandomSt
   }
   if (&cluster.server_node() == &cluster.node(0)) return;
   cluster.server_node().on_crash([this, alive = alive_] {
-    if (*alive) later(random_.chance(1, 2) ? short_time() : long_time(), &Nemesis::restart_all);
+    if (*alive)
+      later(random_.with_probability(1, 2) ? short_time() : long_time(), &Nemesis::restart_all);
   });
 }
 Nemesis::~Nemesis() { *alive_ = false; }
@@ -112,7 +113,7 @@ Trouble Nemesis::draw() {
 void Nemesis::strike() {
   if (healed_) return;
   if (cluster_.lock_servers() > 0) disturb_a_lock_server();
-  const bool is_short = trouble_ == Trouble::calm || random_.chance(1, 2);
+  const bool is_short = trouble_ == Trouble::calm || random_.with_probability(1, 2);
   switch (draw()) {
     case Trouble::network:
       return shake_network();
@@ -147,11 +148,14 @@ void Nemesis::later(Duration delay, void (Nemesis::*end)()) {
 void Nemesis::shake_network() {
   rarely<"world: bad network">();
   NetworkOptions bad = calm_options_;
-  if (random_.chance(1, 2)) bad.lost = static_cast<std::uint32_t>(random_.below(100'000));
-  if (random_.chance(1, 2)) bad.doubled = static_cast<std::uint32_t>(random_.below(100'000));
-  if (random_.chance(1, 2)) bad.reordered = static_cast<std::uint32_t>(random_.below(300'000));
-  if (random_.chance(1, 3)) bad.delayed_long = static_cast<std::uint32_t>(random_.below(20'000));
-  if (random_.chance(1, 3)) {
+  if (random_.with_probability(1, 2)) bad.lost = static_cast<std::uint32_t>(random_.below(100'000));
+  if (random_.with_probability(1, 2))
+    bad.doubled = static_cast<std::uint32_t>(random_.below(100'000));
+  if (random_.with_probability(1, 2))
+    bad.reordered = static_cast<std::uint32_t>(random_.below(300'000));
+  if (random_.with_probability(1, 3))
+    bad.delayed_long = static_cast<std::uint32_t>(random_.below(20'000));
+  if (random_.with_probability(1, 3)) {
     bad.connection_broken = static_cast<std::uint32_t>(random_.below(20'000));
   }
   bad.long_delay_max = trouble_ == Trouble::calm ? lease_ / 8 : lease_ * 2;
@@ -165,7 +169,8 @@ void Nemesis::partition(bool is_short) {
   const std::string& mount = cluster_.node(any_mount()).name();
   const std::string& server = cluster_.server_node().name();
   if (mount == server) return;
-  if (!is_short && random_.chance(1, 3)) return partition_one_way_then_the_other(mount, server);
+  if (!is_short && random_.with_probability(1, 3))
+    return partition_one_way_then_the_other(mount, server);
   const std::uint64_t ways = random_.below(3);
   if (ways != 0) cluster_.network().cut(mount, server);
   if (ways != 1) cluster_.network().cut(server, mount);
@@ -246,7 +251,7 @@ void Nemesis::mount_died(std::size_t mount) {
   if (workload_ != nullptr) {
     dead_.push_back(Dead{cluster_.lease_of(mount), workload_->died(mount, from)});
   }
-  later(random_.chance(1, 2) ? short_time() : long_time(), &Nemesis::restart_all);
+  later(random_.with_probability(1, 2) ? short_time() : long_time(), &Nemesis::restart_all);
 }
 
 void Nemesis::crash() {
@@ -265,7 +270,7 @@ void Nemesis::restart() {
   rarely<"world: crash of the server">();
   cluster_.crash_server();
   // Not all come back to the new one at the same time.
-  if (random_.chance(1, 2)) partition(true);
+  if (random_.with_probability(1, 2)) partition(true);
 }
 
 void Nemesis::power() {
@@ -275,7 +280,7 @@ void Nemesis::power() {
   } else {
     rarely<"world: power cut">();
   }
-  if (random_.chance(1, 2)) {
+  if (random_.with_probability(1, 2)) {
     cluster_.power_cut();
   } else {
     // In the middle of what is being written.
@@ -300,7 +305,7 @@ void Nemesis::disk_errors() {
   rarely<"world: the disk fails for a while">();
   cluster_.disk().set_error_rates(reads, writes, flushes);
   if (workload_ != nullptr) workload_->disk_fails(true);
-  later(random_.chance(1, 2) ? short_time() : long_time(), &Nemesis::disk_works);
+  later(random_.with_probability(1, 2) ? short_time() : long_time(), &Nemesis::disk_works);
 }
 
 // What a mount could not write is lost, file by file, and at last with its lease.
@@ -345,7 +350,7 @@ void Nemesis::disturb_a_lock_server() {
       // The ends of other faults heal the whole network, which may be too soon, but never too late.
       if (trouble_ == Trouble::held_answer) return;
       rarely<"world: a lock server cannot be reached">();
-      cluster_.network().cut_both(node.name(), random.chance(1, 2) ? server : mount);
+      cluster_.network().cut_both(node.name(), random.with_probability(1, 2) ? server : mount);
       cluster_.simulation().after(random.between(lease_ / 4, lease_ * 6), [this] {
         if (!healed_) heal_network();
       });

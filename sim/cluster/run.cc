@@ -26,12 +26,14 @@ ClusterOptions cluster_options(const RunOptions& options) {
   if (options.embedded) cluster.mounts = 1;
   if (!options.embedded) cluster.lock_servers = options.lock_servers;
   // Now and then a cache so small that blocks come and go.
-  if (random.chance(1, 4)) cluster.cache_size = 1u << 20;
+  if (random.with_probability(1, 4)) cluster.cache_size = 1u << 20;
   // And often a log that is trimmed so soon that a crash finds little of it.
-  if (random.chance(1, 3)) cluster.trim_log_above = random.chance(1, 2) ? 0.02 : 0.1;
+  if (random.with_probability(1, 3))
+    cluster.trim_log_above = random.with_probability(1, 2) ? 0.02 : 0.1;
   if (options.trim_log_above) cluster.trim_log_above = *options.trim_log_above;
-  if (random.chance(1, 3)) cluster.geometry.inode_size = format::inode_size_min << random.below(3);
-  cluster.gives_back_at_once = random.chance(1, 3);  // as on a disk that is nearly full
+  if (random.with_probability(1, 3))
+    cluster.geometry.inode_size = format::inode_size_min << random.below(3);
+  cluster.gives_back_at_once = random.with_probability(1, 3);  // as on a disk that is nearly full
   return cluster;
 }
 
@@ -60,7 +62,7 @@ class ImaginedCuts {
     std::uint64_t one_in = 2000;
     if (place == Place::log_header) one_in = 4;
     if (place == Place::metadata) one_in = 60;
-    if (!random_.chance(1, one_in) || !cluster_.simulation().violation().empty()) return;
+    if (!random_.with_probability(1, one_in) || !cluster_.simulation().violation().empty()) return;
     rarely<"world: a power cut is imagined">();
     const auto problems = cluster_.check_after_imagined_power_cut(random_.next());
     if (problems.empty()) return;
@@ -79,7 +81,7 @@ class Snapshots {
       : cluster_(cluster), random_(cluster.simulation().stream("snapshots")) {}
 
   void now_and_then() {
-    if (!random_.chance(1, 40)) return;
+    if (!random_.with_probability(1, 40)) return;
     const std::size_t mount = random_.below(cluster_.mounts());
     if (!cluster_.is_up(mount)) return;
     const std::string name = absl::StrCat("s", ++begun_);

@@ -148,7 +148,7 @@ class DamagedStore {
     if (!stopped) expect_error(stopped.error(), damage_);
     return view;
   }
-  void give_up() { cluster_.crash_mount(0); }
+  void prepare_release() { cluster_.crash_mount(0); }
   // As far as the damage is still there.
   void undo_damage() {
     for (const auto& [id, bytes] : damage_.blocks) {
@@ -214,7 +214,7 @@ TEST_P(DamageTest, IsFoundAndHarmsNothingElse) {
     } else {
       ++refused;
       expect_error(*store.start_error(), store.damage());
-      store.give_up();
+      store.prepare_release();
     }
     if (!is_found) {
       // Then all was right, because the log or the other header told better.
@@ -232,7 +232,7 @@ TEST_P(DamageTest, IsFoundAndHarmsNothingElse) {
 
 INSTANTIATE_TEST_SUITE_P(OfEachKind, DamageTest,
                          testing::Combine(testing::Bool(),
-                                          testing::Values("superblock", "piece", "inode",
+                                          testing::Values("superblock", "allocation group", "inode",
                                                           "directory leaf", "directory inner block",
                                                           "orphan list", "log header", "log chunk",
                                                           "extended attributes")),

@@ -352,7 +352,7 @@ class SharedSmallDiskTest : public testing::Test {
   Cluster cluster_{{.mounts = 2}};
 };
 
-TEST_F(SharedSmallDiskTest, InodesInThePieceOfAnotherMountAreUsedAgain) {
+TEST_F(SharedSmallDiskTest, InodesInTheAllocGroupOfAnotherMountAreUsedAgain) {
   const int count = fill(1, 0);
   remove(count);
   EXPECT_GE(fill(0, 0), count - 5);
@@ -390,13 +390,14 @@ TEST(FullDiskTest, AWriteDoesNotWaitForASweepOfTheWholeStore) {
   cluster.start();
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "file", Bytes(1))));
   // Each has many free runs, of which one takes space.
-  for (std::uint64_t piece = 1; piece < 200; ++piece) {
-    const std::uint64_t first = piece * format::units_per_piece(format::Unit::small_block);
-    const format::BlockId id = format::piece_block(piece);
+  for (std::uint64_t alloc_group = 1; alloc_group < 200; ++alloc_group) {
+    const std::uint64_t first =
+        alloc_group * format::units_per_alloc_group(format::Unit::small_block);
+    const format::BlockId id = format::alloc_group_block(alloc_group);
     Bytes block(format::block_size);
-    format::format_piece(block, piece, 1);
+    format::format_alloc_group(block, alloc_group, 1);
     for (std::uint64_t i = 1; i < 400; i += 2) {
-      format::PieceEditor(block).set_used(format::Unit::small_block, first + i, true);
+      format::AllocGroupEditor(block).set_used(format::Unit::small_block, first + i, true);
     }
     format::seal(block, id);
     cluster.disk().poke({Segment{id.segment}, id.offset()}, block);

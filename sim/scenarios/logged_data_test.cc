@@ -264,7 +264,7 @@ TEST(LoggedDataTest, AMountEndsWhileAnotherTakesItsFiles) {
   }
 }
 
-// Who gives up a piece must tell the log something, also when those who wait for the piece have
+// Who gives up an allocation group must tell the log something, also when those who wait for the allocation group have
 // taken all of its room.
 TEST(LoggedDataTest, AFullLogDoesNotKeepLocksFromBeingGivenUp) {
   constexpr int files = 40, writers = 24;
@@ -297,9 +297,9 @@ TEST(LoggedDataTest, AFullLogDoesNotKeepLocksFromBeingGivenUp) {
   }
 }
 
-// In a piece that is almost full, with free blocks that wait for settle(): who finds none when it
-// is his turn goes to another piece.
-TEST(LoggedDataTest, AFullPieceIsNotAFullDisk) {
+// In an allocation group that is almost full, with free blocks that wait for settle(): who finds none when it
+// is his turn goes to another allocation group.
+TEST(LoggedDataTest, AFullAllocGroupIsNotAFullDisk) {
   constexpr std::uint64_t large = 16 * 4096, small = 4 * 4096;  // 16 and 4 blocks
   constexpr int files = 1017, removed = 12, writers = 12;       // of 1024 times 16 blocks
   Cluster cluster({.mounts = 1, .embedded = true, .log_size = 64u << 20});
@@ -482,7 +482,7 @@ INSTANTIATE_TEST_SUITE_P(
                            story.write(0, {"file", 'a'});
                            story.truncate(0, "file", 0);
                            story.write(1, {"file", 'b', 0, 1});
-                           // Truncation there needs the piece of its blocks.
+                           // Truncation there needs the allocation group of its blocks.
                            story.write(0, {"other", 'o'});
                            story.truncate(1, "other", 0);
                            story.write(1, {"new", 'n'});

@@ -96,11 +96,12 @@ TEST_F(NamelessTest, GoesWhenItsMountDies) {
 // Who reclaims a file needs a place in the list for its segment, also after it has waited.
 TEST_F(NamelessTest, TheyMayFillTheListWhileAFileIsReclaimed) {
   Kernel& kernel = cluster_.kernel(0);
-  ASSERT_TRUE(cluster_.run(0, write_file(&kernel, "own", Bytes(1))));  // It has a piece now.
+  ASSERT_TRUE(
+      cluster_.run(0, write_file(&kernel, "own", Bytes(1))));  // It has an allocation group now.
   ASSERT_TRUE(cluster_.run(1, write_file(&cluster_.kernel(1), "large", Bytes(100'000))));
   const Descriptor large = cluster_.run(0, kernel.open("large", {}, 0)).value();
   ASSERT_TRUE(cluster_.run(0, kernel.unlink("large")));
-  cluster_.pause_mount(1);  // with the piece of that file
+  cluster_.pause_mount(1);  // with the allocation group of that file
   ASSERT_TRUE(cluster_.run(0, kernel.close(large)));
   cluster_.simulation().run_for(50ms);
   std::vector<fs::HandleId> handles;

@@ -330,27 +330,27 @@ TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
   }
 }
 
-// The first piece is with mount 1, so the first file of mount 0 takes another one into use.
-class NewPieceTest : public PowerCutTest {
+// The first allocation group is with mount 1, so the first file of mount 0 takes another one into use.
+class NewAllocGroupTest : public PowerCutTest {
  protected:
   static void prepare_by_the_other(Cluster& cluster) {
     cluster.start();
     ASSERT_TRUE(cluster.run(1, make_tree(&cluster.kernel(1))));
   }
-  static std::uint64_t piece_of(Cluster& cluster, const char* path) {
+  static std::uint64_t alloc_group_of(Cluster& cluster, const char* path) {
     const auto found = cluster.run(0, cluster.kernel(0).stat(path));
-    return format::piece_of(format::Unit::inode, raw(found.value().inode));
+    return format::alloc_group_of(format::Unit::inode, raw(found.value().inode));
   }
 };
 
-TEST_F(NewPieceTest, IsInUseOrNotAfterAPowerCutAtAnyChange) {
+TEST_F(NewAllocGroupTest, IsInUseOrNotAfterAPowerCutAtAnyChange) {
   {
     Cluster cluster(options(false, 1));
     prepare_by_the_other(cluster);
     before_ = tree(cluster, 1);
     ASSERT_TRUE(cluster.run(0, create_file(&cluster.kernel(0))));
     after_ = tree(cluster, 1);
-    ASSERT_GT(piece_of(cluster, "b/new"), piece_of(cluster, "b/described"));
+    ASSERT_GT(alloc_group_of(cluster, "b/new"), alloc_group_of(cluster, "b/described"));
   }
   bool cut = true;
   for (std::uint64_t round = 0; cut && round < 1000 * seeds; ++round) {

@@ -294,7 +294,7 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
                       [](const auto& a, const auto& b) { return a.size() < b.size(); });
     }
     EXPECT_THAT(best, IsEmpty());
-    if (kind == "superblock" || kind == "piece" || kind == "directory inner block" ||
+    if (kind == "superblock" || kind == "allocation group" || kind == "directory inner block" ||
         kind == "orphan list") {
       EXPECT_FALSE(store.has_told("lost:") && clean) << "nothing has to be lost";
     }
@@ -304,7 +304,7 @@ TEST_P(RepairTest, BringsBackWhatIsNotToldToBeLost) {
 
 INSTANTIATE_TEST_SUITE_P(OfEachKind, RepairTest,
                          testing::Combine(testing::Bool(),
-                                          testing::Values("superblock", "piece", "inode",
+                                          testing::Values("superblock", "allocation group", "inode",
                                                           "extended attributes", "directory leaf",
                                                           "directory inner block", "orphan list",
                                                           "log header", "log chunk")),
@@ -441,7 +441,7 @@ TEST_F(WorseDamageTest, PowerCutsMakeNothingWorse) {
     std::vector<BlockId> blocks{base.kinds["orphan list"].front()};
     if (directory_is_lost) {
       blocks.push_back({format::inode_segment, 2});  // "d", the first that was made
-      blocks.push_back(base.kinds["piece"].front());
+      blocks.push_back(base.kinds["allocation group"].front());
     } else {
       blocks.push_back(base.kinds["directory inner block"].front());
       blocks.push_back(base.kinds["directory leaf"].back());

@@ -13,14 +13,15 @@ namespace {
 
 using testing::IsEmpty;
 
-// More than one allocation piece has inodes for.
-constexpr std::uint64_t files = format::units_per_piece(format::Unit::inode) * 5 / 4;
+// More than one allocation group has inodes for.
+constexpr std::uint64_t files = format::units_per_alloc_group(format::Unit::inode) * 5 / 4;
 
-Task<Status> make_files(Kernel* kernel, std::string folder = "", std::uint64_t count = files) {
+Task<Status> make_files(Kernel* kernel, std::string directory = "", std::uint64_t count = files) {
   OpenFlags flags;
   flags.writable = flags.create = true;
   for (std::uint64_t i = 0; i < count; ++i) {
-    CO_TRY(const Descriptor file, co_await kernel->open(absl::StrCat(folder, "f", i), flags, 0644));
+    CO_TRY(const Descriptor file,
+           co_await kernel->open(absl::StrCat(directory, "f", i), flags, 0644));
     CO_TRY_STATUS(co_await kernel->close(file));
   }
   co_return co_await kernel->sync();
@@ -46,10 +47,10 @@ TEST(ReuseTest, InodesOfRemovedFilesAreTakenAgain) {
   }
   ASSERT_TRUE(cluster.stop_mount(0));
   EXPECT_THAT(cluster.check(), IsEmpty());
-  // The piece that is in use is filled first, then the one that has become empty.
+  // The allocation group that is in use is filled first, then the one that has become empty.
   const std::size_t written = cluster.disk().blocks(Segment{format::inode_segment}).size();
   EXPECT_GT(written, files);
-  EXPECT_LE(written, 2 * format::units_per_piece(format::Unit::inode) + 1);
+  EXPECT_LE(written, 2 * format::units_per_alloc_group(format::Unit::inode) + 1);
 }
 
 TEST(ReuseTest, InodesOfFilesThatAnotherMountRemovedAreTakenAgain) {
@@ -62,12 +63,12 @@ TEST(ReuseTest, InodesOfFilesThatAnotherMountRemovedAreTakenAgain) {
   }
   ASSERT_TRUE(cluster.stop_mount(0));
   EXPECT_LE(cluster.disk().blocks(Segment{format::inode_segment}).size(),
-            2 * format::units_per_piece(format::Unit::inode) + 1);
+            2 * format::units_per_alloc_group(format::Unit::inode) + 1);
 }
 
 TEST(ReuseTest, SmallBlocksOfRemovedFilesAreTakenAgain) {
-  constexpr std::uint64_t piece = format::units_per_piece(format::Unit::small_block);
-  constexpr std::uint64_t count = piece / format::small_count + 10;
+  constexpr std::uint64_t alloc_group = format::units_per_alloc_group(format::Unit::small_block);
+  constexpr std::uint64_t count = alloc_group / format::small_count + 10;
   Cluster cluster({.mounts = 1, .embedded = true, .log_size = 64u << 20});
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
@@ -80,7 +81,7 @@ TEST(ReuseTest, SmallBlocksOfRemovedFilesAreTakenAgain) {
       ASSERT_TRUE(cluster.run(0, kernel.unlink(absl::StrCat(i))));
     cluster.simulation().run_for(3s);
   }
-  EXPECT_LE(cluster.disk().blocks(Segment{format::small_segment}).size(), 2 * piece);
+  EXPECT_LE(cluster.disk().blocks(Segment{format::small_segment}).size(), 2 * alloc_group);
 }
 
 // Files with a segment each, which are removed faster than the disk flushes.
@@ -231,23 +232,23 @@ TEST(ReuseTest, OrphansAreAdoptedIntoAListWhoseFreePlacesAreScattered) {
   EXPECT_THAT(cluster.check(), IsEmpty());
 }
 
-// A file that grew slowly in a busy store. Each piece is logged whole.
-TEST(ReuseTest, AFileIsFreedWhosePartsAreInAsManyPiecesAsCanBe) {
+// A file that grew slowly in a busy store. Each allocation group is logged whole.
+TEST(ReuseTest, AFileIsFreedWhosePartsAreInAsManyAllocGroupsAsCanBe) {
   Cluster cluster({.mounts = 1, .embedded = true});
-  for (std::uint64_t piece = 0; piece < 2 + format::small_count; ++piece) {
+  for (std::uint64_t alloc_group = 0; alloc_group < 2 + format::small_count; ++alloc_group) {
     cluster.start();
     Kernel& kernel = cluster.kernel(0);
     const Bytes page(format::block_size, std::byte{1});
-    ASSERT_TRUE(cluster.run(0, piece == 0 ? write_file(&kernel, "f", Bytes(1))
-                               : piece == 1
-                                   ? kernel.setxattr("f", "user.a", Bytes(1), 0)
-                                   : write_file(&kernel, "f", page, (piece - 2) * page.size())));
+    ASSERT_TRUE(cluster.run(
+        0, alloc_group == 0   ? write_file(&kernel, "f", Bytes(1))
+           : alloc_group == 1 ? kernel.setxattr("f", "user.a", Bytes(1), 0)
+                              : write_file(&kernel, "f", page, (alloc_group - 2) * page.size())));
     ASSERT_TRUE(cluster.stop_mount(0));
-    const format::BlockId id = format::piece_block(piece);
+    const format::BlockId id = format::alloc_group_block(alloc_group);
     Bytes block = cluster.disk().peek({Segment{id.segment}, id.offset()}, format::block_size);
     for (const auto unit : {format::Unit::directory_block, format::Unit::small_block}) {
-      while (const auto free = format::PieceView(block).find_free(unit, 0)) {
-        format::PieceEditor(block).set_used(unit, *free, true);
+      while (const auto free = format::AllocGroupView(block).find_free(unit, 0)) {
+        format::AllocGroupEditor(block).set_used(unit, *free, true);
       }
     }
     format::seal(block, id);
@@ -283,17 +284,19 @@ TEST(ReuseTest, AnEmptyOrphanListIsReadAgainOnlyWhenItWasUsed) {
   EXPECT_EQ(data_segments(cluster), 0u);
 }
 
-TEST(ReuseTest, InodesAndSmallBlocksFromTwoPiecesCostNoMoreMessages) {
+TEST(ReuseTest, InodesAndSmallBlocksFromTwoAllocGroupsCostNoMoreMessages) {
   constexpr std::uint64_t count = 50;
-  const auto messages = [](std::vector<format::Unit> lacking_by_piece) {
+  const auto messages = [](std::vector<format::Unit> lacking_by_alloc_group) {
     Cluster cluster({.mounts = 1});
     cluster.start();
-    for (std::uint64_t piece = 0; piece < lacking_by_piece.size(); ++piece) {
-      const format::BlockId id = format::piece_block(piece);
+    for (std::uint64_t alloc_group = 0; alloc_group < lacking_by_alloc_group.size();
+         ++alloc_group) {
+      const format::BlockId id = format::alloc_group_block(alloc_group);
       Bytes block = cluster.disk().peek({Segment{id.segment}, id.offset()}, format::block_size);
-      if (piece > 0) format::format_piece(block, piece, 1);
-      while (const auto free = format::PieceView(block).find_free(lacking_by_piece[piece], 0)) {
-        format::PieceEditor(block).set_used(lacking_by_piece[piece], *free, true);
+      if (alloc_group > 0) format::format_alloc_group(block, alloc_group, 1);
+      while (const auto free =
+                 format::AllocGroupView(block).find_free(lacking_by_alloc_group[alloc_group], 0)) {
+        format::AllocGroupEditor(block).set_used(lacking_by_alloc_group[alloc_group], *free, true);
       }
       format::seal(block, id);
       cluster.disk().poke({Segment{id.segment}, id.offset()}, block);
@@ -321,7 +324,7 @@ TEST(ReuseTest, ASegmentThatCouldNotBeEmptiedLeavesTheOrphanList) {
   EXPECT_EQ(format::orphan_at(list, 0).kind, format::OrphanKind::none);
 }
 
-TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
+TEST(ReuseTest, AnAllocGroupThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   const Bytes old(8192, std::byte{1});
   Cluster cluster({.mounts = 2});
   cluster.start();
@@ -332,10 +335,12 @@ TEST(ReuseTest, APieceThatBecomesZerosUnderItsMountIsNotTakenForEmpty) {
   }
   const auto inode = cluster.run(0, kernel.stat("kept")).value().inode;
   ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("removed")));
-  cluster.simulation().run_for(12s);  // It is freed, under the piece's lock.
+  cluster.simulation().run_for(12s);  // It is freed, under the allocation group's lock.
   ASSERT_TRUE(cluster.stop_mount(1));
-  const auto piece = format::piece_block(format::piece_of(format::Unit::inode, raw(inode)));
-  cluster.disk().poke({Segment{piece.segment}, piece.offset()}, Bytes(format::block_size));
+  const auto alloc_group =
+      format::alloc_group_block(format::alloc_group_of(format::Unit::inode, raw(inode)));
+  cluster.disk().poke({Segment{alloc_group.segment}, alloc_group.offset()},
+                      Bytes(format::block_size));
 
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "new", Bytes(60'000, std::byte{2}))));
   ASSERT_TRUE(cluster.stop_mount(0));
@@ -386,16 +391,16 @@ TEST(ReuseTest, AfterAnHourAMountKeepsOnlyTheLocksOfWhatItsKernelKnows) {
   EXPECT_THAT(cluster.check(), IsEmpty());
 }
 
-TEST(ReuseTest, AnIdleMountKeepsItsPieceForItself) {
+TEST(ReuseTest, AnIdleMountKeepsItsAllocGroupForItself) {
   Cluster cluster({.mounts = 2, .lease = 60s});
   cluster.start();
   ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "a", 1)));
   cluster.simulation().run_for(62min);
   ASSERT_TRUE(cluster.run(1, make_files(&cluster.kernel(1), "b", 1)));
-  EXPECT_EQ(cluster.mount(0).may_use({lock::LockClass::piece, 0}), lock::Mode::exclusive);
+  EXPECT_EQ(cluster.mount(0).may_use({lock::LockClass::alloc_group, 0}), lock::Mode::exclusive);
 }
 
-TEST(ReuseTest, NoPieceIsPassedOverForThoseWhoWantItAtOnce) {
+TEST(ReuseTest, NoAllocGroupIsPassedOverForThoseWhoWantItAtOnce) {
   constexpr std::uint64_t makers = 4;
   ClusterOptions options;
   options.mounts = 1;
@@ -403,22 +408,22 @@ TEST(ReuseTest, NoPieceIsPassedOverForThoseWhoWantItAtOnce) {
   Cluster cluster(options);
   cluster.start();
   std::uint64_t done = 0;
-  const auto make = [](Kernel* kernel, std::string folder, std::uint64_t* ended) -> Task<void> {
-    EXPECT_TRUE(co_await kernel->mkdir(folder, 0755));
-    EXPECT_TRUE(co_await make_files(kernel, folder + "/", files / makers));
+  const auto make = [](Kernel* kernel, std::string directory, std::uint64_t* ended) -> Task<void> {
+    EXPECT_TRUE(co_await kernel->mkdir(directory, 0755));
+    EXPECT_TRUE(co_await make_files(kernel, directory + "/", files / makers));
     ++*ended;
   };
   for (std::uint64_t i = 0; i < makers; ++i) {
-    cluster.spawn(0, make(&cluster.kernel(0), absl::StrCat("folder", i), &done));
+    cluster.spawn(0, make(&cluster.kernel(0), absl::StrCat("directory", i), &done));
   }
   ASSERT_TRUE(cluster.simulation().run_until([&] { return done == makers; }, 1h));
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).sync()));
   EXPECT_LT(cluster.disk().blocks(Segment{format::inode_segment}).back(),
-            2 * format::units_per_piece(format::Unit::inode));
+            2 * format::units_per_alloc_group(format::Unit::inode));
 }
 
 // Whose numbers are free, but whose locks stay with the mount that removed them. To fetch all
-// others of the piece before one of them is found would take a second where both work in one
+// others of the allocation group before one of them is found would take a second where both work in one
 // directory.
 TEST(ReuseTest, InodesThatOthersRemovedAreNotInTheWay) {
   constexpr int removed = 200;
@@ -432,7 +437,7 @@ TEST(ReuseTest, InodesThatOthersRemovedAreNotInTheWay) {
   for (int i = 0; i < removed; ++i) {
     ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink(absl::StrCat("f", i))));
   }
-  // The piece is this mount's again, and then nobody's.
+  // The allocation group is this mount's again, and then nobody's.
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "old", Bytes(1))));
   ASSERT_TRUE(cluster.stop_mount(0));
   cluster.start_mount(0);
@@ -459,25 +464,26 @@ TEST(ReuseTest, InodesThatOthersRemovedComeBackManyAtATime) {
   EXPECT_LT(after.messages_sent - before.messages_sent, files / 20);
 }
 
-// Else they take the piece from each other for each file, and the locks of its free inodes too,
+// Else they take the allocation group from each other for each file, and the locks of its free inodes too,
 // again and again before either has used one.
-TEST(ReuseTest, TwoMountsThatTakeFromOnePiecePart) {
-  constexpr std::uint64_t per_piece = format::units_per_piece(format::Unit::inode), count = 500;
+TEST(ReuseTest, TwoMountsThatTakeFromOneAllocGroupPart) {
+  constexpr std::uint64_t per_alloc_group = format::units_per_alloc_group(format::Unit::inode),
+                          count = 500;
   ClusterOptions options;
   options.mounts = 2;
   options.cache_size = 128ull << 20;
   options.log_size = 64ull << 20;
   Cluster cluster(options);
   cluster.start();
-  const auto piece_of = [&](const char* path) {
-    return raw(cluster.run(0, cluster.kernel(0).stat(path)).value().inode) / per_piece;
+  const auto alloc_group_of = [&](const char* path) {
+    return raw(cluster.run(0, cluster.kernel(0).stat(path)).value().inode) / per_alloc_group;
   };
   ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "first", 1)));
   ASSERT_TRUE(cluster.run(1, make_files(&cluster.kernel(1), "second", 2)));
-  // So the first has the piece of the second at hand when its own is full.
+  // So the first has the allocation group of the second at hand when its own is full.
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).unlink("secondf0")));
   ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0))));
-  ASSERT_EQ(piece_of(absl::StrCat("f", files - 1).c_str()), piece_of("secondf1"));
+  ASSERT_EQ(alloc_group_of(absl::StrCat("f", files - 1).c_str()), alloc_group_of("secondf1"));
   ASSERT_TRUE(cluster.run(0, remove_files(&cluster.kernel(0))));
 
   const std::uint64_t before = cluster.mount(1).status().clerk.requests;
@@ -490,14 +496,15 @@ TEST(ReuseTest, TwoMountsThatTakeFromOnePiecePart) {
   cluster.spawn(1, make(&cluster.kernel(1), "b", &done));
   ASSERT_TRUE(cluster.simulation().run_until([&] { return done == 2; }, 1min));
   EXPECT_LT(cluster.mount(1).status().clerk.requests - before, 8 * count);
-  EXPECT_NE(piece_of("af499"), piece_of("bf499"));
+  EXPECT_NE(alloc_group_of("af499"), alloc_group_of("bf499"));
 }
 
 // Blocks must not be taken again before the record that freed them is durable. With more of them
-// than a piece has, no other piece may be taken for full.
-TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnPieceAlone) {
+// than an allocation group has, no other allocation group may be taken for full.
+TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnAllocGroupAlone) {
   constexpr std::uint64_t size = 60'000, large_files = 1200;
-  static_assert(size / 4096 * large_files > format::units_per_piece(format::Unit::small_block));
+  static_assert(size / 4096 * large_files >
+                format::units_per_alloc_group(format::Unit::small_block));
   ClusterOptions options;
   options.embedded = true;
   options.mounts = 1;
@@ -517,8 +524,8 @@ TEST(ReuseTest, BlocksFreedLatelyFillTheirOwnPieceAlone) {
   ASSERT_TRUE(cluster.run(0, kernel.sync()));
   ASSERT_TRUE(cluster.stop_mount(0));
   EXPECT_THAT(cluster.check(), IsEmpty());
-  // Files that are written back side by side, up to 32, may each begin a piece.
-  EXPECT_LT(cluster.disk().blocks(Segment{format::piece_segment}).back(), 40u);
+  // Files that are written back side by side, up to 32, may each begin an allocation group.
+  EXPECT_LT(cluster.disk().blocks(Segment{format::alloc_group_segment}).back(), 40u);
 }
 
 }  // namespace

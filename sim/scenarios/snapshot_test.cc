@@ -308,7 +308,7 @@ INSTANTIATE_TEST_SUITE_P(Stores, SnapshotTest, testing::Values(true, false),
                          });
 
 // Who waits for the barrier keeps his room in the log, and the barrier waits for the file.
-TEST(SnapshotBarrierTest, AnFsyncDoesNotWaitForRoomBehindThoseWhoWaitForIt) {
+TEST(SnapshotFreezeTest, AnFsyncDoesNotWaitForRoomBehindThoseWhoWaitForIt) {
   constexpr int changes = 20;  // more than the log has room for
   Cluster cluster({.mounts = 1, .lease = 60s});
   cluster.start();

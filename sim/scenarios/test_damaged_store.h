@@ -184,7 +184,7 @@ inline ClusterOptions options(std::uint64_t seed, format::Geometry geometry = {}
 
 inline const std::map<format::BlockType, std::string> kind_names{
     {format::BlockType::superblock, "superblock"},
-    {format::BlockType::piece, "piece"},
+    {format::BlockType::alloc_group, "allocation group"},
     {format::BlockType::inode, "inode"},
     {format::BlockType::directory_leaf, "directory leaf"},
     {format::BlockType::directory_inner, "directory inner block"},

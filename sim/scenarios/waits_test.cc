@@ -254,22 +254,23 @@ TEST_F(WaitsTest, WhoUsesAFileThatWasRemovedElsewhereKeepsItsLock) {
   EXPECT_LT(cluster_.mount(0).status().clerk.revokes - before, 3u);
 }
 
-TEST_F(WaitsTest, TheFirstNewFileDoesNotAskForEachFullPiece) {
-  constexpr std::uint64_t pieces = 400, inodes = format::units_per_piece(format::Unit::inode);
-  for (std::uint64_t piece = 0; piece < pieces; ++piece) {
+TEST_F(WaitsTest, TheFirstNewFileDoesNotAskForEachFullAllocGroup) {
+  constexpr std::uint64_t alloc_groups = 400,
+                          inodes = format::units_per_alloc_group(format::Unit::inode);
+  for (std::uint64_t alloc_group = 0; alloc_group < alloc_groups; ++alloc_group) {
     Bytes block(format::block_size);
-    format::format_piece(block, piece, 9);
-    for (std::uint64_t i = piece == 0 ? 1 : 0; i < inodes; ++i) {
-      format::PieceEditor(block).set_used(format::Unit::inode, piece * inodes + i, true);
+    format::format_alloc_group(block, alloc_group, 9);
+    for (std::uint64_t i = alloc_group == 0 ? 1 : 0; i < inodes; ++i) {
+      format::AllocGroupEditor(block).set_used(format::Unit::inode, alloc_group * inodes + i, true);
     }
-    const format::BlockId id = format::piece_block(piece);
+    const format::BlockId id = format::alloc_group_block(alloc_group);
     format::seal(block, id);
     cluster_.disk().poke({Segment{id.segment}, id.offset()}, block);
   }
   round_trips();
   make_files(1, 1);
-  EXPECT_LT(round_trips(), std::int64_t{pieces / 4});
-  EXPECT_EQ(raw(run(kernel().stat("0")).value().inode), pieces * inodes);
+  EXPECT_LT(round_trips(), std::int64_t{alloc_groups / 4});
+  EXPECT_EQ(raw(run(kernel().stat("0")).value().inode), alloc_groups * inodes);
 }
 
 TEST_F(WaitsTest, SmallFilesReplaceOthersWithoutAFlushEach) {

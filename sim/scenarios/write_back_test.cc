@@ -198,7 +198,7 @@ ClusterOptions with_room_for_dirty_files() {
   return {.mounts = 2, .lease = 20s, .cache_size = 256u << 20};
 }
 
-// Files "grows0" and so on of mount 0 become 10,000 bytes long, and dead mount 1 has their piece.
+// Files "grows0" and so on of mount 0 become 10,000 bytes long, and dead mount 1 has their allocation group.
 void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
@@ -213,7 +213,8 @@ void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   }
   ASSERT_TRUE(cluster.run(0, kernel.link("second", "third")));
   cluster.simulation().run_for(2s);
-  ASSERT_TRUE(cluster.run(1, cluster.kernel(1).unlink("first")));  // That takes their piece.
+  ASSERT_TRUE(
+      cluster.run(1, cluster.kernel(1).unlink("first")));  // That takes their allocation group.
   cluster.simulation().run_for(100ms);
   ASSERT_TRUE(cluster.run(0, kernel.unlink("third")));  // The directory comes back.
   cluster.crash_mount(1);
@@ -243,7 +244,7 @@ TEST(WriteBackTest, NorDoMoreFilesThanAreWrittenBackAtOnce) {
   expect_others_durable_while_files_wait_for_a_dead_mount(600);
 }
 
-TEST(WriteBackTest, ThoseFilesAreDurableOnceThePieceIsBack) {
+TEST(WriteBackTest, ThoseFilesAreDurableOnceTheAllocGroupIsBack) {
   constexpr int waiting = 600;
   Cluster cluster(with_room_for_dirty_files());
   ASSERT_NO_FATAL_FAILURE(let_files_wait_for_a_dead_mount(cluster, waiting));

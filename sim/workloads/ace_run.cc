@@ -271,7 +271,7 @@ class Run {
     for (const Step& step : sequence.steps) {
       ++step_;
       if (!do_operation(step.operation)) return std::move(outcome_);
-      if (random_.chance(1, 8)) {
+      if (random_.with_probability(1, 8)) {
         cluster_.simulation().run_for(random_.between(Duration{0}, Duration(1500ms)));
       }
       const bool is_last = &step == &sequence.steps.back();
@@ -333,7 +333,7 @@ class Run {
       return cut_now(how, persistence);
     }
     return cut_now(Unflushed::dropped, persistence) && cut_now(Unflushed::kept, persistence) &&
-           cut_now(Unflushed::by_chance, persistence) && cut_now(Unflushed::by_chance, persistence);
+           cut_now(Unflushed::at_random, persistence) && cut_now(Unflushed::at_random, persistence);
   }
 
   bool cut_now(Unflushed how, const Persistence& persistence) {
@@ -380,7 +380,7 @@ class Run {
 
   // One more cut, at a change of the disk that chance picks out of those of the whole run.
   void plan_cut_at_any_moment(std::size_t steps) {
-    if (cuts_ == Cuts::one && !random_.chance(1, 4)) return;
+    if (cuts_ == Cuts::one && !random_.with_probability(1, 4)) return;
     changes_left_ = random_.below(6 * steps);
     cluster_.disk().on_change([this](Place) {
       if (moment_ || changes_left_-- > 0) return;

@@ -141,7 +141,7 @@ class FileWorkload final : public Workload {
     const FileShape& shape = files_[file];
     Kernel& kernel = cluster_.kernel(client->mount);
     OpenFlags flags;
-    flags.writable = random_.chance(2, 3);
+    flags.writable = random_.with_probability(2, 3);
     flags.append = flags.writable && shape.kind == FileKind::list;
     client->doing = absl::StrCat("open ", shape.name);
     auto descriptor = co_await kernel.open(shape.name, flags, 0);
@@ -153,7 +153,7 @@ class FileWorkload final : public Workload {
     }
     const std::uint64_t count = random_.between(1, 8);
     for (std::uint64_t i = 0; i < count && goes_on(*client); ++i) {
-      const bool change = flags.writable && random_.chance(1, 2);
+      const bool change = flags.writable && random_.with_probability(1, 2);
       Use& use = uses_[client->mount][file];
       if (use.writers > 0 || (change && use.readers > 0)) {
         co_await pause_between_calls(*client);
@@ -188,7 +188,7 @@ class FileWorkload final : public Workload {
 
   Task<bool> sync_file(Client* client, std::size_t file, Descriptor descriptor) {
     const Duration begin = cluster_.simulation().now();
-    const bool data_only = random_.chance(1, 2);
+    const bool data_only = random_.with_probability(1, 2);
     auto synced = co_await cluster_.kernel(client->mount).fsync(descriptor, data_only);
     if (!synced) co_return false;
     recorder_.synced(absl::StrCat(files_[file].name, "/"), identity(client->mount), begin);
@@ -282,7 +282,7 @@ class FileWorkload final : public Workload {
   Task<bool> look(std::size_t mount, std::size_t file, Descriptor descriptor) {
     const FileShape& shape = files_[file];
     if (shape.kind == FileKind::list) co_return co_await read_list(mount, file, descriptor);
-    if (random_.chance(1, 4)) co_return co_await look_at_size(mount, file, descriptor);
+    if (random_.with_probability(1, 4)) co_return co_await look_at_size(mount, file, descriptor);
     const std::uint64_t first = random_.below(cells);
     const std::uint64_t count = random_.between(1, cells - first);
     co_return co_await read_cells(mount, file, descriptor, first, count);
@@ -316,7 +316,7 @@ class FileWorkload final : public Workload {
       co_return true;
     }
     data->resize(count * cell_size);
-    FileOperation piece{.mount = identity(mount), .kind = FileOperation::Kind::read};
+    FileOperation fragment{.mount = identity(mount), .kind = FileOperation::Kind::read};
     for (std::uint64_t i = 0; i < count; ++i) {
       const auto number = number_in(ByteView(*data).subspan(i * cell_size, cell_size));
       if (!number || *number > last_number_) {
@@ -325,12 +325,12 @@ class FileWorkload final : public Workload {
       }
       recorder_.seen(cell_key(shape, first + i), identity(mount), Action::read, *number, begin);
       // What read(2) returns of one page it saw at one moment.
-      if (piece.values.empty()) piece.first = first + i;
-      piece.values.push_back(*number);
+      if (fragment.values.empty()) fragment.first = first + i;
+      fragment.values.push_back(*number);
       const bool page_ends = (offset + (i + 1) * cell_size) % page_size == 0;
       if (page_ends || i + 1 == count) {
-        seen_whole(file, piece, begin);
-        piece.values.clear();
+        seen_whole(file, fragment, begin);
+        fragment.values.clear();
       }
     }
     co_return true;

@@ -83,7 +83,7 @@ class OperationWorkload final : public Workload {
   TreePath random_path() {
     const auto name = [this] { return static_cast<std::uint8_t>(random_.below(tree_names)); };
     TreePath path{static_cast<std::uint8_t>(random_.below(2)), name(), {}};
-    if (random_.chance(1, 3)) path.below = name();
+    if (random_.with_probability(1, 3)) path.below = name();
     return path;
   }
 
@@ -197,8 +197,8 @@ class OperationWorkload final : public Workload {
     for (std::uint64_t i = random_.below(4); i > 0; --i) {
       co_await pause_between_calls(*client);
       CO_TRY_STATUS(co_await change_space(&kernel, descriptor));
-      if (random_.chance(1, 3)) {
-        CO_TRY_STATUS(co_await kernel.fsync(descriptor, random_.chance(1, 2)));
+      if (random_.with_probability(1, 3)) {
+        CO_TRY_STATUS(co_await kernel.fsync(descriptor, random_.with_probability(1, 2)));
         CO_TRY(const Attributes attributes, co_await kernel.fstat(descriptor));
         synced_[identity_of(attributes)] = number;
       }

@@ -288,16 +288,16 @@ class TreeRun {
 
   std::string run(std::uint64_t calls, std::uint64_t* done) {
     for (; *done < calls; ++*done) {
-      if (random_.chance(1, 15)) {
+      if (random_.with_probability(1, 15)) {
         const Duration delay = random_.between(Duration{0}, Duration(3ms));
         Nemesis* nemesis = &nemesis_;
         cluster_.simulation().after(delay, [nemesis] { nemesis->strike(); });
       }
-      if (random_.chance(1, 70)) make_snapshot();
+      if (random_.with_probability(1, 70)) make_snapshot();
       std::string difference = one_call();
       if (!difference.empty()) return difference;
       nemesis_.watch();
-      if (random_.chance(1, 50)) {
+      if (random_.with_probability(1, 50)) {
         const std::size_t mount = random_.below(cluster_.mounts());
         if (cluster_.is_up(mount)) cluster_.kernel(mount).shrink();
       }
@@ -324,12 +324,13 @@ class TreeRun {
   }
 
   std::string random_name() {
-    const std::size_t length = random_.chance(1, 12) ? fs::name_max : 1;
+    const std::size_t length = random_.with_probability(1, 12) ? fs::name_max : 1;
     return std::string(length, static_cast<char>('a' + random_.below(4)));
   }
   std::string random_path() {
-    std::string path = random_.chance(1, 2) ? recent_[random_.below(recent_max)] : random_name();
-    while (random_.chance(1, 4)) path += "/" + random_name();
+    std::string path =
+        random_.with_probability(1, 2) ? recent_[random_.below(recent_max)] : random_name();
+    while (random_.with_probability(1, 4)) path += "/" + random_name();
     return path;
   }
 
@@ -337,13 +338,13 @@ class TreeRun {
   std::uint64_t random_offset() {
     constexpr std::uint64_t centres[] = {0, 100, 3600, 4096, 8192, 65536, 100'000};
     const std::uint64_t centre = centres[random_.below(std::size(centres))];
-    return random_.chance(1, 2) ? centre : centre + random_.below(3000);
+    return random_.with_probability(1, 2) ? centre : centre + random_.below(3000);
   }
 
   Bytes random_list() {
     constexpr std::uint16_t owner = 1, user = 2, group = 4, mask = 16, others = 32;  // tags
     fs::Acl list;
-    const bool is_minimal = random_.chance(1, 4);
+    const bool is_minimal = random_.with_probability(1, 4);
     for (const std::uint16_t tag : {owner, user, group, mask, others}) {
       if (is_minimal && (tag == user || tag == mask)) continue;
       list.push_back({tag, static_cast<std::uint16_t>(below(8)), tag == user ? 7 : ~0u});
@@ -354,11 +355,11 @@ class TreeRun {
   Do random_kind(const Open* open) {
     constexpr auto on_paths = static_cast<std::uint64_t>(Do::close);
     if (open == nullptr) {
-      return random_.chance(1, 6) ? one_of({Do::make_file, Do::open, Do::unlink})
-                                  : static_cast<Do>(random_.below(on_paths));
+      return random_.with_probability(1, 6) ? one_of({Do::make_file, Do::open, Do::unlink})
+                                            : static_cast<Do>(random_.below(on_paths));
     }
     if (open_.size() > open_max) return Do::close;
-    const Do what = random_.chance(1, 4)
+    const Do what = random_.with_probability(1, 4)
                         ? one_of({Do::write, Do::read})
                         : static_cast<Do>(on_paths + random_.below(kinds - on_paths));
     return what >= Do::write && !open->writable ? Do::read : what;
@@ -367,12 +368,12 @@ class TreeRun {
   OpenFlags random_open_flags(bool create) {
     OpenFlags flags;
     flags.create = create;
-    flags.nameless = create && random_.chance(1, 8);
-    flags.exclusive = create && random_.chance(1, 3);
-    flags.writable = create || random_.chance(1, 2);
-    flags.truncate = flags.writable && random_.chance(1, 6);
-    flags.append = flags.writable && random_.chance(1, 4);
-    flags.durable = flags.writable && random_.chance(1, 8);
+    flags.nameless = create && random_.with_probability(1, 8);
+    flags.exclusive = create && random_.with_probability(1, 3);
+    flags.writable = create || random_.with_probability(1, 2);
+    flags.truncate = flags.writable && random_.with_probability(1, 6);
+    flags.append = flags.writable && random_.with_probability(1, 4);
+    flags.durable = flags.writable && random_.with_probability(1, 8);
     return flags;
   }
 
@@ -382,7 +383,8 @@ class TreeRun {
     call.path = random_path();
     call.other = random_path();
     call.offset = random_offset();
-    call.size = random_.chance(1, 3) ? random_.between(1, 20'000) : random_.between(1, 600);
+    call.size =
+        random_.with_probability(1, 3) ? random_.between(1, 20'000) : random_.between(1, 600);
     call.number = random_.next();
     choose_arguments(call);
     return call;
@@ -394,13 +396,14 @@ class TreeRun {
       case Do::make_file:
       case Do::open:
         call.open_flags = random_open_flags(call.what == Do::make_file);
-        if (call.open_flags.nameless && random_.chance(1, 2)) call.path = "";
+        if (call.open_flags.nameless && random_.with_probability(1, 2)) call.path = "";
         break;
       case Do::rename:
-        if (random_.chance(1, 4)) call.flags = below(6);
+        if (random_.with_probability(1, 4)) call.flags = below(6);
         break;
       case Do::symlink:
-        if (random_.chance(1, 3)) call.other.resize(std::min(call.size, fs::symlink_max), 't');
+        if (random_.with_probability(1, 3))
+          call.other.resize(std::min(call.size, fs::symlink_max), 't');
         break;
       case Do::make_node:
         call.flags = one_of<std::uint32_t>({S_IFREG, S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK}) | 0666;
@@ -410,12 +413,12 @@ class TreeRun {
         call.flags = below(010000);
         break;
       case Do::change_owner:
-        if (random_.chance(1, 2)) call.uid = 1000 + below(2);
-        if (random_.chance(1, 2)) call.gid = 1000 + below(2);
+        if (random_.with_probability(1, 2)) call.uid = 1000 + below(2);
+        if (random_.with_probability(1, 2)) call.gid = 1000 + below(2);
         break;
       case Do::set_times:
-        if (random_.chance(2, 3)) call.atime = WallTime{-1 - std::int64_t{below(1000)}};
-        if (random_.chance(2, 3)) call.mtime = WallTime{-1 - std::int64_t{below(1000)}};
+        if (random_.with_probability(2, 3)) call.atime = WallTime{-1 - std::int64_t{below(1000)}};
+        if (random_.with_probability(2, 3)) call.mtime = WallTime{-1 - std::int64_t{below(1000)}};
         break;
       case Do::space:
         call.flags = one_of<std::uint32_t>({0, FALLOC_FL_KEEP_SIZE, FALLOC_FL_ZERO_RANGE,
@@ -426,15 +429,15 @@ class TreeRun {
       case Do::remove_xattr:
         call.other = one_of<std::string_view>(
             {"user.x", "trusted.x", "security.x", fs::access_acl_name, fs::default_acl_name});
-        call.size = random_.chance(1, 3) ? below(format::xattr_value_max + 1)
-                                         : std::min<std::uint64_t>(call.size, 3000);
+        call.size = random_.with_probability(1, 3) ? below(format::xattr_value_max + 1)
+                                                   : std::min<std::uint64_t>(call.size, 3000);
         call.value =
             call.other.starts_with("system.") ? random_list() : pattern(call.number, call.size);
         call.flags = below(3);
         break;
       case Do::list:
       case Do::sync_directory:
-        if (random_.chance(1, 3)) call.path = "";
+        if (random_.with_probability(1, 3)) call.path = "";
         break;
       case Do::truncate:
       case Do::truncate_open:
@@ -450,7 +453,8 @@ class TreeRun {
         call.offset = below(8);
         call.size = below(8);
         call.mode = one_of({lock::Mode::shared, lock::Mode::exclusive});
-        if (call.what != Do::test_bytes && random_.chance(1, 4)) call.mode = lock::Mode::none;
+        if (call.what != Do::test_bytes && random_.with_probability(1, 4))
+          call.mode = lock::Mode::none;
         break;
       default:
         break;
@@ -459,7 +463,7 @@ class TreeRun {
 
   std::string one_call() {
     std::size_t at = 0;
-    const bool on_open = !open_.empty() && random_.chance(1, 2);
+    const bool on_open = !open_.empty() && random_.with_probability(1, 2);
     std::size_t mount = random_.below(cluster_.mounts());
     if (on_open) {
       at = random_.below(open_.size());

@@ -112,7 +112,7 @@ Duration SimDisk::latency(DiskOperation kind) {
     shortest = options_.flush_time_min;
   }
   const Duration time = random_.between(shortest, longest);
-  return random_.chance(1, 100) ? time * 30 : time;  // Now and then one lags far behind.
+  return random_.with_probability(1, 100) ? time * 30 : time;  // Now and then one lags far behind.
 }
 
 Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at,
@@ -141,7 +141,7 @@ Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at
   return {};
 }
 
-Status SimDisk::by_plan_or_chance(DiskOperation kind) {
+Status SimDisk::by_plan_or_at_random(DiskOperation kind) {
   const auto planned = planned_errors_.find(kind);
   if (planned != planned_errors_.end() && planned->second.second > 0) {
     --planned->second.second;
@@ -151,7 +151,7 @@ Status SimDisk::by_plan_or_chance(DiskOperation kind) {
   if (kind == DiskOperation::read) rate = options_.read_errors;
   if (kind == DiskOperation::write) rate = options_.write_errors;
   if (kind == DiskOperation::flush) rate = options_.flush_errors;
-  if (rate == 0 || !random_.chance(rate, million)) return {};
+  if (rate == 0 || !random_.with_probability(rate, million)) return {};
   return fail(Errc::io, absl::StrCat(name_, ": error by chance"));
 }
 
@@ -192,7 +192,7 @@ void SimDisk::apply_change(LeaseNumber lease, std::optional<Address> at,
                            const std::function<void()>& apply) {
   check_fence(lease);
   const bool cut = is_cut_here(at);
-  if (!cut || random_.chance(1, 2)) apply();
+  if (!cut || random_.with_probability(1, 2)) apply();
   ++changes_;
   if (!at) history_.advance(simulation_.now());  // Registers and snapshots are durable at once.
   if (on_change_ && at) on_change_(place_of(*at));
@@ -232,9 +232,9 @@ void SimDisk::settle_all_pending() {
   const std::uint64_t keep_percent = random_.below(101);
   for (const std::uint64_t number : order) {
     const Pending& change = pending_.at(number);
-    if (random_.chance(1, 4)) {
+    if (random_.with_probability(1, 4)) {
       settle_torn(change);
-    } else if (random_.chance(keep_percent, 100)) {
+    } else if (random_.with_probability(keep_percent, 100)) {
       settle_whole(change);
     }
   }
@@ -254,7 +254,7 @@ void SimDisk::settle_torn(const Pending& change) {
   const std::uint64_t end = end_of_range(change.at.offset, change.length);
   if (change.data.empty()) {
     for (const std::uint64_t block : durable_.blocks(change.at, change.length)) {
-      if (random_.chance(1, 2)) continue;
+      if (random_.with_probability(1, 2)) continue;
       const std::uint64_t from = std::max(change.at.offset, block * block_size);
       const std::uint64_t to = std::min(end, block * block_size + block_size);
       durable_.clear(Address{change.at.segment, from}, to - from);
@@ -263,7 +263,7 @@ void SimDisk::settle_torn(const Pending& change) {
   }
   for (std::uint64_t from = change.at.offset; from < end;) {
     const std::uint64_t to = std::min(end, (from / disk::sector + 1) * disk::sector);
-    if (random_.chance(1, 2)) {
+    if (random_.with_probability(1, 2)) {
       durable_.write(Address{change.at.segment, from},
                      change.data.view().subspan(from - change.at.offset, to - from));
     }
@@ -387,7 +387,7 @@ void SimDisk::become_copy_after_power_cut(const SimDisk& other, Unflushed unflus
   history_ = other.history_;
   if (unflushed != Unflushed::kept) history_.power_cut();
   if (unflushed == Unflushed::kept) durable_ = other.current_;
-  if (unflushed != Unflushed::by_chance) pending_.clear();
+  if (unflushed != Unflushed::at_random) pending_.clear();
   settle_all_pending();
   current_ = durable_;
   recount_blocks();

@@ -57,7 +57,7 @@ enum class Attachment {
 };
 
 // What a power cut does to changes that no flush covers.
-enum class Unflushed { by_chance, kept, dropped };
+enum class Unflushed { at_random, kept, dropped };
 
 // What lies where (format/layout.h), as far as it matters when power is cut.
 enum class Place { anywhere, log_header, log_ring, metadata, file_data };
@@ -114,7 +114,7 @@ class SimDisk {
   // The same, as a power cut at this moment would leave it (our own seed decides); the other one
   // may be in the middle of anything.
   void become_copy_after_power_cut(const SimDisk& other,
-                                   Unflushed unflushed = Unflushed::by_chance);
+                                   Unflushed unflushed = Unflushed::at_random);
   std::optional<disk::Register> peek_register(std::string_view name) const;
   bool is_admitted(LeaseNumber lease) const { return admitted_.contains(lease); }
   bool is_fenced(LeaseNumber lease) const { return fenced_.contains(lease); }
@@ -133,7 +133,7 @@ class SimDisk {
  private:
   static constexpr std::uint64_t block_size = DiskImage::block_size;
 
-  struct KeptSnapshot {
+  struct StoredSnapshot {
     disk::Snapshot about;
     DiskImage image;
     std::map<std::string, disk::Register, std::less<>> registers;
@@ -168,7 +168,7 @@ class SimDisk {
   // Steps of changes: the first returns why the change is refused, if it is.
   Status admission(std::uint64_t operation, LeaseNumber lease, Address at, std::uint64_t length,
                    bool takes_space);
-  Status by_plan_or_chance(DiskOperation kind);
+  Status by_plan_or_at_random(DiskOperation kind);
   // Applies a change, or cuts the power at it: then it may or may not have been applied.
   void apply_change(LeaseNumber lease, std::optional<Address> at,
                     const std::function<void()>& apply);
@@ -199,7 +199,7 @@ class SimDisk {
   std::uint64_t used_blocks_ = 0;                            // current or preallocated
   std::uint64_t reserved_blocks_ = 0;                        // by writes in flight
   std::map<std::string, disk::Register, std::less<>> registers_;
-  std::map<disk::SnapshotId, KeptSnapshot> snapshots_;
+  std::map<disk::SnapshotId, StoredSnapshot> snapshots_;
   std::uint64_t last_snapshot_ = 0;
   SimHistory history_;
   std::uint64_t last_incarnation_id_ = 0;  // Stands for a random number, so it is not copied.

@@ -17,7 +17,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override {
     CHECK(length > 0 && length <= disk::transfer_max);
     return ask<Bytes>([from, length](SimDisk& disk) -> Result<Bytes> {
-      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::read));
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::read));
       return disk.current_.read(from, length);
     });
   }
@@ -41,7 +41,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
         disk.apply_pending(rest);
       });
     }
-    operation.answer([](SimDisk& disk) { return disk.by_plan_or_chance(DiskOperation::write); });
+    operation.answer([](SimDisk& disk) { return disk.by_plan_or_at_random(DiskOperation::write); });
     return run(DiskOperation::write, std::move(operation));
   }
 
@@ -49,7 +49,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     CHECK(length > 0);
     Operation<Status> operation(*this);
     operation.may_end([lease, from, length](SimDisk& disk, std::uint64_t number) -> Status {
-      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::discard));
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::discard));
       return disk.admission(number, lease, from, length, /*takes_space=*/false);
     });
     operation.then([lease, from, length](SimDisk& disk) {
@@ -145,7 +145,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
       disk.apply_change(lease, std::nullopt, [&] {
         disk.make_durable(disk.last_pending_, {});
         disk.snapshots_[*id] =
-            KeptSnapshot{{*id, name, created, 0}, disk.current_, disk.registers_};
+            StoredSnapshot{{*id, name, created, 0}, disk.current_, disk.registers_};
       });
       return {};
     });
@@ -177,24 +177,24 @@ class SimDisk::Handle final : public disk::VirtualDisk {
                                     std::uint64_t length) override {
     CHECK(length > 0 && length <= disk::transfer_max);
     return look_at<Bytes>(
-        id, [from, length](const KeptSnapshot& kept) { return kept.image.read(from, length); });
+        id, [from, length](const StoredSnapshot& kept) { return kept.image.read(from, length); });
   }
   Task<Result<std::optional<disk::Extent>>> next_snapshot_extent(disk::SnapshotId id,
                                                                  Segment segment,
                                                                  std::uint64_t from) override {
-    return look_at<std::optional<disk::Extent>>(id, [segment, from](const KeptSnapshot& kept) {
+    return look_at<std::optional<disk::Extent>>(id, [segment, from](const StoredSnapshot& kept) {
       return kept.image.next_extent(segment, from);
     });
   }
   Task<Result<std::vector<Segment>>> list_snapshot_segments(disk::SnapshotId id, Segment first,
                                                             std::size_t limit) override {
-    return look_at<std::vector<Segment>>(id, [first, limit](const KeptSnapshot& kept) {
+    return look_at<std::vector<Segment>>(id, [first, limit](const StoredSnapshot& kept) {
       return kept.image.list_segments(first, limit);
     });
   }
   Task<Result<disk::Register>> read_snapshot_register(disk::SnapshotId id,
                                                       std::string name) override {
-    return look_at<disk::Register>(id, [name](const KeptSnapshot& kept) {
+    return look_at<disk::Register>(id, [name](const StoredSnapshot& kept) {
       const auto found = kept.registers.find(name);
       return found == kept.registers.end() ? disk::Register{} : found->second;
     });
@@ -204,7 +204,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     Operation<Status> operation(*this);
     operation.answer([lease](SimDisk& disk) -> Status {
       if (disk.is_fenced(lease)) return fail(Errc::fenced, absl::StrCat("lease ", raw(lease)));
-      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::admit));
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::admit));
       disk.admitted_.insert(lease);
       return {};
     });
@@ -307,7 +307,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   template <class T, class Look>
   Task<Result<T>> look_at(disk::SnapshotId id, Look look) {
     return ask<T>([id, look](SimDisk& disk) -> Result<T> {
-      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::read));
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::read));
       const auto found = disk.snapshots_.find(id);
       if (found == disk.snapshots_.end()) return fail(no_snapshot(id));
       return look(found->second);
@@ -319,7 +319,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
     const auto last = std::make_shared<std::uint64_t>(0);
     operation.then([last](SimDisk& disk) { *last = disk.last_pending_; });
     operation.answer([last, segments = std::move(segments)](SimDisk& disk) -> Status {
-      TRY_STATUS(disk.by_plan_or_chance(DiskOperation::flush));
+      TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::flush));
       disk.make_durable(*last, segments);
       ++disk.flushes_;
       disk.history_.advance(disk.simulation_.now());

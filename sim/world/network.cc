@@ -89,23 +89,23 @@ void SimNetwork::transmit(std::uint64_t number, End to, Message message) {
   Connection& connection = found->second;
   ++count_.sent;
   count_.bytes += message.bytes.size();
-  if (random_.chance(options_.connection_broken, per_million)) {
+  if (random_.with_probability(options_.connection_broken, per_million)) {
     ++count_.lost;
     return break_connection(number, options_.break_notice_max);
   }
-  if (random_.chance(options_.lost, per_million)) {
+  if (random_.with_probability(options_.lost, per_million)) {
     ++count_.lost;
     return;
   }
-  if (random_.chance(options_.doubled, per_million)) {
+  if (random_.with_probability(options_.doubled, per_million)) {
     ++count_.doubled;
     put_under_way(number, to, message, simulation_.now() + delay() * 3);
   }
   Duration arrival = simulation_.now() + delay();
-  if (random_.chance(options_.delayed_long, per_million)) {
+  if (random_.with_probability(options_.delayed_long, per_million)) {
     ++count_.reordered;
     arrival += random_.between(Duration{0}, options_.long_delay_max);
-  } else if (random_.chance(options_.reordered, per_million)) {
+  } else if (random_.with_probability(options_.reordered, per_million)) {
     ++count_.reordered;
     arrival += random_.between(Duration{0}, options_.delay_max * 10);
   } else {
@@ -271,7 +271,7 @@ SimTransport::SimTransport(SimNetwork& network, Node& node)
   network_.transports_[node.name()] = this;
   if (!network_.sides_of_.try_emplace(node.index()).second) return;
   node.on_crash([&network, &node] {
-    const bool silently = network.random_.chance(1, 4);
+    const bool silently = network.random_.with_probability(1, 4);
     network.node_gone(node, node.life(),
                       silently ? network.options_.keep_alive : network.options_.break_notice_max);
   });

@@ -53,7 +53,7 @@ class RandomStream final : public Random {
                                                        static_cast<std::uint64_t>(high.count()))));
   }
   // True `times` times in `of`.
-  bool chance(std::uint64_t times, std::uint64_t of) { return below(of) < times; }
+  bool with_probability(std::uint64_t times, std::uint64_t of) { return below(of) < times; }
 
  private:
   std::uint64_t state_[4];

@@ -153,24 +153,24 @@ TEST(NodeTest, APausedNodeRunsNothingAndCatchesUp) {
   EXPECT_THAT(notes, ElementsAre("x"));
 }
 
-Task<void> note_errand(World world, std::vector<Errand>* to) {
-  to->push_back(errand_of_now());
+Task<void> note_task_context(World world, std::vector<TaskContext>* to) {
+  to->push_back(current_task_context());
   co_await sleep_for(world, 1s);
-  to->push_back(errand_of_now());
+  to->push_back(current_task_context());
 }
-Task<void> run_errand(World world, std::vector<Errand>* to) {
-  co_await note_errand(world, to);
+Task<void> run_in_context(World world, std::vector<TaskContext>* to) {
+  co_await note_task_context(world, to);
   co_await yield_to(world.executor);
-  to->push_back(errand_of_now());
+  to->push_back(current_task_context());
 }
 
-TEST(NodeTest, WhatATaskAwaitsIsItsErrandHoweverOthersComeBetween) {
+TEST(NodeTest, WhatATaskAwaitsKeepsItsContextHoweverOthersComeBetween) {
   Simulation simulation(1);
   Node& node = simulation.add_node("a", Skew{});
-  std::vector<Errand> first, second;
+  std::vector<TaskContext> first, second;
   TaskScope scope;
-  scope.spawn(run_errand(node.world(), &first));
-  scope.spawn(run_errand(node.world(), &second));
+  scope.spawn(run_in_context(node.world(), &first));
+  scope.spawn(run_in_context(node.world(), &second));
   simulation.run_for(2s);
   EXPECT_THAT(first, ElementsAre(first[0], first[0], first[0]));
   EXPECT_THAT(second, ElementsAre(second[0], second[0], second[0]));

@@ -1,6 +1,6 @@
 // Result<T>: a value, or the Error that the caller has to expect.
 //
-// Errors are values; no exception crosses a folder. `Errc` has two halves: what POSIX calls return
+// Errors are values; no exception crosses a directory. `Errc` has two halves: what POSIX calls return
 // (named after the errno without its E; only `fuse` and `cli` translate to errno), and what the
 // world does to us, which travels up to the one place that can act on it.
 #pragma once

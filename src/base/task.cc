@@ -5,12 +5,12 @@
 namespace plumeria {
 namespace {
 
-constinit thread_local std::uint64_t last_errand = 0;
-constinit thread_local Errand errand = Errand::none;
+constinit thread_local std::uint64_t last_task_context = 0;
+constinit thread_local TaskContext task_context = TaskContext::none;
 
 // Begins as the promises of tasks do; nobody awaits it.
 struct RootPromise : task_detail::PromiseBase {
-  const Errand errand{++last_errand};
+  const TaskContext task_context{++last_task_context};
 };
 
 }  // namespace
@@ -46,12 +46,12 @@ void TaskScope::spawn(Task<void> task) {
   list_.previous->next = &promise;
   list_.previous = &promise;
   ++running_;
-  const Errand caller = std::exchange(errand, promise.errand);
+  const TaskContext caller = std::exchange(task_context, promise.task_context);
   root.handle.resume();
-  errand = caller;
+  task_context = caller;
 }
 
-Errand errand_of_now() { return errand; }
+TaskContext current_task_context() { return task_context; }
 
 // From one who waits to the one who awaits it, up to the root. Their promises differ in type, but
 // all begin with a PromiseBase, at the same place of their frames (none is aligned to more than
@@ -62,7 +62,7 @@ void go_on_with(std::coroutine_handle<> coroutine) {
     return AnyTask::from_address(task.address()).promise();
   };
   while (promise_of(coroutine).continuation) coroutine = promise_of(coroutine).continuation;
-  errand = static_cast<RootPromise&>(promise_of(coroutine)).errand;
+  task_context = static_cast<RootPromise&>(promise_of(coroutine)).task_context;
 }
 
 TaskScope::~TaskScope() {

@@ -1,4 +1,4 @@
-// Which spawned task runs now. It and all that it awaits, to any depth, are one *errand*: what an
+// Which spawned task runs now. It and all that it awaits, to any depth, are one *task context*: what an
 // application called, for instance. So a checker can tell which locks belong together.
 //
 // Only executors of tests keep account of it (go_on_with); with others it costs a number for each
@@ -11,10 +11,10 @@
 namespace plumeria {
 
 // Each has another number.
-enum class Errand : std::uint64_t { none = 0 };
+enum class TaskContext : std::uint64_t { none = 0 };
 
 // Meaningful in a coroutine and what it calls, not in a callback of the executor.
-Errand errand_of_now();
+TaskContext current_task_context();
 
 // This coroutine, which waits for something in the executor, is about to be resumed.
 void go_on_with(std::coroutine_handle<> coroutine);

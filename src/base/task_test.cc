@@ -109,7 +109,7 @@ TEST(TaskTest, AScopeDestroysTheFramesOfThoseWhoStillWait) {
 TEST(TaskTest, AResultCarriesItsErrorThroughCoTry) {
   struct Steps {
     static Task<Result<int>> fails() {
-      auto error = fail(Errc::no_space, "piece 3");
+      auto error = fail(Errc::no_space, "allocation group 3");
       co_return error;
     }
     static Task<Result<int>> passes_on() {
@@ -124,7 +124,7 @@ TEST(TaskTest, AResultCarriesItsErrorThroughCoTry) {
   std::string message;
   TaskScope scope;
   scope.spawn(Steps::keep(message));
-  EXPECT_EQ(message, "piece 3: no space left");
+  EXPECT_EQ(message, "allocation group 3: no space left");
 }
 
 }  // namespace

@@ -383,11 +383,11 @@ Task<Status> BlockCache::write_copies(std::vector<std::pair<BlockId, Bytes>> cop
   co_return co_await run_all(world_.executor, std::move(writes));
 }
 
-void BlockCache::freed(const BlockRef& reference, LockName piece) {
+void BlockCache::freed(const BlockRef& reference, LockName alloc_group) {
   Block* block = reference.block_;
   if (block->first_ == LogPosition::none && !block->writing_) return leave(block);
   rarely<"cache: a block is freed before it is in place">();
-  change_lock(block, piece);
+  change_lock(block, alloc_group);
 }
 
 LogPosition BlockCache::lowest_needed() const {

@@ -172,7 +172,7 @@ class BlockCache {
   BlockRef find(BlockId id);
   // A block whose old content does not matter because it is free, without reading it: here as zeros
   // if it was not here. The transaction that takes it into use formats it with a version above the
-  // floor of its piece.
+  // floor of its allocation group.
   BlockRef create(BlockId id, LockName lock);
 
   // Makes durable in the log and writes to its place everything dirty under `lock`; acknowledged,
@@ -181,10 +181,10 @@ class BlockCache {
   // Forgets everything under `lock`. Requires: nothing of it is dirty.
   void drop(LockName lock);
 
-  // After the transaction that freed it in the piece of this lock, which is pinned. One that is not
+  // After the transaction that freed it in the allocation group of this lock, which is pinned. One that is not
   // in place yet is written back under that lock, unless create() takes it before: its records are
   // in the log, and no replay may miss their base or write them over the next owner's.
-  void freed(const BlockRef& block, LockName piece);
+  void freed(const BlockRef& block, LockName alloc_group);
 
   // Writes everything dirty back, flushes, and trims the log as far as that allows.
   Task<Status> checkpoint();

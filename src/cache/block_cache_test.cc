@@ -86,39 +86,39 @@ TEST_F(BlockCacheTest, WhatIsNotDurableYetIsWrittenBackAlone) {
   EXPECT_TRUE(cache.is_dirty(other_lock));
 }
 
-constexpr LockName piece{lock::LockClass::piece, 0};
+constexpr LockName alloc_group{lock::LockClass::alloc_group, 0};
 
 // Else a replay lacks the base of its records, or writes them over the next owner's.
-TEST_F(BlockCacheTest, AFreedBlockIsWrittenBackBeforeItsPieceGoes) {
+TEST_F(BlockCacheTest, AFreedBlockIsWrittenBackBeforeItsAllocGroupGoes) {
   change(4, lock);
-  cache.freed(cache.find(id_of(4)), piece);
+  cache.freed(cache.find(id_of(4)), alloc_group);
   EXPECT_EQ(cache.count(lock), 0u);
-  EXPECT_TRUE(cache.is_dirty(piece));
-  ASSERT_TRUE(wait_for(cache.write_back(piece)));
+  EXPECT_TRUE(cache.is_dirty(alloc_group));
+  ASSERT_TRUE(wait_for(cache.write_back(alloc_group)));
   EXPECT_EQ(cache.status().writes, 1u);
-  cache.drop(piece);
+  cache.drop(alloc_group);
   EXPECT_EQ(cache.status().blocks, 0u);
 }
 
 TEST_F(BlockCacheTest, AFreedBlockThatIsUsedAgainIsWrittenOnlyForItsNewOwner) {
   change(4, lock);
-  cache.freed(cache.find(id_of(4)), piece);
+  cache.freed(cache.find(id_of(4)), alloc_group);
   change(4, other_lock);
-  EXPECT_EQ(cache.count(piece), 0u);
+  EXPECT_EQ(cache.count(alloc_group), 0u);
   ASSERT_TRUE(wait_for(cache.checkpoint()));
   EXPECT_EQ(cache.status().writes, 1u);
-  cache.freed(cache.find(id_of(4)), piece);
+  cache.freed(cache.find(id_of(4)), alloc_group);
   EXPECT_EQ(cache.status().blocks, 0u) << "it is in place";
 }
 
 TEST_F(BlockCacheTest, ATransactionThatFailsLeavesFreeBlocksAsTheyWere) {
   change(4, lock);
-  cache.freed(cache.find(id_of(4)), piece);
+  cache.freed(cache.find(id_of(4)), alloc_group);
   {
     Transaction transaction(cache);
     for (const std::uint64_t number : {4, 5}) transaction.create(id_of(number), other_lock);
   }
-  EXPECT_TRUE(cache.is_dirty(piece));
+  EXPECT_TRUE(cache.is_dirty(alloc_group));
   EXPECT_EQ(cache.count(other_lock), 0u);
 }
 

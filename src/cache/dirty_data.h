@@ -36,7 +36,7 @@ class DirtyData {
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
   // All runs by offset, adjacent ones joined up to `size_max` bytes, so that what came in little
-  // pieces costs few writes.
+  // fragments costs few writes.
   std::vector<std::pair<std::uint64_t, SharedBytes>> joined(std::uint64_t size_max) const;
   // Whether all of [from, to) is here.
   bool covers(std::uint64_t from, std::uint64_t to) const;

@@ -19,7 +19,7 @@ namespace plumeria::clerk {
 // about it is believed a few times more, one who was never right is not.
 constexpr std::uint8_t comes_back_never = 0, comes_back_maybe = 1, comes_back_surely = 3;
 
-struct Habit {
+struct AccessPattern {
   Duration usual_gap{};  // between uses, while it was held
   // It was written under, then taken by somebody who wants to write: it migrates (adaptive
   // detection of migratory sharing: Stenström, Brorsson, Sandberg, ISCA'93). Whoever reads first
@@ -28,26 +28,26 @@ struct Habit {
   std::uint8_t comes_back = comes_back_maybe;
 };
 
-class Habits {
+class AccessHistory {
  public:
-  explicit Habits(std::size_t limit) : limit_(limit) {}
+  explicit AccessHistory(std::size_t limit) : limit_(limit) {}
 
-  Habit of(lock::LockName name) const {
-    const auto found = habits_.find(name);
-    return found == habits_.end() ? Habit{} : found->second;
+  AccessPattern of(lock::LockName name) const {
+    const auto found = access_history_.find(name);
+    return found == access_history_.end() ? AccessPattern{} : found->second;
   }
-  void remember(lock::LockName name, Habit habit) {
-    const auto [at, is_new] = habits_.insert_or_assign(name, habit);
+  void remember(lock::LockName name, AccessPattern pattern) {
+    const auto [at, is_new] = access_history_.insert_or_assign(name, pattern);
     if (!is_new) return;
     order_.push_back(name);
     if (order_.size() <= limit_) return;
-    habits_.erase(order_.front());
+    access_history_.erase(order_.front());
     order_.pop_front();
   }
 
  private:
   const std::size_t limit_;
-  absl::flat_hash_map<lock::LockName, Habit> habits_;
+  absl::flat_hash_map<lock::LockName, AccessPattern> access_history_;
   std::deque<lock::LockName> order_;  // of their first remembering
 };
 

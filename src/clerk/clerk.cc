@@ -19,30 +19,30 @@ namespace plumeria::clerk {
 
 // What a clerk is made of. Here messages and time are handed to the part that they are about.
 struct Clerk::State {
-  State(World w, net::Transport& t, net::PeerId lead, ClerkOptions o)
+  State(World w, net::Transport& t, net::PeerId coordinator, ClerkOptions o)
       : world(w),
         transport(t),
         options(std::move(o)),
         seen(options.seen_position != nullptr ? *options.seen_position : own_seen),
-        servers(w, t, lead, seen),
+        servers(w, t, coordinator, seen),
         locks(w, options, servers, [this] { rearm(); }),
         ranges(
             w, {.grants_max = options.locks_max, .unused_max = options.unused_max}, servers,
             [this] { return usable(); }, [this] { rearm(); }),
         file_locks(w, servers, [this] { rearm(); }),
-        session(w, options, servers, locks, ranges, file_locks, [this] { rearm(); }) {}
+        lease_client(w, options, servers, locks, ranges, file_locks, [this] { rearm(); }) {}
 
   TimePoint now() const { return world.clock.now(); }
-  bool usable() const { return !session.is_over() && session.lease().usable(now()); }
+  bool usable() const { return !lease_client.is_over() && lease_client.lease().usable(now()); }
 
   bool pin_now(LockName name, Mode mode);
-  Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
+  Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
                         std::source_location by, std::uint64_t request = 0);
-  Task<Result<Pin>> wait_for_pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
+  Task<Result<Pin>> wait_for_pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
                                  std::source_location by, std::uint64_t request);
 
   void receive(net::PeerId from, ByteView bytes);
-  bool is_refused(const lock::Message& from_lead);
+  bool is_refused(const lock::Message& from_coordinator);
   void receive_of_lease(std::size_t server, const lock::Header& header, const lock::Item& item);
   void receive_of_epoch(std::size_t server, const lock::Item& item);
   void connected(net::PeerId peer);
@@ -62,7 +62,7 @@ struct Clerk::State {
   Locks locks;
   Ranges ranges;
   FileLockCalls file_locks;
-  Session session;
+  LeaseClient lease_client;
   std::uint64_t messages_received = 0;
 };
 
@@ -70,7 +70,7 @@ struct Clerk::State {
 
 void Clerk::State::receive(net::PeerId from, ByteView bytes) {
   const std::size_t server = servers.find(from);
-  if (server == servers.count() || session.has_left()) return;
+  if (server == servers.count() || lease_client.has_left()) return;
   auto message = lock::decode_message(bytes, lock::Direction::from_server);
   if (!message) {
     log_warning(absl::StrCat("clerk: ", message.error().message()));
@@ -78,12 +78,12 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
     return;
   }
   ++messages_received;
-  if (server == LockServers::lead && is_refused(*message)) return rearm();
+  if (server == LockServers::coordinator && is_refused(*message)) return rearm();
   const lock::Header& header = message->header;
   for (const lock::Item& item : message->items) {
-    if (server == LockServers::lead && session.receive(header, item)) continue;
+    if (server == LockServers::coordinator && lease_client.receive(header, item)) continue;
     if (!servers.is_at(server, header.server)) break;
-    if (!session.has(header.lease)) {
+    if (!lease_client.has(header.lease)) {
       rarely<"clerk: a message of another lease">();
       continue;
     }
@@ -92,16 +92,16 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
   rearm();
 }
 
-// Notes the position of the lead's store, or ends the session if that store has gone back in time.
-bool Clerk::State::is_refused(const lock::Message& from_lead) {
-  for (const lock::Item& item : from_lead.items) {
+// Notes the position of the coordinator's store, or ends the session if that store has gone back in time.
+bool Clerk::State::is_refused(const lock::Message& from_coordinator) {
+  for (const lock::Item& item : from_coordinator.items) {
     if (std::holds_alternative<lock::RolledBack>(item)) seen.set_rolled_back();
   }
   if (seen.is_rolled_back()) {
-    session.rolled_back();
+    lease_client.rolled_back();
     return true;
   }
-  seen.update(from_lead.header.position);
+  seen.update(from_coordinator.header.position);
   return false;
 }
 
@@ -132,10 +132,10 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
     ask_again();
   } else if (std::get_if<lock::Pong>(&item) != nullptr) {
     servers.answered(server);
-  } else if (server != LockServers::lead) {
-    return;  // The rest is the lead's.
+  } else if (server != LockServers::coordinator) {
+    return;  // The rest is the coordinator's.
   } else if (const auto* answer = std::get_if<lock::Renewed>(&item)) {
-    session.renewed(answer->sent, answer->terms, answer->wall);
+    lease_client.renewed(answer->sent, answer->terms, answer->wall);
   } else if (const auto* file_lock = std::get_if<lock::FileLockAnswer>(&item)) {
     file_locks.answered(*file_lock);
   }
@@ -143,9 +143,9 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
 
 void Clerk::State::connected(net::PeerId peer) {
   const std::size_t server = servers.find(peer);
-  if (server == servers.count() || session.is_over()) return;
-  if (server == LockServers::lead) session.connected();
-  if (!session.is_joined()) return;
+  if (server == servers.count() || lease_client.is_over()) return;
+  if (server == LockServers::coordinator) lease_client.connected();
+  if (!lease_client.is_joined()) return;
   servers.connected(server);
   ask_again();
 }
@@ -159,19 +159,19 @@ void Clerk::State::ask_again() {
 // ---- Time ----
 
 void Clerk::State::tick() {
-  if (seen.is_rolled_back()) session.rolled_back();  // The disk may have been told first.
-  if (session.is_over()) return;
-  session.look_at_lease();
+  if (seen.is_rolled_back()) lease_client.rolled_back();  // The disk may have been told first.
+  if (lease_client.is_over()) return;
+  lease_client.look_at_lease();
   servers.tick();
   file_locks.tick();
-  session.repeat();
+  lease_client.repeat();
   ranges.tick();
   locks.tick();
 }
 
 TimePoint Clerk::State::next_tick() const {
-  if (session.is_over()) return TimePoint::max();
-  return std::min({locks.core().next_tick(), ranges.core().next_tick(), session.next_tick(),
+  if (lease_client.is_over()) return TimePoint::max();
+  return std::min({locks.core().next_tick(), ranges.core().next_tick(), lease_client.next_tick(),
                    file_locks.next_tick(), servers.next_tick()});
 }
 
@@ -179,22 +179,22 @@ TimePoint Clerk::State::next_tick() const {
 
 bool Clerk::State::pin_now(LockName name, Mode mode) {
   const TimePoint time = now();
-  return session.lease().usable(time) && locks.try_pin(time, name, mode);
+  return lease_client.lease().usable(time) && locks.try_pin(time, name, mode);
 }
 
-Task<Result<Pin>> Clerk::State::pin(Clerk& clerk, LockName name, Mode mode, Patience patience,
+Task<Result<Pin>> Clerk::State::pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
                                     std::source_location by, std::uint64_t request) {
-  if (options.observer != nullptr && patience != Patience::none) options.observer->asked(name, by);
+  if (options.observer != nullptr && timeout != Timeout::none) options.observer->asked(name, by);
   if (pin_now(name, mode)) return Task<Result<Pin>>::ready(clerk.give(name, mode, by));
-  return wait_for_pin(clerk, name, mode, patience, by, request);
+  return wait_for_pin(clerk, name, mode, timeout, by, request);
 }
 
 Task<Result<Pin>> Clerk::State::wait_for_pin(Clerk& clerk, LockName name, Mode mode,
-                                             Patience patience, std::source_location by,
+                                             Timeout timeout, std::source_location by,
                                              std::uint64_t request) {
-  session.look_at_lease();
-  if (session.is_over()) co_return fail(session.why_over());
-  CO_TRY_STATUS(co_await locks.wait_for_pin(name, mode, patience, request));
+  lease_client.look_at_lease();
+  if (lease_client.is_over()) co_return fail(lease_client.why_over());
+  CO_TRY_STATUS(co_await locks.wait_for_pin(name, mode, timeout, request));
   co_return clerk.give(name, mode, by);
 }
 
@@ -204,21 +204,21 @@ Pin Clerk::give(LockName name, Mode mode, std::source_location by) {
 }
 
 Task<Result<Pin>> Clerk::acquire(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Patience::wait, by);
+  return state_->pin(*this, name, mode, Timeout::wait, by);
 }
 
 Task<Result<Pin>> Clerk::acquire_unless_revoked(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Patience::unless_revoked, by);
+  return state_->pin(*this, name, mode, Timeout::unless_revoked, by);
 }
 
 Task<Result<Pin>> Clerk::try_acquire(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Patience::none, by);
+  return state_->pin(*this, name, mode, Timeout::none, by);
 }
 
 Task<Result<Pin>> Clerk::acquire_until_cancelled(LockName name, Mode mode, bool is_try,
                                                  std::uint64_t request) {
   CHECK(request != 0);
-  return state_->pin(*this, name, mode, is_try ? Patience::none : Patience::wait,
+  return state_->pin(*this, name, mode, is_try ? Timeout::none : Timeout::wait,
                      std::source_location::current(), request);
 }
 
@@ -250,7 +250,7 @@ void Clerk::unpin(LockName name, Mode mode) { state_->locks.unpin(name, mode); }
 Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, bool is_try,
                                   std::source_location by) {
   State& s = *state_;
-  if (s.session.is_over()) co_return 0;
+  if (s.lease_client.is_over()) co_return 0;
   if (s.options.observer != nullptr && !is_try) {
     for (const LockName name : names) s.options.observer->asked(name, by);
   }
@@ -276,7 +276,7 @@ Clerk::~Clerk() {
 
 void Clerk::set_handler(RevokeHandler* handler) { state_->locks.set_handler(handler); }
 
-Task<Result<Membership>> Clerk::join(Duration give_up_after) {
+Task<Result<Membership>> Clerk::join(Duration timeout) {
   State* const s = state_.get();
   CHECK(s->locks.has_handler());
   s->transport.on_message(net::Channel::lock,
@@ -284,11 +284,11 @@ Task<Result<Membership>> Clerk::join(Duration give_up_after) {
   s->transport.on_connection(net::Channel::lock, [s](net::PeerId peer, bool connected) {
     if (connected) s->connected(peer);
   });
-  return s->session.join(give_up_after);
+  return s->lease_client.join(timeout);
 }
 
-Task<Status> Clerk::leave() { return state_->session.leave(); }
-void Clerk::declare_lost(std::string reason) { state_->session.lose(reason); }
+Task<Status> Clerk::leave() { return state_->lease_client.leave(); }
+void Clerk::declare_lost(std::string reason) { state_->lease_client.lose(reason); }
 Task<void> Clerk::settled() { return state_->locks.settled(); }
 void Clerk::abandon_calls() { state_->locks.abandon_calls(); }
 
@@ -296,7 +296,7 @@ void Clerk::abandon_calls() { state_->locks.abandon_calls(); }
 
 Task<Status> Clerk::set_file_lock(FileLock lock, bool wait, std::uint64_t request) {
   if (lock.start > lock.end) co_return fail(Errc::invalid, "file lock ends before it starts");
-  if (state_->session.is_over()) co_return fail(state_->session.why_over());
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
   Task<Status> setting = state_->file_locks.set(lock, wait, request);
   Status status = co_await setting;
   co_return status;
@@ -305,14 +305,14 @@ Task<Status> Clerk::set_file_lock(FileLock lock, bool wait, std::uint64_t reques
 void Clerk::cancel_file_lock(std::uint64_t request) { state_->file_locks.cancel(request); }
 
 Task<Result<FileLock>> Clerk::test_file_lock(FileLock lock) {
-  if (state_->session.is_over()) co_return fail(state_->session.why_over());
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
   Task<Result<FileLock>> testing = state_->file_locks.test(lock);
   Result<FileLock> found = co_await testing;
   co_return found;
 }
 
 Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uint64_t owner) {
-  if (state_->session.is_over()) co_return fail(state_->session.why_over());
+  if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
   Task<Status> dropping = state_->file_locks.drop(inode, is_flock, owner);
   Status status = co_await dropping;
   co_return status;
@@ -333,7 +333,7 @@ LockName Clerk::program_lock(const lock::ProgramName& name) {
 std::uint64_t Clerk::fence(LockName name) const { return state_->locks.core().fence(name); }
 Mode Clerk::held(LockName name) const { return state_->locks.core().held(name); }
 bool Clerk::revoking(LockName name) const { return state_->locks.core().revoking(name); }
-bool Clerk::giving_up(LockName name) const { return state_->locks.core().giving_up(name); }
+bool Clerk::releasing(LockName name) const { return state_->locks.core().releasing(name); }
 
 bool Clerk::is_undisputed(LockName name) const {
   return usable() && !state_->locks.core().is_wanted(name);
@@ -345,26 +345,26 @@ void Clerk::note_change(LockName name) const {
   if (state_->options.observer != nullptr) state_->options.observer->changed(name);
 }
 
-const Membership& Clerk::membership() const { return state_->session.membership(); }
+const Membership& Clerk::membership() const { return state_->lease_client.membership(); }
 
 bool Clerk::holds() const { return usable(); }
 
 bool Clerk::usable() const { return state_->usable(); }
 
-Task<Status> Clerk::wait_until_lease_lasts() { return state_->session.wait_until_it_lasts(); }
+Task<Status> Clerk::wait_until_lease_lasts() { return state_->lease_client.wait_until_it_lasts(); }
 
 bool Clerk::lasts() const {
-  const Session& session = state_->session;
-  return !session.is_over() && session.lease().lasts(state_->now());
+  const LeaseClient& lease_client = state_->lease_client;
+  return !lease_client.is_over() && lease_client.lease().lasts(state_->now());
 }
 
 ClerkStatus Clerk::status() const {
   const State& s = *state_;
   const LockCounts& counts = s.locks.counts();
   ClerkStatus status;
-  status.membership = s.session.membership();
-  status.suspended = s.session.lease().suspended();
-  status.lost = s.locks.core().is_lost() && !s.session.has_left();
+  status.membership = s.lease_client.membership();
+  status.suspended = s.lease_client.lease().suspended();
+  status.lost = s.locks.core().is_lost() && !s.lease_client.has_left();
   status.locks_shared = s.locks.core().held_shared();
   status.locks_exclusive = s.locks.core().held_exclusive();
   status.revokes = counts.revokes;
@@ -373,8 +373,8 @@ ClerkStatus Clerk::status() const {
   status.local_hits = counts.local_hits;
   status.messages_sent = s.servers.messages_sent();
   status.messages_received = s.messages_received;
-  if (s.session.is_joined() && !s.session.is_over()) {
-    status.lease_left = std::max(Duration::zero(), s.session.lease().deadline() - s.now());
+  if (s.lease_client.is_joined() && !s.lease_client.is_over()) {
+    status.lease_left = std::max(Duration::zero(), s.lease_client.lease().deadline() - s.now());
   }
   return status;
 }

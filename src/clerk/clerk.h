@@ -15,7 +15,7 @@
 //   2. handler.revoke_begins(name, keep), synchronously; from now on new pins that conflict with
 //      `keep` wait until the lock is granted anew.
 //   3. Existing conflicting pins drain.
-//   4. co_await handler.give_up(name, keep): kernel invalidation and write-back. No pin conflicts
+//   4. co_await handler.prepare_release(name, keep): kernel invalidation and write-back. No pin conflicts
 //      now; the lock still counts as held globally, and the handler may serve requests under it.
 //   5. The release or downgrade is sent, handler.revoke_ended(name, keep) is called, waiting local
 //      requests ask the server again.
@@ -72,7 +72,7 @@ class RevokeHandler {
   // Step 4. `keep` is shared (a downgrade) or none. After it nothing that the lock covered may be
   // cached beyond `keep`, and everything dirty under it is durable. It cannot fail:
   // a mount that cannot write back waits until the lease is lost.
-  virtual Task<void> give_up(LockName name, Mode keep) = 0;
+  virtual Task<void> prepare_release(LockName name, Mode keep) = 0;
   // Step 5. The global mode is `keep` now.
   virtual void revoke_ended(LockName name, Mode keep) = 0;
   // A try of another client asks for this lock. False: refuse it (an open file; the duty to reclaim
@@ -103,8 +103,8 @@ class LockObserver {
   // What this lock covers was changed, by a record of the log.
   virtual void changed(LockName name) = 0;
   // The handler is about to give this lock up, and has done so.
-  virtual void giving_up(LockName name) = 0;
-  virtual void given_up(LockName name) = 0;
+  virtual void releasing(LockName name) = 0;
+  virtual void released(LockName name) = 0;
 
  protected:
   ~LockObserver() = default;
@@ -156,9 +156,9 @@ class Clerk final : public PinOwner {
 
   void set_handler(RevokeHandler* handler);
 
-  // Gets a lease; retried until it answers or `give_up_after` has passed (Errc::unavailable, with
+  // Gets a lease; retried until it answers or `timeout` has passed (Errc::unavailable, with
   // the last error).
-  Task<Result<Membership>> join(Duration give_up_after);
+  Task<Result<Membership>> join(Duration timeout);
   // Gives everything back without calling the handler (the mount has written back and stopped) and
   // ends the lease in peace.
   Task<Status> leave();
@@ -211,7 +211,7 @@ class Clerk final : public PinOwner {
   void end_prefetches();
   // Gives an idle lock back (in the background, with the handler called as for a revoke to none).
   void give_back(LockName name);
-  // From the handler's give_up(): it keeps somebody back who will ask for this lock at once, to
+  // From the handler's prepare_release(): it keeps somebody back who will ask for this lock at once, to
   // write. The next time the lock lingers for him.
   void will_be_missed(LockName name);
 
@@ -228,7 +228,7 @@ class Clerk final : public PinOwner {
   // True from revoke_begins to revoke_ended.
   bool revoking(LockName name) const;
   // True while the handler gives the lock up: no pin conflicts with what will be kept.
-  bool giving_up(LockName name) const;
+  bool releasing(LockName name) const;
   // Whether one more operation may work under a pin that was given: nobody waits for the lock, here
   // or elsewhere, and the clerk is usable.
   bool is_undisputed(LockName name) const;

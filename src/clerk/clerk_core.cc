@@ -62,9 +62,9 @@ ClerkCore::Entry* ClerkCore::find(LockName name) {
 ClerkCore::Entry& ClerkCore::make(TimePoint now, LockName name) {
   auto entry = std::make_unique<Entry>();
   entry->name = name;
-  const Habit habit = habits_.of(name);
-  entry->use.usual_gap = habit.usual_gap;
-  entry->use.comes_back = habit.comes_back;
+  const AccessPattern pattern = access_history_.of(name);
+  entry->use.usual_gap = pattern.usual_gap;
+  entry->use.comes_back = pattern.comes_back;
   append(now, *entry);
   return *entries_.emplace(name, std::move(entry)).first->second;
 }
@@ -109,7 +109,7 @@ bool ClerkCore::can_pin(const Entry& entry, Mode mode) const {
   if (entry.exclusive_pins > 0 && !side_by_side) return false;
   if (mode == Mode::exclusive && entry.shared_pins > 0) return false;
   const bool going =
-      entry.stage == Entry::Stage::draining || entry.stage == Entry::Stage::giving_up;
+      entry.stage == Entry::Stage::draining || entry.stage == Entry::Stage::releasing;
   return !going || lock::covers(entry.keep, mode);
 }
 
@@ -159,7 +159,7 @@ WaiterId ClerkCore::acquire_unless_revoked(TimePoint now, LockName name, Mode mo
   Entry& entry = find_or_make(now, name);
   entry.waiters.push_back({id, mode, false, true});
   const bool going =
-      entry.stage == Entry::Stage::draining || entry.stage == Entry::Stage::giving_up;
+      entry.stage == Entry::Stage::draining || entry.stage == Entry::Stage::releasing;
   if (going) refuse_those_who_leave(entry, out);
   advance(now, entry, out);
   return id;
@@ -310,7 +310,7 @@ void ClerkCore::serve_waiters(TimePoint now, Entry& entry, Effects& out) {
 // Does what has become possible; the entry may be gone afterwards.
 void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
   serve_waiters(now, entry, out);
-  give_up_if_drained(now, entry, out);
+  release_if_drained(now, entry, out);
   if (entry.stage != Entry::Stage::none || entry.asked != Mode::none) return;
   if (!entry.waiters.empty()) {
     const Entry::Waiter head = entry.waiters.front();
@@ -320,12 +320,12 @@ void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
       };
       const bool will_write =
           !head.is_try && entry.name.lock_class == lock::LockClass::inode &&
-          (habits_.of(entry.name).migrates || std::ranges::any_of(entry.waiters, writes));
+          (access_history_.of(entry.name).migrates || std::ranges::any_of(entry.waiters, writes));
       if (will_write && head.mode == Mode::shared) rarely<"clerk: a reader asks for exclusive">();
       request(now, entry, will_write ? Mode::exclusive : head.mode, head.is_try, out);
     } else if (!lock::covers(entry.held, head.mode)) {
       rarely<"clerk: shared is given up to ask for exclusive">();
-      begin_give_up(now, entry, Mode::none, out);  // Upgrade: give up, then queue.
+      begin_release(now, entry, Mode::none, out);  // Upgrade: give up, then queue.
     }
   } else if (entry.held == Mode::none && !lost_) {
     erase(entry);
@@ -374,7 +374,7 @@ void ClerkCore::give_back(TimePoint now, LockName name, Effects& out) {
   Entry* entry = find(name);
   if (entry == nullptr || lost_ || !entry->idle() || entry->held == Mode::none) return;
   if (entry->stage != Entry::Stage::none) return;
-  begin_give_up(now, *entry, Mode::none, out);
+  begin_release(now, *entry, Mode::none, out);
   advance(now, *entry, out);
 }
 
@@ -471,7 +471,7 @@ void ClerkCore::may_take(TimePoint now, LockName name, Sequence sequence, std::u
   if (lost_ || entry == nullptr || entry->sequence != sequence || entry->held == Mode::none) return;
   // Whoever pins the lock or waits for it here needs it.
   const bool going =
-      entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::giving_up;
+      entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::releasing;
   if (!may || (!entry->idle() && !going)) {
     rarely<"clerk: a try is refused because the file is open">();
     out.push_back(keep_of(name, sequence, round));
@@ -495,7 +495,7 @@ void ClerkCore::start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& ou
       entry.keep = std::min(entry.keep, keep);
       break;
     case Entry::Stage::draining:
-    case Entry::Stage::giving_up:
+    case Entry::Stage::releasing:
       if (keep < entry.keep) {
         rarely<"clerk: a revoke to none during a downgrade">();
         entry.remembered_keep = std::min(entry.remembered_keep, keep);
@@ -517,45 +517,45 @@ void ClerkCore::linger_tick(TimePoint now, Entry& entry, Effects& out) {
   if (next) {
     set_linger(entry, *next);
   } else {
-    begin_give_up(now, entry, entry.keep, out);
+    begin_release(now, entry, entry.keep, out);
   }
 }
 
 // From here on no pin that conflicts with `keep` is given.
-void ClerkCore::begin_give_up(TimePoint now, Entry& entry, Mode keep, Effects& out) {
+void ClerkCore::begin_release(TimePoint now, Entry& entry, Mode keep, Effects& out) {
   CHECK(entry.held > keep);
   set_linger(entry, TimePoint::max());
   entry.stage = Entry::Stage::draining;
   entry.keep = keep;
   out.push_back(about(Kind::revoke_begins, entry, keep));
   refuse_those_who_leave(entry, out);
-  give_up_if_drained(now, entry, out);
+  release_if_drained(now, entry, out);
 }
 
-void ClerkCore::give_up_if_drained(TimePoint now, Entry& entry, Effects& out) {
+void ClerkCore::release_if_drained(TimePoint now, Entry& entry, Effects& out) {
   if (entry.stage != Entry::Stage::draining || entry.exclusive_pins > 0) return;
   if (entry.keep == Mode::none && entry.shared_pins > 0) return;
-  entry.stage = Entry::Stage::giving_up;
-  entry.give_up_began = now;
-  out.push_back(about(Kind::give_up, entry, entry.keep));
+  entry.stage = Entry::Stage::releasing;
+  entry.release_began = now;
+  out.push_back(about(Kind::prepare_release, entry, entry.keep));
 }
 
 void ClerkCore::will_be_missed(LockName name) {
   Entry* entry = find(name);
-  CHECK(entry != nullptr && entry->stage == Entry::Stage::giving_up);
+  CHECK(entry != nullptr && entry->stage == Entry::Stage::releasing);
   // It should have lingered for those who came meanwhile.
   if (entry->held == Mode::exclusive && entry->taken) entry->use.comes_back = comes_back_surely;
 }
 
-void ClerkCore::given_up(TimePoint now, LockName name, Effects& out) {
+void ClerkCore::released(TimePoint now, LockName name, Effects& out) {
   Entry* entry = find(name);
-  CHECK(entry != nullptr && entry->stage == Entry::Stage::giving_up);
+  CHECK(entry != nullptr && entry->stage == Entry::Stage::releasing);
   if (!entry->waiters.empty()) will_be_missed(name);
   entry->stage = Entry::Stage::none;
-  if (entry->held == Mode::exclusive) linger_.given_up(now - entry->give_up_began);
+  if (entry->held == Mode::exclusive) linger_.released(now - entry->release_began);
   if (entry->taken && entry->keep == Mode::none) {
-    habits_.remember(
-        name, Habit{entry->use.usual_gap, entry->written_since_grant, entry->use.comes_back});
+    access_history_.remember(name, AccessPattern{entry->use.usual_gap, entry->written_since_grant,
+                                                 entry->use.comes_back});
   }
   set_held(*entry, entry->keep);
   if (!lost_) out.push_back(release_of(name, entry->sequence, entry->keep));
@@ -667,12 +667,12 @@ std::uint64_t ClerkCore::fence(LockName name) const {
 bool ClerkCore::revoking(LockName name) const {
   const Entry* entry = awake(name);
   return entry != nullptr &&
-         (entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::giving_up);
+         (entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::releasing);
 }
 
-bool ClerkCore::giving_up(LockName name) const {
+bool ClerkCore::releasing(LockName name) const {
   const Entry* entry = awake(name);
-  return entry != nullptr && entry->stage == Entry::Stage::giving_up;
+  return entry != nullptr && entry->stage == Entry::Stage::releasing;
 }
 
 bool ClerkCore::is_wanted(LockName name) const {
@@ -713,7 +713,7 @@ void ClerkCore::check_invariants() const {
     CHECK(entry->asked == Mode::none || entry->stage == Entry::Stage::none);
     CHECK((entry->stage == Entry::Stage::lingering) == (entry->linger_due != TimePoint::max()));
     CHECK(entry->stage == Entry::Stage::none || entry->held > entry->keep);
-    if (entry->stage == Entry::Stage::giving_up) {
+    if (entry->stage == Entry::Stage::releasing) {
       CHECK(entry->exclusive_pins == 0 && (entry->keep != Mode::none || entry->shared_pins == 0));
     }
     CHECK(!entry->idle() || entry->held != Mode::none || entry->asked != Mode::none);

@@ -36,17 +36,17 @@ enum class PrefetchId : std::uint64_t { none = 0 };
 
 struct Effect {
   enum class Kind : std::uint8_t {
-    send_request,   // name, sequence, mode, is_try
-    send_release,   // name, sequence, mode: what is kept
-    send_keep,      // name, sequence, round
-    ask_may_take,   // name, sequence, round: the shell answers with may_take()
-    revoke_begins,  // name, mode: what will be kept
-    give_up,        // name, mode: run the handler, then call given_up()
-    revoke_ended,   // name, mode: what is kept
-    granted,        // waiter: it has its pin
-    refused,        // waiter: its try was refused
-    lost,           // waiter: the lease is gone
-    prefetched,     // prefetch, count: all answered, so many granted
+    send_request,     // name, sequence, mode, is_try
+    send_release,     // name, sequence, mode: what is kept
+    send_keep,        // name, sequence, round
+    ask_may_take,     // name, sequence, round: the shell answers with may_take()
+    revoke_begins,    // name, mode: what will be kept
+    prepare_release,  // name, mode: run the handler, then call released()
+    revoke_ended,     // name, mode: what is kept
+    granted,          // waiter: it has its pin
+    refused,          // waiter: its try was refused
+    lost,             // waiter: the lease is gone
+    prefetched,       // prefetch, count: all answered, so many granted
   };
   Kind kind = Kind::send_request;
   LockName name;
@@ -115,8 +115,8 @@ class ClerkCore {
   // Answers of the shell.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
                 Effects& out);
-  void will_be_missed(LockName name);  // before given_up(): as if somebody waited for it
-  void given_up(TimePoint now, LockName name, Effects& out);
+  void will_be_missed(LockName name);  // before released(): as if somebody waited for it
+  void released(TimePoint now, LockName name, Effects& out);
 
   std::vector<lock::Hold> holds() const;
   // The server was replaced: what is held, for the report; remembered revokes are void.
@@ -133,7 +133,7 @@ class ClerkCore {
   // Of the grant of a program's lock that is held; 0: none.
   std::uint64_t fence(LockName name) const;
   bool revoking(LockName name) const;
-  bool giving_up(LockName name) const;  // the handler runs; no pin conflicts with what is kept
+  bool releasing(LockName name) const;  // the handler runs; no pin conflicts with what is kept
   bool is_wanted(LockName name) const;  // by a waiter, or by a revoke at any stage
   std::uint64_t held_shared() const { return held_shared_; }
   std::uint64_t held_exclusive() const { return held_exclusive_; }
@@ -146,7 +146,7 @@ class ClerkCore {
 
  private:
   struct Entry {
-    enum class Stage : std::uint8_t { none, lingering, draining, giving_up };
+    enum class Stage : std::uint8_t { none, lingering, draining, releasing };
     struct Waiter {
       WaiterId id{};
       Mode mode = Mode::none;
@@ -171,7 +171,7 @@ class ClerkCore {
     bool written_since_grant = false;
     bool taken = false;  // somebody else has revoked it since the grant
     TimePoint asked_at{};
-    TimePoint give_up_began{};
+    TimePoint release_began{};
     TimePoint linger_due = TimePoint::max();
     TimePoint ask_again_at = TimePoint::max();
     Duration ask_again_after{};
@@ -227,8 +227,8 @@ class ClerkCore {
   void request(TimePoint now, Entry& entry, Mode mode, bool is_try, Effects& out);
   void answered(Entry& entry, bool granted, Effects& out);
   void start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& out);
-  void begin_give_up(TimePoint now, Entry& entry, Mode keep, Effects& out);
-  void give_up_if_drained(TimePoint now, Entry& entry, Effects& out);
+  void begin_release(TimePoint now, Entry& entry, Mode keep, Effects& out);
+  void release_if_drained(TimePoint now, Entry& entry, Effects& out);
   void set_linger(Entry& entry, TimePoint due);
   void linger_tick(TimePoint now, Entry& entry, Effects& out);
   void refuse_those_who_leave(Entry& entry, Effects& out);
@@ -259,7 +259,7 @@ class ClerkCore {
     std::size_t left = 0, granted = 0;
   };
   std::map<PrefetchId, Prefetch> prefetches_;
-  Habits habits_{1024};
+  AccessHistory access_history_{1024};
   Linger linger_{options_.linger};
   std::uint64_t held_shared_ = 0, held_exclusive_ = 0;
   std::uint64_t last_sequence_ = 0, last_waiter_ = 0, last_prefetch_ = 0;

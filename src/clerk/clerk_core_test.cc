@@ -71,7 +71,7 @@ TEST_F(ClerkCoreTest, ABusyLockLingersUntilItIsIdleButNotForEver) {
   core_.tick(now_, out_);
   EXPECT_TRUE(has(Effect::Kind::revoke_begins));
   EXPECT_FALSE(core_.try_pin(now_, name, Mode::shared));
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
 }
 
 TEST_F(ClerkCoreTest, AReaderWhoHasWaitedLongHasATurnOfHisOwn) {
@@ -107,7 +107,7 @@ TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
     now_ += 10us;
     core_.unpin(now_, name, Mode::shared, out_);
   }
-  EXPECT_TRUE(has(Effect::Kind::give_up));
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
 TEST_F(ClerkCoreTest, AReaderAsksForWhatAWriterBehindHimNeeds) {
@@ -115,25 +115,25 @@ TEST_F(ClerkCoreTest, AReaderAsksForWhatAWriterBehindHimNeeds) {
   revoke(Mode::none);
   core_.acquire(now_, name, Mode::shared, out_);
   core_.acquire(now_, name, Mode::exclusive, out_);
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   EXPECT_EQ(last(Effect::Kind::send_request).mode, Mode::exclusive);
 }
 
-TEST_F(ClerkCoreTest, LocalOperationsShareAPieceAndARevokeWaitsForAllOfThem) {
-  const LockName piece{lock::LockClass::piece, 3};
-  hold(piece, Mode::exclusive);
-  EXPECT_TRUE(core_.try_pin(now_, piece, Mode::exclusive));
-  EXPECT_TRUE(core_.try_pin(now_, piece, Mode::exclusive));
-  core_.revoke(now_, {piece, Sequence{1}, Mode::none, false, 0}, out_);
+TEST_F(ClerkCoreTest, LocalOperationsShareAnAllocGroupAndARevokeWaitsForAllOfThem) {
+  const LockName alloc_group{lock::LockClass::alloc_group, 3};
+  hold(alloc_group, Mode::exclusive);
+  EXPECT_TRUE(core_.try_pin(now_, alloc_group, Mode::exclusive));
+  EXPECT_TRUE(core_.try_pin(now_, alloc_group, Mode::exclusive));
+  core_.revoke(now_, {alloc_group, Sequence{1}, Mode::none, false, 0}, out_);
   now_ += 5ms;
   core_.tick(now_, out_);
   EXPECT_TRUE(has(Effect::Kind::revoke_begins));
-  EXPECT_FALSE(core_.try_pin(now_, piece, Mode::exclusive));
-  core_.unpin(now_, piece, Mode::exclusive, out_);
-  EXPECT_FALSE(has(Effect::Kind::give_up));
-  core_.unpin(now_, piece, Mode::exclusive, out_);
-  EXPECT_TRUE(has(Effect::Kind::give_up));
-  core_.given_up(now_, piece, out_);
+  EXPECT_FALSE(core_.try_pin(now_, alloc_group, Mode::exclusive));
+  core_.unpin(now_, alloc_group, Mode::exclusive, out_);
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
+  core_.unpin(now_, alloc_group, Mode::exclusive, out_);
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
+  core_.released(now_, alloc_group, out_);
 }
 
 TEST_F(ClerkCoreTest, WhoCannotWaitForARevokeIsRefusedWhenOneBegins) {
@@ -147,7 +147,7 @@ TEST_F(ClerkCoreTest, WhoCannotWaitForARevokeIsRefusedWhenOneBegins) {
   core_.acquire_unless_revoked(now_, name, Mode::exclusive, out_);
   EXPECT_EQ(out_.back().kind, Effect::Kind::refused) << "the revoke has begun";
   core_.unpin(now_, name, Mode::shared, out_);
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   EXPECT_EQ(core_.held(name), Mode::none);
   EXPECT_FALSE(has(Effect::Kind::send_request));
 }
@@ -180,7 +180,7 @@ TEST_F(ClerkCoreTest, ARevokeThatStillDrainsEndsWithTheLease) {
   ASSERT_TRUE(has(Effect::Kind::revoke_begins));
   core_.lose(out_);
   EXPECT_TRUE(has(Effect::Kind::revoke_ended));
-  EXPECT_FALSE(has(Effect::Kind::give_up));
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
   core_.unpin(now_, name, Mode::exclusive, out_);
 }
 
@@ -199,8 +199,8 @@ TEST_F(ClerkCoreTest, ALockThatIsNotUsedIsSmallAndAsGoodAsAnyOther) {
   revoke(Mode::none, name.number);
   now_ += 5ms;
   core_.tick(now_, out_);
-  EXPECT_TRUE(has(Effect::Kind::give_up));
-  core_.given_up(now_, name, out_);
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
+  core_.released(now_, name, out_);
   EXPECT_EQ(last(Effect::Kind::send_release).sequence, Sequence{name.number});
   EXPECT_EQ(core_.held(name), Mode::none);
 }
@@ -210,7 +210,7 @@ TEST_F(ClerkCoreTest, WhoReadsWhatAWriterTookAsksForExclusiveUntilThatWasInVain)
   const auto taken_away = [&] {
     now_ += 1s;
     core_.revoke(now_, {name, sequence_of_grant_, Mode::none, false, 0}, out_);
-    core_.given_up(now_, name, out_);
+    core_.released(now_, name, out_);
     out_.clear();
   };
   const auto read = [&] {
@@ -234,7 +234,7 @@ TEST_F(ClerkCoreTest, WhoReadsWhatAWriterTookAsksForExclusiveUntilThatWasInVain)
   // A downgrade in between changes nothing.
   now_ += 1s;
   core_.revoke(now_, {name, sequence_of_grant_, Mode::shared, false, 0}, out_);
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   taken_away();
   EXPECT_EQ(read(), Mode::exclusive);
   taken_away();
@@ -254,7 +254,7 @@ TEST_F(ClerkCoreTest, TheUsualGapIsRememberedWhileOthersHaveTheLock) {
   core_.unpin(now_, name, Mode::exclusive, out_);
   now_ += 1s;
   core_.tick(now_, out_);
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   hold(name, Mode::exclusive);
   revoke(Mode::none, 2);
   now_ += 1ms;
@@ -263,7 +263,7 @@ TEST_F(ClerkCoreTest, TheUsualGapIsRememberedWhileOthersHaveTheLock) {
   now_ = core_.next_tick();
   core_.tick(now_, out_);
   EXPECT_TRUE(has(Effect::Kind::revoke_begins));
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
 }
 
 TEST_F(ClerkCoreTest, PausesUnderASharedLockAreNoUsualGap) {
@@ -272,12 +272,12 @@ TEST_F(ClerkCoreTest, PausesUnderASharedLockAreNoUsualGap) {
   EXPECT_TRUE(core_.try_pin(now_, name, Mode::shared));
   core_.unpin(now_, name, Mode::shared, out_);
   revoke(Mode::none);
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   hold(name, Mode::exclusive);
   revoke(Mode::shared, 2);
   now_ += 200us;
   core_.tick(now_, out_);
-  EXPECT_TRUE(has(Effect::Kind::give_up));
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
 // Of locks that are used, revoked, and wanted again or not.
@@ -299,21 +299,21 @@ class LingerTest : public ClerkCoreTest {
   // With an executor that looks at the clock in time; until the lock is given up.
   void pass(Duration time) {
     const TimePoint end = now_ + time;
-    while (!has(Effect::Kind::give_up) && core_.next_tick() <= end) {
+    while (!has(Effect::Kind::prepare_release) && core_.next_tick() <= end) {
       now_ = core_.next_tick();
       core_.tick(now_, out_);
     }
-    if (!has(Effect::Kind::give_up)) now_ = end;
+    if (!has(Effect::Kind::prepare_release)) now_ = end;
   }
   bool use() {
     if (!core_.try_pin(now_, name, Mode::exclusive)) return false;
     core_.unpin(now_, name, Mode::exclusive, out_);
     return true;
   }
-  void give_up(Duration cost) {
-    ASSERT_TRUE(has(Effect::Kind::give_up));
+  void prepare_release(Duration cost) {
+    ASSERT_TRUE(has(Effect::Kind::prepare_release));
     now_ += cost;
-    core_.given_up(now_, name, out_);
+    core_.released(now_, name, out_);
   }
 };
 
@@ -322,7 +322,7 @@ TEST_F(LingerTest, ABatchMayPauseForAsLongAsGivingUpCosts) {
     use_and_revoke();
     EXPECT_TRUE(use());
     pass(25ms);
-    give_up(2ms);
+    prepare_release(2ms);
   }
   use_and_revoke();
   for (int i = 0; i < 5; ++i) {
@@ -330,46 +330,46 @@ TEST_F(LingerTest, ABatchMayPauseForAsLongAsGivingUpCosts) {
     EXPECT_TRUE(use()) << i;
   }
   pass(5ms);
-  give_up(2ms);
+  prepare_release(2ms);
 }
 
 TEST_F(LingerTest, WhoDoesNotComeBackIsNotWaitedForUntilHeComesTooLate) {
   use_and_revoke();
-  EXPECT_FALSE(has(Effect::Kind::give_up));
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
   pass(200us);
-  give_up(1ms);
+  prepare_release(1ms);
   for (int i = 0; i < 3; ++i) {
     use_and_revoke();
-    give_up(1ms);
+    prepare_release(1ms);
   }
   use_and_revoke();
-  EXPECT_TRUE(has(Effect::Kind::give_up));
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
   core_.acquire(now_, name, Mode::exclusive, out_);
-  give_up(1ms);
+  prepare_release(1ms);
   grant_and_revoke();
-  EXPECT_FALSE(has(Effect::Kind::give_up));
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
   pass(5ms);
   pass(5ms);
-  give_up(1ms);
+  prepare_release(1ms);
 }
 
 TEST_F(LingerTest, NorUntilTheHandlerKeepsHimBack) {
   use_and_revoke();
   pass(200us);
-  give_up(1ms);
+  prepare_release(1ms);
   use_and_revoke();
-  ASSERT_TRUE(has(Effect::Kind::give_up));
+  ASSERT_TRUE(has(Effect::Kind::prepare_release));
   core_.will_be_missed(name);
-  give_up(1ms);
+  prepare_release(1ms);
   use_and_revoke();
-  EXPECT_FALSE(has(Effect::Kind::give_up));
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
 }
 
 // It is given up when the last operation ends, not at the next look.
 TEST_F(LingerTest, AnOperationUnderWayIsAllThatIsWaitedFor) {
   use_and_revoke();
   pass(200us);
-  give_up(1ms);
+  prepare_release(1ms);
   core_.acquire(now_, name, Mode::exclusive, out_);
   const Sequence sequence = last(Effect::Kind::send_request).sequence;
   core_.grant(now_, {name, sequence, Mode::exclusive}, out_);
@@ -377,7 +377,7 @@ TEST_F(LingerTest, AnOperationUnderWayIsAllThatIsWaitedFor) {
   out_.clear();
   now_ += 50us;
   core_.unpin(now_, name, Mode::exclusive, out_);
-  give_up(1ms);
+  prepare_release(1ms);
 }
 
 // The executor had no time, so those who want the lock had no answer.
@@ -385,10 +385,10 @@ TEST_F(LingerTest, ALookThatComesLateIsFollowedByAnother) {
   use_and_revoke();
   now_ += 1ms;
   core_.tick(now_, out_);
-  EXPECT_FALSE(has(Effect::Kind::give_up));
+  EXPECT_FALSE(has(Effect::Kind::prepare_release));
   EXPECT_TRUE(use());
   pass(1ms);
-  give_up(1ms);
+  prepare_release(1ms);
 }
 
 TEST_F(ClerkCoreTest, AnIdleLockIsGivenUpAfterTheIdleTime) {
@@ -397,14 +397,14 @@ TEST_F(ClerkCoreTest, AnIdleLockIsGivenUpAfterTheIdleTime) {
   EXPECT_EQ(core_.next_tick(), now_ + 200us);
   now_ += 200us;
   core_.tick(now_, out_);
-  EXPECT_TRUE(has(Effect::Kind::give_up));
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
 TEST_F(ClerkCoreTest, ALockThatWasNotUsedLatelyIsGivenUpAtOnce) {
   hold(name, Mode::exclusive);
   now_ += 1ms;
   revoke(Mode::none);
-  EXPECT_TRUE(has(Effect::Kind::give_up));
+  EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
 TEST_F(ClerkCoreTest, ADowngradeDoesNotWaitForSharedPins) {
@@ -414,10 +414,10 @@ TEST_F(ClerkCoreTest, ADowngradeDoesNotWaitForSharedPins) {
   revoke(Mode::shared);
   now_ += 6ms;
   core_.tick(now_, out_);
-  EXPECT_EQ(last(Effect::Kind::give_up).mode, Mode::shared);
+  EXPECT_EQ(last(Effect::Kind::prepare_release).mode, Mode::shared);
   EXPECT_TRUE(core_.try_pin(now_, name, Mode::shared));  // also meanwhile
   EXPECT_FALSE(core_.try_pin(now_, name, Mode::exclusive));
-  core_.given_up(now_, name, out_);
+  core_.released(now_, name, out_);
   EXPECT_EQ(core_.held(name), Mode::shared);
   EXPECT_EQ(core_.shared_pins(name), 2u);
 }
@@ -486,7 +486,7 @@ TEST_F(SmallClerkCoreTest, TheLeastRecentlyUsedLocksAreGivenBack) {
     ASSERT_TRUE(core_.try_pin(now_, {lock::LockClass::inode, 3}, Mode::shared));  // always in use
     core_.unpin(now_, {lock::LockClass::inode, 3}, Mode::shared, out_);
     for (const Effect& effect : std::exchange(out_, {})) {
-      if (effect.kind == Effect::Kind::give_up) core_.given_up(now_, effect.name, out_);
+      if (effect.kind == Effect::Kind::prepare_release) core_.released(now_, effect.name, out_);
     }
   }
   EXPECT_LE(core_.held_shared(), 12u);
@@ -512,7 +512,7 @@ TEST_F(ForgetfulClerkCoreTest, WhatIsNotUsedForAnHourIsGivenBack) {
     }
     if (core_.next_tick() <= now_) core_.tick(now_, out_);
     for (const Effect& effect : std::exchange(out_, {})) {
-      if (effect.kind == Effect::Kind::give_up) core_.given_up(now_, effect.name, out_);
+      if (effect.kind == Effect::Kind::prepare_release) core_.released(now_, effect.name, out_);
     }
     core_.check_invariants();
     if (minute < 30 || minute >= 60) {
@@ -534,7 +534,7 @@ class ForgetfulSleepyClerkCoreTest : public ClerkCoreTest {
       now_ = std::clamp(core_.next_tick(), now_, end);
       core_.tick(now_, out_);
       for (const Effect& effect : std::exchange(out_, {})) {
-        if (effect.kind == Effect::Kind::give_up) core_.given_up(now_, effect.name, out_);
+        if (effect.kind == Effect::Kind::prepare_release) core_.released(now_, effect.name, out_);
       }
     }
   }
@@ -571,9 +571,9 @@ TEST_F(SleepyClerkCoreTest, LocksThatSleepAreGivenBackOneAfterTheOther) {
     take({lock::LockClass::inode, i}, Mode::shared);
     core_.check_invariants();
     for (const Effect& effect : std::exchange(out_, {})) {
-      if (effect.kind != Effect::Kind::give_up) continue;
+      if (effect.kind != Effect::Kind::prepare_release) continue;
       given_back.push_back(effect.name.number);
-      core_.given_up(now_, effect.name, out_);
+      core_.released(now_, effect.name, out_);
     }
   }
   EXPECT_LE(core_.held_shared(), 12u);

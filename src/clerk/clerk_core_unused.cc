@@ -62,7 +62,7 @@ void ClerkCore::evict(TimePoint now, Effects& out) {
       auto next = asleep_.upper_bound(last_evicted_);
       if (next == asleep_.end()) next = asleep_.begin();
       last_evicted_ = next->name();
-      begin_give_up(now, *wake(last_evicted_), Mode::none, out);
+      begin_release(now, *wake(last_evicted_), Mode::none, out);
       ++given;
       continue;
     }
@@ -71,7 +71,7 @@ void ClerkCore::evict(TimePoint now, Effects& out) {
     append(now, entry);
     if (!found_unused(entry)) continue;
     ++given;
-    begin_give_up(now, entry, Mode::none, out);
+    begin_release(now, entry, Mode::none, out);
   }
 }
 
@@ -90,7 +90,7 @@ void ClerkCore::give_back_unused(TimePoint now, Effects& out) {
     if (!entry.idle()) entry.use.last = now + Duration(1);  // until now, so after this look
     if (was_used || !entry.idle() || entry.held == Mode::none) continue;
     if (entry.stage != Entry::Stage::none || is_needed(entry.name)) continue;
-    begin_give_up(now, entry, Mode::none, out);
+    begin_release(now, entry, Mode::none, out);
   }
 }
 
@@ -114,7 +114,7 @@ void ClerkCore::give_back_long_asleep(TimePoint now, Effects& out) {
     last_looked_at_ = next->name();
     const bool is_old = now - TimePoint{next->last_used} >= options_.unused_max / 2;
     if (is_old && !is_needed(last_looked_at_)) {
-      begin_give_up(now, *wake(last_looked_at_), Mode::none, out);
+      begin_release(now, *wake(last_looked_at_), Mode::none, out);
     }
   }
 }

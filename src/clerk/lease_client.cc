@@ -18,8 +18,8 @@ constexpr Duration leave_again_after = 100ms;
 
 }  // namespace
 
-Session::Session(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
-                 Ranges& ranges, FileLockCalls& file_locks, Callback rearm)
+LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& servers,
+                         Locks& locks, Ranges& ranges, FileLockCalls& file_locks, Callback rearm)
     : world_(world),
       options_(options),
       servers_(servers),
@@ -31,14 +31,14 @@ Session::Session(World world, const ClerkOptions& options, LockServers& servers,
 
 // ---- Joining ----
 
-Task<Result<Membership>> Session::join(Duration give_up_after) {
+Task<Result<Membership>> LeaseClient::join(Duration timeout) {
   CHECK(!joining_ && !is_joined_);
   if (instance_ == 0) instance_ = world_.random.next() | 1;
   joining_ = true;
   send_join();
   rearm_();
   std::weak_ptr<bool> guard = alive_;
-  const TimerId until = world_.executor.at(now() + give_up_after, [this, guard] {
+  const TimerId until = world_.executor.at(now() + timeout, [this, guard] {
     if (guard.expired()) return;
     joining_ = false;
     changed_.notify_all();
@@ -47,12 +47,12 @@ Task<Result<Membership>> Session::join(Duration give_up_after) {
   world_.executor.cancel(until);
   if (is_joined_) co_return membership_;
   std::string why = join_error_;
-  if (why.empty()) why = servers_.lead_error();
+  if (why.empty()) why = servers_.coordinator_error();
   if (why.empty()) why = "it does not answer";
   co_return fail(Errc::unavailable, absl::StrCat("lock service: ", why));
 }
 
-void Session::send_join() {
+void LeaseClient::send_join() {
   lock::Join join;
   join.instance = instance_;
   join.sent = now();
@@ -62,14 +62,14 @@ void Session::send_join() {
   again_at_ = now() + join_again_after;
 }
 
-void Session::joined(const lock::Header& header, const lock::Joined& answer) {
+void LeaseClient::joined(const lock::Header& header, const lock::Joined& answer) {
   if (!is_joined_ && joining_) {
     is_joined_ = true;
     joining_ = false;
     membership_.lease = answer.lease;
     membership_.slot = answer.slot;
     servers_.follow(answer.lease, header.epoch, answer.layout);
-    // Every other server waits for this, and so does a lead that was restarted while we joined.
+    // Every other server waits for this, and so does a coordinator that was restarted while we joined.
     servers_.report({}, {});
     changed_.notify_all();
   }
@@ -79,7 +79,7 @@ void Session::joined(const lock::Header& header, const lock::Joined& answer) {
 
 // ---- The lease ----
 
-bool Session::receive(const lock::Header& header, const lock::Item& item) {
+bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
   if (const auto* answer = std::get_if<lock::Joined>(&item)) {
     if (answer->instance == instance_) joined(header, *answer);
     return true;
@@ -108,7 +108,7 @@ bool Session::receive(const lock::Header& header, const lock::Item& item) {
   return false;
 }
 
-void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall) {
+void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall) {
   const bool first = membership_.lease_duration == Duration::zero();
   membership_.lease_duration = terms.duration;
   if (sent <= now()) learn_offset(sent, wall);
@@ -126,13 +126,13 @@ void Session::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wa
 // The server read its clock between our sending and the answer, which bounds the offset from both
 // sides. What may be right already stays (none at first, and on the server's own machine), so that
 // files are not stamped with a future that comes from the length of a round trip.
-void Session::learn_offset(TimePoint sent, WallTime wall) {
+void LeaseClient::learn_offset(TimePoint sent, WallTime wall) {
   const std::int64_t trip = (now() - sent).count();
   const std::int64_t least = raw(wall) - raw(world_.clock.wall());
   membership_.wall_offset = std::clamp(membership_.wall_offset, least, least + trip);
 }
 
-void Session::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
+void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   servers_.flush();  // To whom it was meant for. What they do not heed is repeated.
   servers_.follow(membership_.lease, epoch, layout);
   log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " joins epoch ", raw(epoch),
@@ -144,15 +144,15 @@ void Session::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   servers_.report(holds, file_locks_.held());
 }
 
-void Session::connected() {
+void LeaseClient::connected() {
   if (joining_) send_join();
   if (is_joined_) servers_.send(lock::Renew{now()});
 }
 
-void Session::look_at_lease() {
+void LeaseClient::look_at_lease() {
   if (!is_joined_ || is_over()) return;
   const LeaseKeeper::Due due = keeper_.tick(now());
-  if (due.reconnect) servers_.reconnect_lead("renewals of the lease are not answered");
+  if (due.reconnect) servers_.reconnect_coordinator("renewals of the lease are not answered");
   if (due.renew) servers_.send(lock::Renew{now()});
   if (!due.suspend) return;
   log_warning(absl::StrCat("clerk: lease ", raw(membership_.lease),
@@ -160,7 +160,7 @@ void Session::look_at_lease() {
   locks_.suspend(keeper_.deadline());
 }
 
-void Session::repeat() {
+void LeaseClient::repeat() {
   if (now() < again_at_) return;
   again_at_ = TimePoint::max();
   if (joining_) {
@@ -172,12 +172,12 @@ void Session::repeat() {
 
 // ---- Its end ----
 
-Error Session::why_over() const {
+Error LeaseClient::why_over() const {
   if (left_) return Error{Errc::shut_down, "the clerk has left the lock service"};
   return Error{Errc::lost, lost_reason_};
 }
 
-void Session::lose(std::string_view reason) {
+void LeaseClient::lose(std::string_view reason) {
   if (locks_.core().is_lost()) return;
   lost_reason_ = absl::StrCat("lease ", raw(membership_.lease), ": ", std::string(reason));
   log_error(absl::StrCat("clerk: ", lost_reason_, "; its locks are gone"));
@@ -189,7 +189,7 @@ void Session::lose(std::string_view reason) {
   changed_.notify_all();
 }
 
-void Session::rolled_back() {
+void LeaseClient::rolled_back() {
   if (is_over()) return;
   if (is_joined_) return lose(lock::rolled_back_text);
   join_error_ = lock::rolled_back_text;
@@ -197,17 +197,17 @@ void Session::rolled_back() {
   changed_.notify_all();
 }
 
-Task<Status> Session::wait_until_it_lasts() {
+Task<Status> LeaseClient::wait_until_it_lasts() {
   while (!is_over() && !keeper_.lasts(now())) co_await changed_.next();
   co_return is_over() ? fail(why_over()) : Status();
 }
 
-void Session::send_leave() {
+void LeaseClient::send_leave() {
   servers_.send(lock::Leave{});
   again_at_ = now() + leave_again_after;
 }
 
-Task<Status> Session::leave() {
+Task<Status> LeaseClient::leave() {
   if (locks_.core().is_lost()) co_return fail(why_over());
   if (!is_joined_ || left_) co_return Status{};
   leaving_ = true;

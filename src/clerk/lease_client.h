@@ -5,7 +5,7 @@
 // Threads     The executor's.
 // Ownership   Borrows everything that it is made of; outlives its tasks, unless the executor was
 //             stopped.
-// Errors      Errc::unavailable if the lead does not answer in time.
+// Errors      Errc::unavailable if the coordinator does not answer in time.
 #pragma once
 
 #include <algorithm>
@@ -25,14 +25,14 @@
 
 namespace plumeria::clerk {
 
-class Session {
+class LeaseClient {
  public:
   // `rearm` is called when next_tick() may be another.
-  Session(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
-          Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
+  LeaseClient(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
+              Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
   // As in Clerk.
-  Task<Result<Membership>> join(Duration give_up_after);
+  Task<Result<Membership>> join(Duration timeout);
   Task<Status> leave();
   void lose(std::string_view reason);
   Task<Status> wait_until_it_lasts();
@@ -49,11 +49,11 @@ class Session {
   const Membership& membership() const { return membership_; }
   const LeaseKeeper& lease() const { return keeper_; }
 
-  // An item of the lead that may be of another epoch, or come before there is a lease. False: it is
+  // An item of the coordinator that may be of another epoch, or come before there is a lease. False: it is
   // not about the session.
   bool receive(const lock::Header& header, const lock::Item& item);
   void renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall);
-  // There is a new connection to the lead.
+  // There is a new connection to the coordinator.
   void connected();
 
   // Finds out that the lease has run out, and renews it when it is time.

@@ -7,7 +7,7 @@ namespace plumeria::clerk {
 using lock::Mode;
 namespace {
 
-constexpr int linger_per_give_up = 8;
+constexpr int linger_per_release = 8;
 constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
 
 }  // namespace
@@ -34,7 +34,7 @@ void Linger::pinned(TimePoint now, LockUse& use, Mode held) const {
 // Long enough that most of the time goes into work and not into handing over, where that is dear.
 void Linger::begin(TimePoint now, LockUse& use, Mode held) const {
   const Duration longest =
-      std::min(std::max(linger_per_give_up * give_up_cost_, options_.least), options_.max);
+      std::min(std::max(linger_per_release * release_cost_, options_.least), options_.max);
   use.lingers_until = held == Mode::exclusive ? now + longest : use.turn_ends;
   use.came_back = false;
   use.reads_in_a_row = 0;
@@ -60,7 +60,7 @@ Duration Linger::pause(const LockUse& use, Mode held) const {
   if (options_.max == Duration::zero()) return {};
   if (held == Mode::shared) return options_.idle;
   if (use.comes_back == comes_back_never) return {};
-  return std::clamp(std::max(3 * use.usual_gap, give_up_cost_), options_.idle, options_.idle_max);
+  return std::clamp(std::max(3 * use.usual_gap, release_cost_), options_.idle, options_.idle_max);
 }
 
 std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bool is_idle,
@@ -83,8 +83,8 @@ std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bo
   return std::nullopt;
 }
 
-void Linger::given_up(Duration took) {
-  give_up_cost_ = (7 * give_up_cost_ + std::min(took, options_.max)) / 8;
+void Linger::released(Duration took) {
+  release_cost_ = (7 * release_cost_ + std::min(took, options_.max)) / 8;
 }
 
 }  // namespace plumeria::clerk

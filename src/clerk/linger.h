@@ -49,13 +49,13 @@ class Linger {
   // TimePoint::max() for the first. `is_idle`: nobody pins the lock or waits for it.
   std::optional<TimePoint> look(TimePoint now, LockUse& use, lock::Mode held, bool is_idle,
                                 TimePoint due) const;
-  void given_up(Duration took);  // an exclusive lock
+  void released(Duration took);  // an exclusive lock
 
  private:
   Duration pause(const LockUse& use, lock::Mode held) const;
 
   const LingerOptions options_;
-  Duration give_up_cost_{};  // of late
+  Duration release_cost_{};  // of late
 };
 
 }  // namespace plumeria::clerk

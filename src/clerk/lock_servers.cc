@@ -16,7 +16,7 @@ namespace {
 
 // A page that is not answered is repeated ever more seldom: the server may be busy with thousands.
 constexpr Duration report_again_first = 250ms, report_again_most = 2s;
-// How a lock server beside the lead is found to be out of reach. The lead notices earlier if it is
+// How a lock server beside the coordinator is found to be out of reach. The coordinator notices earlier if it is
 // dead, so what is left is a network that is broken for us.
 constexpr Duration ping_after = 2500ms, ping_again_after = 500ms;
 constexpr int pings_to_reconnect = 4, pings_to_complain = 10;  // without an answer
@@ -67,10 +67,10 @@ std::vector<lock::Report> pages_of(const std::vector<lock::Hold>& holds,
 
 }  // namespace
 
-LockServers::LockServers(World world, net::Transport& transport, net::PeerId lead_peer,
+LockServers::LockServers(World world, net::Transport& transport, net::PeerId coordinator_peer,
                          const lock::SeenPosition& seen)
     : world_(world), transport_(transport), seen_(seen) {
-  servers_.emplace_back().peer = lead_peer;
+  servers_.emplace_back().peer = coordinator_peer;
 }
 
 LockServers::~LockServers() {
@@ -176,29 +176,31 @@ bool LockServers::has(std::size_t place, LockName name, lock::Epoch epoch) const
 }
 
 void LockServers::connected(std::size_t place) {
-  if (place != lead) send_to(place, lock::Ping{});
+  if (place != coordinator) send_to(place, lock::Ping{});
   if (!servers_[place].report.empty()) send_report(place);
 }
 
-void LockServers::reconnect_lead(const std::string& why) {
-  transport_.disconnect(servers_[lead].peer, why);
+void LockServers::reconnect_coordinator(const std::string& why) {
+  transport_.disconnect(servers_[coordinator].peer, why);
 }
 
-std::string LockServers::lead_error() const { return transport_.last_error(servers_[lead].peer); }
+std::string LockServers::coordinator_error() const {
+  return transport_.last_error(servers_[coordinator].peer);
+}
 
 // ---- Reports ----
 
-// What is held of the locks that a server has got since it was told. File locks are the lead's.
+// What is held of the locks that a server has got since it was told. File locks are the coordinator's.
 void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileLock> file_locks) {
   std::vector<std::vector<lock::Hold>> of_server(servers_.size());
   for (const lock::Hold& hold : holds) {
     const lock::Layout::Group& group = layout_.of(hold.name);
     if (group.since > servers_[group.server].known) of_server[group.server].push_back(hold);
   }
-  if (layout_.groups[0].since <= servers_[lead].known) file_locks.clear();
+  if (layout_.groups[0].since <= servers_[coordinator].known) file_locks.clear();
   for (std::size_t i = 0; i < servers_.size(); ++i) {
     servers_[i].report =
-        pages_of(of_server[i], i == lead ? file_locks : std::vector<FileLock>(), names_);
+        pages_of(of_server[i], i == coordinator ? file_locks : std::vector<FileLock>(), names_);
     send_report(i);
   }
 }

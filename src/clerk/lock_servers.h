@@ -1,7 +1,7 @@
 // The lock servers as one clerk reaches them (docs/protocol.md, "Several lock servers"): which of
 // them has which lock, what each has yet to be told, and whether it answers.
 //
-// A server has a place, as in the layout. The first is the lead, which minds the lease and is there
+// A server has a place, as in the layout. The first is the coordinator, which minds the lease and is there
 // from the beginning; the others come and go with the layout. Items are gathered until the executor
 // turns to its next callback, and reach one server in the order in which they were sent.
 //
@@ -30,16 +30,16 @@ namespace plumeria::clerk {
 
 class LockServers {
  public:
-  static constexpr std::size_t lead = 0;
+  static constexpr std::size_t coordinator = 0;
 
   // `seen` goes with every message.
-  LockServers(World world, net::Transport& transport, net::PeerId lead_peer,
+  LockServers(World world, net::Transport& transport, net::PeerId coordinator_peer,
               const lock::SeenPosition& seen);
   ~LockServers();
   LockServers(const LockServers&) = delete;
   LockServers& operator=(const LockServers&) = delete;
 
-  void send(const lock::Item& item) { send_to(lead, item); }
+  void send(const lock::Item& item) { send_to(coordinator, item); }
   // To the server that has this lock; with a request it is told what the lock is called.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);
@@ -68,9 +68,9 @@ class LockServers {
   // Its connection was made anew: it finds us by what we say, and may have a revoke for us.
   void connected(std::size_t place);
 
-  // The lead does not answer: another connection may lead to it. And why there is none.
-  void reconnect_lead(const std::string& why);
-  std::string lead_error() const;
+  // The coordinator does not answer: another connection may lead to it. And why there is none.
+  void reconnect_coordinator(const std::string& why);
+  std::string coordinator_error() const;
 
   void tick();
   TimePoint next_tick() const;
@@ -91,7 +91,7 @@ class LockServers {
 
   TimePoint now() const { return world_.clock.now(); }
   std::size_t place_of(lock::LockName name) const {
-    return servers_.size() == 1 ? lead : layout_.of(name).server;
+    return servers_.size() == 1 ? coordinator : layout_.of(name).server;
   }
   void send_to(std::size_t place, const lock::Item& item);
   void send_name(lock::LockName name);

@@ -44,21 +44,20 @@ bool Locks::try_pin_first(TimePoint now, LockName name, Mode mode) {
   return core_.try_pin_first(now, name, mode);
 }
 
-WaiterId Locks::queue(LockName name, Mode mode, Patience patience) {
-  switch (patience) {
-    case Patience::wait:
+WaiterId Locks::queue(LockName name, Mode mode, Timeout timeout) {
+  switch (timeout) {
+    case Timeout::wait:
       return core_.acquire(now(), name, mode, effects_);
-    case Patience::unless_revoked:
+    case Timeout::unless_revoked:
       return core_.acquire_unless_revoked(now(), name, mode, effects_);
-    case Patience::none:
+    case Timeout::none:
       break;
   }
   return core_.try_acquire(now(), name, mode, effects_);
 }
 
-Task<Status> Locks::wait_for_pin(LockName name, Mode mode, Patience patience,
-                                 std::uint64_t request) {
-  const WaiterId id = queue(name, mode, patience);
+Task<Status> Locks::wait_for_pin(LockName name, Mode mode, Timeout timeout, std::uint64_t request) {
+  const WaiterId id = queue(name, mode, timeout);
   Promise<Waited> promise(world_.executor);
   waiters_.emplace(id, promise);
   if (request != 0) CHECK(cancellable_.emplace(request, Cancellable{name, id}).second);
@@ -225,8 +224,8 @@ void Locks::carry_out(const Effect& effect) {
     case Effect::Kind::revoke_begins:
       handler_->revoke_begins(effect.name, effect.mode);
       break;
-    case Effect::Kind::give_up:
-      calls_->spawn(give_up(effect.name, effect.mode));
+    case Effect::Kind::prepare_release:
+      calls_->spawn(prepare_release(effect.name, effect.mode));
       break;
     case Effect::Kind::revoke_ended:
       ++(effect.mode == Mode::none ? counts_.revokes : counts_.downgrades);
@@ -252,12 +251,12 @@ void Locks::carry_out(const Effect& effect) {
   }
 }
 
-Task<void> Locks::give_up(LockName name, Mode keep) {
-  if (observer_ != nullptr) observer_->giving_up(name);
-  Task<void> giving = handler_->give_up(name, keep);
+Task<void> Locks::prepare_release(LockName name, Mode keep) {
+  if (observer_ != nullptr) observer_->releasing(name);
+  Task<void> giving = handler_->prepare_release(name, keep);
   co_await giving;
-  if (observer_ != nullptr) observer_->given_up(name);
-  core_.given_up(now(), name, effects_);
+  if (observer_ != nullptr) observer_->released(name);
+  core_.released(now(), name, effects_);
   process();
   handler_returned_.notify_all();
 }

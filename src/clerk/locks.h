@@ -27,7 +27,7 @@ namespace plumeria::clerk {
 
 // What a request for a pin puts up with: any wait; any but one for a lock that is being given up;
 // none for another client.
-enum class Patience { wait, unless_revoked, none };
+enum class Timeout { wait, unless_revoked, none };
 
 struct LockCounts {
   std::uint64_t revokes = 0, downgrades = 0, requests = 0, local_hits = 0;  // as in ClerkStatus
@@ -47,7 +47,7 @@ class Locks {
   // Requires for a wait and a prefetch: the lease is not over.
   bool try_pin(TimePoint now, LockName name, Mode mode);
   bool try_pin_first(TimePoint now, LockName name, Mode mode);
-  Task<Status> wait_for_pin(LockName name, Mode mode, Patience patience, std::uint64_t request);
+  Task<Status> wait_for_pin(LockName name, Mode mode, Timeout timeout, std::uint64_t request);
   void cancel(std::uint64_t request);
   void weaken(LockName name);
   void unpin(LockName name, Mode mode);
@@ -86,11 +86,11 @@ class Locks {
   };
 
   TimePoint now() const { return world_.clock.now(); }
-  WaiterId queue(LockName name, Mode mode, Patience patience);
+  WaiterId queue(LockName name, Mode mode, Timeout timeout);
   void process();
   void carry_out(const Effect& effect);
   void finish_waiter(WaiterId id, Waited waited);
-  Task<void> give_up(LockName name, Mode keep);
+  Task<void> prepare_release(LockName name, Mode keep);
   Task<void> tell_suspended(TimePoint deadline);
 
   World world_;

@@ -21,18 +21,18 @@ class CliTest : public testing::Test {
  protected:
   CliTest() {
     std::string pattern = testing::TempDir() + "plumeria-cli-XXXXXX";
-    folder = ::mkdtemp(pattern.data());
+    directory = ::mkdtemp(pattern.data());
   }
-  ~CliTest() override { std::filesystem::remove_all(folder); }
+  ~CliTest() override { std::filesystem::remove_all(directory); }
 
-  std::string folder;
+  std::string directory;
 };
 
 TEST_F(CliTest, AnExistingDirectoryIsAStoreAndTheRestAnAddress) {
-  const auto store = resolve(folder);
+  const auto store = resolve(directory);
   ASSERT_TRUE(store);
   EXPECT_FALSE(store->is_address);
-  EXPECT_EQ(store->text, std::filesystem::canonical(folder));
+  EXPECT_EQ(store->text, std::filesystem::canonical(directory));
 
   for (const char* address :
        {"127.0.0.1:7411", "host:1", "localhost", "[::1]:7411", "unix:/run/x.sock"}) {
@@ -45,7 +45,7 @@ TEST_F(CliTest, AnExistingDirectoryIsAStoreAndTheRestAnAddress) {
   ASSERT_FALSE(unknown);
   EXPECT_THAT(unknown.error().message(),
               HasSubstr("cannot find host host.invalid, and there is no directory"));
-  for (const std::string& wrong : {folder + "/missing", std::string("./missing")}) {
+  for (const std::string& wrong : {directory + "/missing", std::string("./missing")}) {
     const auto target = resolve(wrong);
     ASSERT_FALSE(target);
     EXPECT_THAT(target.error().message(), HasSubstr("mkfs makes a store"));
@@ -53,8 +53,8 @@ TEST_F(CliTest, AnExistingDirectoryIsAStoreAndTheRestAnAddress) {
 }
 
 TEST_F(CliTest, AFileIsNoDirectory) {
-  std::ofstream(folder + "/file") << "x";
-  const auto path = directory_path(folder + "/file");
+  std::ofstream(directory + "/file") << "x";
+  const auto path = directory_path(directory + "/file");
   ASSERT_FALSE(path);
   EXPECT_EQ(path.error().code, Errc::not_directory);
 }
@@ -98,7 +98,7 @@ class Daemon {
 };
 
 TEST_F(CliTest, ADaemonAnswersOnItsSocket) {
-  const std::string address = "unix:" + folder + "/admin.sock";
+  const std::string address = "unix:" + directory + "/admin.sock";
   Daemon daemon(address);
   const auto status = ask(address, "status", 10s);
   ASSERT_TRUE(status) << status.error().message();
@@ -106,7 +106,7 @@ TEST_F(CliTest, ADaemonAnswersOnItsSocket) {
 }
 
 TEST_F(CliTest, WhoAsksForTheEndIsToldHowItWas) {
-  const std::string address = "unix:" + folder + "/admin.sock";
+  const std::string address = "unix:" + directory + "/admin.sock";
   Daemon daemon(address);
   const auto end = ask(address, "end", 10s, [&](const nlohmann::json& answer) {
     if (!answer.contains("waiting")) return false;
@@ -121,7 +121,7 @@ TEST_F(CliTest, WhoAsksForTheEndIsToldHowItWas) {
 }
 
 TEST_F(CliTest, NonsenseEndsTheConnection) {
-  const std::string address = "unix:" + folder + "/admin.sock";
+  const std::string address = "unix:" + directory + "/admin.sock";
   Daemon daemon(address);
   const auto answer = ask(address, "dance", 10s);
   ASSERT_FALSE(answer);
@@ -129,7 +129,7 @@ TEST_F(CliTest, NonsenseEndsTheConnection) {
 }
 
 TEST_F(CliTest, NobodyAtASocketIsFoundAtOnce) {
-  const auto answer = ask("unix:" + folder + "/nobody.sock", "status", 3600s);
+  const auto answer = ask("unix:" + directory + "/nobody.sock", "status", 3600s);
   ASSERT_FALSE(answer);
   EXPECT_EQ(answer.error().code, Errc::unavailable);
 }

@@ -35,7 +35,7 @@ constexpr std::uint64_t log_size = 1u << 20;
 class NothingToGiveUp final : public clerk::RevokeHandler {
  public:
   void revoke_begins(lock::LockName, lock::Mode) override {}
-  Task<void> give_up(lock::LockName, lock::Mode) override { co_return; }
+  Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName, lock::Mode) override {}
   bool may_take(lock::LockName) override { return true; }
   Task<void> suspended(TimePoint) override { co_return; }
@@ -48,8 +48,8 @@ class HostilePeerTest : public testing::Test {
   HostilePeerTest() {
     previous_sink_ = set_log_sink([](Severity, std::string_view) {});
     std::string pattern = testing::TempDir() + "plumeria-hostile-XXXXXX";
-    folder_ = ::mkdtemp(pattern.data());
-    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    directory_ = ::mkdtemp(pattern.data());
+    store_ = *stores::DirectoryStore::create(executor_, pool_, directory_ + "/store", {});
     CHECK(wait(format()));
     serve::ServerOptions options{.lease_duration = 1s, .log_size = log_size};
     options.incarnation = store_->incarnation();
@@ -60,7 +60,7 @@ class HostilePeerTest : public testing::Test {
   }
   ~HostilePeerTest() override {
     set_log_sink(previous_sink_);
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(directory_);
   }
 
   World world() { return {executor_, random_, executor_}; }
@@ -103,17 +103,17 @@ class HostilePeerTest : public testing::Test {
     peer_ = hostile_->connect(address_);
   }
 
-  std::uint64_t below(std::uint64_t end) { return chance_() % end; }
+  std::uint64_t below(std::uint64_t end) { return rng_() % end; }
   bool one_in(std::uint64_t times) { return below(times) == 0; }
   // A number of any size, or one at an edge.
   std::uint64_t number() {
     constexpr std::uint64_t edges[] = {0, 1, 4095, 4096, 1ull << 31, 1ull << 32, 1ull << 63, ~0ull};
     if (one_in(2)) return edges[below(std::size(edges))] - below(2);
-    return chance_() >> below(64);
+    return rng_() >> below(64);
   }
   Bytes noise(std::size_t size) {
     Bytes bytes(size);
-    for (std::byte& byte : bytes) byte = static_cast<std::byte>(chance_());
+    for (std::byte& byte : bytes) byte = static_cast<std::byte>(rng_());
     return bytes;
   }
   void spoil(Bytes& bytes) {
@@ -197,7 +197,7 @@ class HostilePeerTest : public testing::Test {
     if (one_in(1000)) return noise(below(200));
     lock::Outbox outbox;
     const bool joins = lease_ == lock::LeaseNumber::none || one_in(400);
-    if (joins) outbox.add(lock::Join{chance_(), {}, std::string(below(60), 'x')});
+    if (joins) outbox.add(lock::Join{rng_(), {}, std::string(below(60), 'x')});
     for (std::uint64_t i = 1 + below(6); i > 0; --i) outbox.add(lock_item());
     lock::Header header{lock::Direction::from_clerk, epoch_, lease_};
     if (joins) header.lease = lock::LeaseNumber::none;
@@ -222,12 +222,12 @@ class HostilePeerTest : public testing::Test {
   }
 
   LogSink previous_sink_;
-  std::mt19937_64 chance_{20'261'126};
-  std::string folder_, address_;
+  std::mt19937_64 rng_{20'261'126};
+  std::string directory_, address_;
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
-  std::unique_ptr<stores::HostStore> store_;
+  std::unique_ptr<stores::DirectoryStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   std::optional<serve::Server> server_;
   std::optional<os::AsioTransport> hostile_;

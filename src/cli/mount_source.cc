@@ -131,8 +131,8 @@ class RemoteSource final : public MountSource {
         address_(std::move(address)),
         disk_(runtime.world(), transport, address_, {}) {}
 
-  Task<Status> start(Duration patience, const Tell& tell) override {
-    CO_TRY_STATUS(co_await meet(world_, transport_, disk_, patience, tell));
+  Task<Status> start(Duration timeout, const Tell& tell) override {
+    CO_TRY_STATUS(co_await meet(world_, transport_, disk_, timeout, tell));
     lock_server_ = transport_.connect(address_);
     co_return Status{};
   }
@@ -174,9 +174,9 @@ class SnapshotSource final : public MountSource {
         name_(std::move(name)),
         loopback_(runtime.executor) {}
 
-  Task<Status> start(Duration patience, const Tell& tell) override {
+  Task<Status> start(Duration timeout, const Tell& tell) override {
     if (remote_ != nullptr) {
-      CO_TRY_STATUS(co_await meet(world_, transport_, *remote_, patience, tell));
+      CO_TRY_STATUS(co_await meet(world_, transport_, *remote_, timeout, tell));
     }
     if (!name_.empty()) {
       CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*below_, name_));

@@ -19,9 +19,9 @@ namespace plumeria::cli {
 class MountSource {
  public:
   virtual ~MountSource() = default;
-  // Until blocks can be read and the lock server answers, or `patience` is over. `tell` outlives
+  // Until blocks can be read and the lock server answers, or `timeout` is over. `tell` outlives
   // it.
-  virtual Task<Status> start(Duration patience, const Tell& tell) = 0;
+  virtual Task<Status> start(Duration timeout, const Tell& tell) = 0;
   // It is not mounted any more, and stop() will follow.
   virtual void ending() = 0;
   // After the mount has stopped.

@@ -17,26 +17,26 @@ std::shared_ptr<const os::TlsIdentity>& identity() {
   return ours;
 }
 
-// What is wrong with the folder, or nothing: then it is ours.
-std::string use(const std::string& folder) {
-  auto loaded = os::TlsIdentity::load(folder);
+// What is wrong with the directory, or nothing: then it is ours.
+std::string use(const std::string& directory) {
+  auto loaded = os::TlsIdentity::load(directory);
   if (!loaded) return loaded.error().what;
   identity() = *std::move(loaded);
   // For commands that are started from here.
-  os::pass_on_variable(variable, os::absolute_path(folder));
+  os::pass_on_variable(variable, os::absolute_path(directory));
   return {};
 }
 
 void add_tls_option(CLI::App& command) {
   // Whoever has set the variable means it: without it nothing goes on in the clear.
   command.preparse_callback([](std::size_t) {
-    const char* const folder = std::getenv(variable);
-    if (identity() != nullptr || folder == nullptr || *folder == '\0') return;
-    const std::string wrong = use(folder);
+    const char* const directory = std::getenv(variable);
+    if (identity() != nullptr || directory == nullptr || *directory == '\0') return;
+    const std::string wrong = use(directory);
     if (!wrong.empty()) throw CLI::ValidationError(variable, wrong);
   });
-  command.add_option("--tls", "folder with this machine's certificate (see plumeria cert)")
-      ->type_name("FOLDER")
+  command.add_option("--tls", "directory with this machine's certificate (see plumeria cert)")
+      ->type_name("DIRECTORY")
       ->check(use);
   for (CLI::App* below : command.get_subcommands([](CLI::App*) { return true; })) {
     add_tls_option(*below);
@@ -65,7 +65,7 @@ Status check_may_serve(const std::string& address, bool is_reached_there) {
   if (identity() == nullptr || !place.unix_path.empty()) return {};
   if (identity()->may_serve(is_reached_there ? place.host : "")) return {};
   return fail(Errc::invalid, "the certificate is not one of a server at " + address +
-                                 "; make one with `plumeria cert issue AUTHORITY FOLDER HOST`");
+                                 "; make one with `plumeria cert issue AUTHORITY DIRECTORY HOST`");
 }
 
 }  // namespace plumeria::cli

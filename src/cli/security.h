@@ -1,4 +1,4 @@
-// Who this machine is to others: the folder of --tls, or of the environment's PLUMERIA_TLS.
+// Who this machine is to others: the directory of --tls, or of the environment's PLUMERIA_TLS.
 //
 // One process has one identity, so it is kept here once a command's arguments are read, and not
 // handed through every command to the few places that connect.

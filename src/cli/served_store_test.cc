@@ -24,8 +24,8 @@ class ServedHarness final : public disk::ContractHarness {
   // `cut_every`: the connection breaks again and again; zero: never.
   explicit ServedHarness(Duration cut_every) : cut_every_(cut_every) {
     std::string pattern = testing::TempDir() + "plumeria-served-XXXXXX";
-    folder_ = ::mkdtemp(pattern.data());
-    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    directory_ = ::mkdtemp(pattern.data());
+    store_ = *stores::DirectoryStore::create(executor_, pool_, directory_ + "/store", {});
     server_.emplace(World{executor_, random_, executor_}, server_transport_, *store_,
                     store_->incarnation(), diskd::DiskServerOptions{});
     server_transport_.on_connection(net::Channel::lock, [this](net::PeerId peer, bool connected) {
@@ -41,7 +41,7 @@ class ServedHarness final : public disk::ContractHarness {
     executor_.run_until_done(server_->stop());
     remote_.reset();
     server_.reset();
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(directory_);
   }
 
   disk::VirtualDisk& disk() override { return *remote_; }
@@ -58,11 +58,11 @@ class ServedHarness final : public disk::ContractHarness {
   }
 
   const Duration cut_every_;
-  std::string folder_;
+  std::string directory_;
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 3};
-  std::unique_ptr<stores::HostStore> store_;
+  std::unique_ptr<stores::DirectoryStore> store_;
   os::AsioTransport server_transport_{executor_, random_, {}};
   os::AsioTransport client_transport_{executor_, random_, {.retry_min = 1ms, .retry_max = 2ms}};
   net::PeerId client_{};

@@ -12,7 +12,7 @@
 namespace plumeria::cli {
 
 // The first lease is in the view before it writes anything else, and before it is fenced.
-Task<Status> check_view(stores::HostStore& disk) {
+Task<Status> check_view(stores::DirectoryStore& disk) {
   CO_TRY(const disk::Register view, co_await disk.read_register(lock::view_register));
   CO_TRY(const disk::Register end, co_await disk.read_register(lock::server_end_register));
   const bool was_used = end.version > 0 || disk.is_fenced(lock::LeaseNumber{1});
@@ -23,21 +23,21 @@ Task<Status> check_view(stores::HostStore& disk) {
 
 namespace {
 
-constexpr Duration patience_with_holder = 300ms;  // who may not have said yet that he ends
-constexpr Duration patience_with_end = 60s;       // with all that he still writes
+constexpr Duration holder_timeout = 300ms;  // who may not have said yet that he ends
+constexpr Duration exit_timeout = 60s;      // with all that he still writes
 constexpr Duration store_look_again = 10ms;
 
 }  // namespace
 
-Result<std::unique_ptr<stores::HostStore>> open_when_free(
-    Runtime& runtime, const std::string& path, const stores::HostStore::Options& options) {
+Result<std::unique_ptr<stores::DirectoryStore>> open_when_free(
+    Runtime& runtime, const std::string& path, const stores::DirectoryStore::Options& options) {
   const TimePoint begun = runtime.executor.now();
   for (;;) {
-    auto store = stores::HostStore::open(runtime.executor, runtime.pool, path, options);
+    auto store = stores::DirectoryStore::open(runtime.executor, runtime.pool, path, options);
     if (store || store.error().code != Errc::in_use) return store;
     const bool ends = store.error().what.find(os::ending_mark) != std::string::npos;
     const Duration waited = runtime.executor.now() - begun;
-    if (waited > (ends ? patience_with_end : patience_with_holder)) return store;
+    if (waited > (ends ? exit_timeout : holder_timeout)) return store;
     runtime.executor.run_until_done(sleep_for(runtime.world(), store_look_again));
   }
 }

@@ -75,9 +75,9 @@ Task<void> RemoteDisk::stop() {
   }
 }
 
-Task<Status> RemoteDisk::wait_until_connected(Duration patience) {
+Task<Status> RemoteDisk::wait_until_connected(Duration timeout) {
   State& state = *state_;
-  const TimePoint deadline = state.world.clock.now() + patience;
+  const TimePoint deadline = state.world.clock.now() + timeout;
   const TimerId timer =
       state.world.executor.at(deadline, [&state] { state.ready_again.notify_all(); });
   while (state.phase != State::Phase::ready && state.world.clock.now() < deadline) {

@@ -45,7 +45,7 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
     Duration resend_min = 1s;               // doubles with each repetition …
     Duration resend_max = 16s;              // … up to this
     // Calls fail with Errc::unavailable after this time without an answer. 0: never.
-    Duration give_up_after = 0s;
+    Duration timeout = 0s;
   };
   struct Counters {
     std::uint64_t requests = 0, resent = 0, sessions = 0, restarts = 0, replayed = 0;
@@ -58,8 +58,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
   ~RemoteDisk() override;
 
   // Waits until a session with the server stands: for a mount's start. Errc::unavailable after
-  // `patience`, with why the last attempt failed.
-  Task<Status> wait_until_connected(Duration patience);
+  // `timeout`, with why the last attempt failed.
+  Task<Status> wait_until_connected(Duration timeout);
   // Waits for all calls, its own flushes too; if none is made any more, it may be destroyed then.
   Task<void> stop();
   // The caller has given up this lease: what was written under it is not sent again any more, and

@@ -28,7 +28,7 @@ void RemoteDisk::State::ask_for_session() {
   phase = Phase::opening;
   nonce = world.random.next();
   asked = world.clock.now();
-  ask_patience = options.resend_min;
+  ask_timeout = options.resend_min;
   wire::Open open;
   open.nonce = nonce;
   open.wanted = session;
@@ -203,7 +203,7 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
 void RemoteDisk::State::send_first_time(Call& call) {
   call.request.session = session;
   call.request.number = ++last_number;
-  call.patience = options.resend_min;
+  call.timeout = options.resend_min;
   if (call.sessions++ > 0) ++counters.resent;
   // What is acknowledged by now is on the server of this session: the replay is over.
   call.covers = retained.last_acknowledgement();
@@ -227,20 +227,20 @@ void RemoteDisk::State::tick() {
   timer_armed = false;
   if (seen.is_rolled_back()) return end_after_rollback();  // The clerk may have been told first.
   const TimePoint now = world.clock.now();
-  give_up_old_calls();
-  if (phase == Phase::opening && now - asked >= ask_patience) {
-    const Duration patience = std::min(2 * ask_patience, options.resend_max);
+  fail_expired_calls();
+  if (phase == Phase::opening && now - asked >= ask_timeout) {
+    const Duration timeout = std::min(2 * ask_timeout, options.resend_max);
     ask_for_session();
-    ask_patience = patience;
+    ask_timeout = timeout;
   }
   // What still waits in our own transport has not been lost.
   const bool connected = phase == Phase::ready || phase == Phase::replaying;
   if (connected && transport.queued(server) == 0) {
     for (auto& [number, call] : under_way) {
       // While earlier ones are answered, its answer may queue behind theirs.
-      const bool is_overtaken = answered_up_to - call->sent >= call->patience;
-      if (!is_overtaken && now - std::max(call->sent, last_reply) < call->patience) continue;
-      call->patience = std::min(2 * call->patience, options.resend_max);
+      const bool is_overtaken = answered_up_to - call->sent >= call->timeout;
+      if (!is_overtaken && now - std::max(call->sent, last_reply) < call->timeout) continue;
+      call->timeout = std::min(2 * call->timeout, options.resend_max);
       ++counters.resent;
       transmit(*call);
     }
@@ -248,11 +248,11 @@ void RemoteDisk::State::tick() {
   if (!calls.empty() || !replays.empty() || phase == Phase::opening) arm_timer();
 }
 
-void RemoteDisk::State::give_up_old_calls() {
-  if (options.give_up_after == Duration::zero()) return;
+void RemoteDisk::State::fail_expired_calls() {
+  if (options.timeout == Duration::zero()) return;
   const TimePoint now = world.clock.now();
   for (auto it = calls.begin(); it != calls.end();) {
-    if (now - it->second.began < options.give_up_after) {
+    if (now - it->second.began < options.timeout) {
       ++it;
       continue;
     }

@@ -40,7 +40,7 @@ struct RemoteDisk::State {
     std::optional<Promise<Answer>> promise;  // empty: a replay
     TimePoint began{};
     TimePoint sent{};            // in this session, the last time
-    Duration patience{};         // until it is sent again
+    Duration timeout{};          // until it is sent again
     std::uint32_t sessions = 0;  // in which it was sent
     std::uint64_t covers = 0;    // a flush: Retained::last_acknowledgement() when it was sent
   };
@@ -90,7 +90,7 @@ struct RemoteDisk::State {
   void transmit(Call& call);
   void tick();
   void arm_timer();
-  void give_up_old_calls();
+  void fail_expired_calls();
 
   const World world;
   net::Transport& transport;
@@ -103,7 +103,7 @@ struct RemoteDisk::State {
   lock::SeenPosition seen;
   std::uint64_t nonce = 0;
   TimePoint asked{};
-  Duration ask_patience{};
+  Duration ask_timeout{};
   std::uint64_t last_number = 0;  // of this session
   TimePoint last_reply{};
   TimePoint answered_up_to{};  // the latest Call::sent of those that were answered

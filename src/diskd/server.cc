@@ -110,7 +110,7 @@ struct DiskServer::State {
   void receive(PeerId from, ByteView message);
   void open(PeerId from, const disk::wire::Open& message);
   void request(PeerId from, Request message, ByteView payload);
-  void refuse_guest(PeerId guest, const Request& request);
+  void refuse_unprivileged(PeerId unprivileged, const Request& request);
   void disconnected(PeerId peer);
   Task<void> execute(Request request, SharedBytes payload);
   Task<Answer> perform(Request request, SharedBytes payload);
@@ -175,7 +175,7 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
   if (type == disk::wire::MessageType::open) {
     const auto decoded = disk::wire::decode_open(message);
     if (!decoded) return garbage(from, "cannot read the request for a session");
-    if (!transport.is_guest(from)) return open(from, *decoded);
+    if (!transport.is_unprivileged(from)) return open(from, *decoded);
     // So that he asks, and is told. What he sends gets to no session, whichever he names.
     const disk::wire::Opened opened{.nonce = decoded->nonce, .session = {incarnation, 1}};
     return send_answer(from, encode(opened), {});
@@ -186,17 +186,17 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
   if (!decoded || !makes_sense(*decoded, payload.size())) {
     return garbage(from, "cannot read a request");
   }
-  if (transport.is_guest(from)) return refuse_guest(from, *decoded);
+  if (transport.is_unprivileged(from)) return refuse_unprivileged(from, *decoded);
   request(from, *std::move(decoded), payload);
 }
 
-void DiskServer::State::refuse_guest(PeerId guest, const Request& request) {
+void DiskServer::State::refuse_unprivileged(PeerId unprivileged, const Request& request) {
   Reply reply;
   reply.session = request.session;
   reply.number = request.number;
   reply.error =
       Error{Errc::not_permitted, "without --tls the store is for root and the server's user"};
-  send_answer(guest, encode(reply), {});
+  send_answer(unprivileged, encode(reply), {});
 }
 
 void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {

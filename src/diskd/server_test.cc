@@ -395,7 +395,7 @@ TEST_P(FactTest, ACompareAndSwapThatAnswersLateIsNotTakenForALostRace) {
 
 TEST_P(FactTest, AServerThatIsAwayIsWaitedForUnlessToldOtherwise) {
   stop_server(false);
-  RemoteDisk remote(time.world(), network.add_client(), "server:1", {.give_up_after = 5s});
+  RemoteDisk remote(time.world(), network.add_client(), "server:1", {.timeout = 5s});
   const Status connected = wait(remote.wait_until_connected(3s));
   EXPECT_EQ(connected.error().code, Errc::unavailable);
   EXPECT_THAT(connected.error().message(), testing::HasSubstr("server:1"));

@@ -7,22 +7,22 @@
 
 namespace plumeria::format {
 
-bool PieceView::is_used(Unit unit, std::uint64_t number_in_store) const {
-  CHECK(piece_of(unit, number_in_store) == number());
-  const std::uint64_t bit = number_in_store % units_per_piece(unit);
+bool AllocGroupView::is_used(Unit unit, std::uint64_t number_in_store) const {
+  CHECK(alloc_group_of(unit, number_in_store) == number());
+  const std::uint64_t bit = number_in_store % units_per_alloc_group(unit);
   return (load<std::uint8_t>(block_.data() + bitmap_at(unit) + bit / 8) >> (bit % 8) & 1) != 0;
 }
 
-std::optional<std::uint64_t> PieceView::find_free(Unit unit, std::uint64_t from) const {
+std::optional<std::uint64_t> AllocGroupView::find_free(Unit unit, std::uint64_t from) const {
   return find(unit, std::max<std::uint64_t>(from, 1), false);
 }
 
-std::optional<std::uint64_t> PieceView::find_used(Unit unit, std::uint64_t from) const {
+std::optional<std::uint64_t> AllocGroupView::find_used(Unit unit, std::uint64_t from) const {
   return find(unit, from, true);
 }
 
-std::optional<std::uint64_t> PieceView::find(Unit unit, std::uint64_t from, bool used) const {
-  const std::uint64_t count = units_per_piece(unit);
+std::optional<std::uint64_t> AllocGroupView::find(Unit unit, std::uint64_t from, bool used) const {
+  const std::uint64_t count = units_per_alloc_group(unit);
   const std::uint64_t first = number() * count;
   std::uint64_t bit = from > first ? from - first : 0;
   while (bit < count) {
@@ -34,38 +34,38 @@ std::optional<std::uint64_t> PieceView::find(Unit unit, std::uint64_t from, bool
   return std::nullopt;
 }
 
-void PieceEditor::set_used(Unit unit, std::uint64_t number_in_store, bool used) {
-  CHECK(PieceView(block_).is_used(unit, number_in_store) != used);
-  const std::uint64_t bit = number_in_store % units_per_piece(unit);
+void AllocGroupEditor::set_used(Unit unit, std::uint64_t number_in_store, bool used) {
+  CHECK(AllocGroupView(block_).is_used(unit, number_in_store) != used);
+  const std::uint64_t bit = number_in_store % units_per_alloc_group(unit);
   std::byte* byte = block_.data() + bitmap_at(unit) + bit / 8;
   *byte ^= std::byte{1} << (bit % 8);
   std::byte* counter = block_.data() + 48 + 4 * static_cast<std::size_t>(unit);
   store(counter, load<std::uint32_t>(counter) + (used ? 1u : ~0u));
 }
 
-void PieceEditor::raise_floor(std::uint64_t version) {
-  if (version > PieceView(block_).version_floor()) store(block_.data() + 32, version);
+void AllocGroupEditor::raise_floor(std::uint64_t version) {
+  if (version > AllocGroupView(block_).version_floor()) store(block_.data() + 32, version);
 }
 
-void PieceEditor::raise_next_segment(std::uint64_t next) {
-  if (next > PieceView(block_).next_segment()) store(block_.data() + 40, next);
+void AllocGroupEditor::raise_next_segment(std::uint64_t next) {
+  if (next > AllocGroupView(block_).next_segment()) store(block_.data() + 40, next);
 }
 
-std::uint64_t PieceEditor::take_segment() {
-  const PieceView view(block_);
+std::uint64_t AllocGroupEditor::take_segment() {
+  const AllocGroupView view(block_);
   const std::uint64_t number = view.next_segment();
-  CHECK(number < segments_per_piece);
+  CHECK(number < segments_per_alloc_group);
   store(block_.data() + 40, number + 1);
   return make_data_segment(view.number(), number);
 }
 
-void format_piece(MutableByteView block, std::uint64_t number, std::uint64_t version) {
-  format_block(block, BlockType::piece, number, version);
+void format_alloc_group(MutableByteView block, std::uint64_t number, std::uint64_t version) {
+  format_block(block, BlockType::alloc_group, number, version);
 }
 
-Status check_piece(ByteView block, std::uint64_t number) {
-  const BlockId id = piece_block(number);
-  if (type_of(block) != BlockType::piece) {
+Status check_alloc_group(ByteView block, std::uint64_t number) {
+  const BlockId id = alloc_group_block(number);
+  if (type_of(block) != BlockType::alloc_group) {
     return fail(Errc::corrupt,
                 absl::StrCat(to_string(id), " (is a ", type_name(type_of(block)), ")"));
   }
@@ -74,10 +74,10 @@ Status check_piece(ByteView block, std::uint64_t number) {
   }
   for (Unit unit : {Unit::inode, Unit::directory_block, Unit::small_block}) {
     std::uint32_t set = 0;
-    for (std::size_t at = 0; at < units_per_piece(unit) / 8; at += 8) {
+    for (std::size_t at = 0; at < units_per_alloc_group(unit) / 8; at += 8) {
       set += std::popcount(load<std::uint64_t>(block.data() + bitmap_at(unit) + at));
     }
-    if (set != PieceView(block).used(unit)) {
+    if (set != AllocGroupView(block).used(unit)) {
       return fail(Errc::corrupt, absl::StrCat(to_string(id), " (bitmap and count differ)"));
     }
   }

@@ -1,7 +1,7 @@
-// Allocation pieces and orphan lists (docs/format.md, "Allocation").
+// Allocation groups and orphan lists (docs/format.md, "Allocation").
 //
-// Piece p, under the lock piece:<p>, hands out inodes [p·8192, …), directory blocks [p·4096, …) and
-// small blocks [p·16384, …), and the numbers of data segments. Pieces exist without limit; one that
+// Allocation group p, under the lock allocation group:<p>, hands out inodes [p·8192, …), directory blocks [p·4096, …) and
+// small blocks [p·16384, …), and the numbers of data segments. Allocation groups exist without limit; one that
 // was never written is all free. Number 0 of each kind is never handed out.
 //
 //  32  u64 version_floor       highest version of any block that was freed here; a new use starts
@@ -26,7 +26,7 @@ namespace plumeria::format {
 enum class Unit : std::uint8_t { inode, directory_block, small_block };
 constexpr std::size_t unit_kinds = 3;
 
-constexpr std::uint64_t units_per_piece(Unit unit) {
+constexpr std::uint64_t units_per_alloc_group(Unit unit) {
   switch (unit) {
     case Unit::inode:
       return 8192;
@@ -48,30 +48,31 @@ constexpr std::size_t bitmap_at(Unit unit) {
   }
   return 0;
 }
-static_assert(bitmap_at(Unit::small_block) + units_per_piece(Unit::small_block) / 8 <= block_size);
+static_assert(bitmap_at(Unit::small_block) + units_per_alloc_group(Unit::small_block) / 8 <=
+              block_size);
 
-constexpr std::uint64_t piece_of(Unit unit, std::uint64_t number) {
-  return number / units_per_piece(unit);
+constexpr std::uint64_t alloc_group_of(Unit unit, std::uint64_t number) {
+  return number / units_per_alloc_group(unit);
 }
-constexpr std::uint64_t piece_of_segment(std::uint64_t segment) {
+constexpr std::uint64_t alloc_group_of_segment(std::uint64_t segment) {
   return (segment & ~data_segment_bit) >> 39;
 }
-constexpr std::uint64_t make_data_segment(std::uint64_t piece, std::uint64_t number) {
-  return data_segment_bit | piece << 39 | number;
+constexpr std::uint64_t make_data_segment(std::uint64_t alloc_group, std::uint64_t number) {
+  return data_segment_bit | alloc_group << 39 | number;
 }
-constexpr std::uint64_t segments_per_piece = 1ull << 39;
-constexpr std::uint64_t piece_limit = 1ull << 24;
-constexpr BlockId piece_block(std::uint64_t number) { return {piece_segment, number}; }
+constexpr std::uint64_t segments_per_alloc_group = 1ull << 39;
+constexpr std::uint64_t alloc_group_limit = 1ull << 24;
+constexpr BlockId alloc_group_block(std::uint64_t number) { return {alloc_group_segment, number}; }
 constexpr BlockId small_block(std::uint64_t number) { return {small_segment, number}; }
 constexpr BlockId orphan_block(std::uint32_t slot, std::uint64_t index) {
   return {orphan_segment(slot), index};
 }
 
-class PieceView {
+class AllocGroupView {
  public:
-  explicit PieceView(ByteView block) : block_(block), number_(owner_of(block)) {}
+  explicit AllocGroupView(ByteView block) : block_(block), number_(owner_of(block)) {}
   // For a block that may never have been written and so does not know its number.
-  PieceView(ByteView block, std::uint64_t number) : block_(block), number_(number) {}
+  AllocGroupView(ByteView block, std::uint64_t number) : block_(block), number_(number) {}
   std::uint64_t number() const { return number_; }
   std::uint64_t version_floor() const { return load<std::uint64_t>(block_.data() + 32); }
   std::uint64_t next_segment() const { return load<std::uint64_t>(block_.data() + 40); }
@@ -79,7 +80,7 @@ class PieceView {
     return load<std::uint32_t>(block_.data() + 48 + 4 * static_cast<std::size_t>(unit));
   }
   bool is_used(Unit unit, std::uint64_t number_in_store) const;
-  // The first free number of this piece at or after `from` (numbers of the store), never 0.
+  // The first free number of this allocation group at or after `from` (numbers of the store), never 0.
   std::optional<std::uint64_t> find_free(Unit unit, std::uint64_t from) const;
   // The same of those that are used, 0 included.
   std::optional<std::uint64_t> find_used(Unit unit, std::uint64_t from) const;
@@ -91,22 +92,22 @@ class PieceView {
   std::uint64_t number_;
 };
 
-class PieceEditor {
+class AllocGroupEditor {
  public:
-  explicit PieceEditor(MutableByteView block) : block_(block) {}
+  explicit AllocGroupEditor(MutableByteView block) : block_(block) {}
   // Requires: it was the other way before.
   void set_used(Unit unit, std::uint64_t number_in_store, bool used);
   void raise_floor(std::uint64_t version);
   void raise_next_segment(std::uint64_t next);
   std::uint64_t
-  take_segment();  // The full segment number. Requires: next_segment() < segments_per_piece.
+  take_segment();  // The full segment number. Requires: next_segment() < segments_per_alloc_group.
 
  private:
   MutableByteView block_;
 };
 
-void format_piece(MutableByteView block, std::uint64_t number, std::uint64_t version);
-Status check_piece(ByteView block, std::uint64_t number);
+void format_alloc_group(MutableByteView block, std::uint64_t number, std::uint64_t version);
+Status check_alloc_group(ByteView block, std::uint64_t number);
 
 constexpr std::size_t orphans_per_block = (block_size - 48) / 16;
 enum class OrphanKind : std::uint64_t {

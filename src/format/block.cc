@@ -26,8 +26,8 @@ const char* type_name(BlockType type) {
       return "empty block";
     case BlockType::superblock:
       return "superblock";
-    case BlockType::piece:
-      return "allocation piece";
+    case BlockType::alloc_group:
+      return "allocation group";
     case BlockType::inode:
       return "inode";
     case BlockType::directory_leaf:
@@ -50,8 +50,8 @@ std::string to_string(BlockId id) {
       return "superblock";
     case spare_superblock_segment:
       return "spare superblock";
-    case piece_segment:
-      return absl::StrCat("piece ", id.number);
+    case alloc_group_segment:
+      return absl::StrCat("allocation group ", id.number);
     case inode_segment:
       return absl::StrCat("inode ", id.number);
     case directory_segment:

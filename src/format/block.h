@@ -6,7 +6,7 @@
 //   8  u64 version    grows with every logged change, never falls
 //  16  u64 checksum   XXH3 of the 4096 bytes with this field zero, seeded with the block's address;
 //  only right on disk 24  u64 owner      number of the one lock that covers it: the
-//  inode, slot or piece
+//  inode, slot or allocation group
 //
 // A block of zeros only was never written: version 0, any lock.
 #pragma once
@@ -26,7 +26,7 @@ namespace plumeria::format {
 enum class BlockType : std::uint16_t {
   none = 0,
   superblock = 1,
-  piece = 2,
+  alloc_group = 2,
   inode = 3,
   directory_leaf = 4,
   directory_inner = 5,
@@ -52,7 +52,7 @@ struct BlockId {
     return H::combine(std::move(h), b.segment, b.number);
   }
 };
-std::string to_string(BlockId id);  // "inode 17", "piece 3", …
+std::string to_string(BlockId id);  // "inode 17", "allocation group 3", …
 
 // Access to the header of a block of exactly block_size bytes.
 inline BlockType type_of(ByteView block) { return load<BlockType>(block.data() + 4); }

@@ -12,8 +12,8 @@ Status check_contents(ByteView block, BlockId id) {
   switch (id.segment) {
     case inode_segment:
       return check_inode(block, id.number);
-    case piece_segment:
-      return check_piece(block, id.number);
+    case alloc_group_segment:
+      return check_alloc_group(block, id.number);
     case directory_segment:
       if (type_of(block) == BlockType::xattrs) return check_xattr_block(block, id, owner_of(block));
       return check_directory_block(block, id, owner_of(block));

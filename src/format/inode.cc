@@ -23,10 +23,11 @@ Status check_inode(ByteView block, std::uint64_t number) {
   if (inode.number() != number) return damaged(number, "carries another number");
   if (!is_inode_size(inode.stored_size())) return damaged(number, "impossible inode size");
   if (inode.is_free()) return {};
-  if (inode.inline_length() > inode.inline_room())
+  if (inode.inline_length() > inode.inline_capacity())
     return damaged(number, "inline length too large");
   if (inode.size() > (1ull << 63) - 1) return damaged(number, "size too large");
-  if (inode.is_symlink() && inode.inline_length() != std::min(inode.size(), inode.inline_room())) {
+  if (inode.is_symlink() &&
+      inode.inline_length() != std::min(inode.size(), inode.inline_capacity())) {
     return damaged(number, "symlink without its target");
   }
   const std::uint64_t segment = inode.data_segment();

@@ -69,8 +69,8 @@ class InodeView {
   std::uint64_t segment_bytes() const { return at<std::uint64_t>(152); }
   std::uint64_t small(std::size_t page) const { return at<std::uint64_t>(160 + 8 * page); }
   std::uint64_t stored_size() const { return block_size - at<std::uint32_t>(60); }  // bytes
-  std::uint64_t inline_room() const { return stored_size() - inline_at; }           // bytes
-  ByteView inline_area() const { return block_.subspan(inline_at, inline_room()); }
+  std::uint64_t inline_capacity() const { return stored_size() - inline_at; }       // bytes
+  ByteView inline_area() const { return block_.subspan(inline_at, inline_capacity()); }
   ByteView inline_data() const { return block_.subspan(inline_at, inline_length()); }
 
   // What the mtime of the next change must be above, whatever the clock says. One that is
@@ -123,7 +123,7 @@ class InodeEditor {
   void small(std::size_t page, std::uint64_t v) { put(160 + 8 * page, v); }
   void stored_size(std::uint64_t v) { put(60, static_cast<std::uint32_t>(block_size - v)); }
   MutableByteView inline_area() {
-    return block_.subspan(inline_at, InodeView(block_).inline_room());
+    return block_.subspan(inline_at, InodeView(block_).inline_capacity());
   }
 
  private:

@@ -11,8 +11,8 @@ namespace plumeria::format {
 constexpr std::uint64_t block_size = 4096;
 
 constexpr std::uint64_t superblock_segment = 0;
-constexpr std::uint64_t piece_segment = 1;  // allocation pieces
-constexpr std::uint64_t inode_segment = 2;  // inodes; number 0 is never used, 1 is the root
+constexpr std::uint64_t alloc_group_segment = 1;  // allocation groups
+constexpr std::uint64_t inode_segment = 2;        // inodes; number 0 is never used, 1 is the root
 constexpr std::uint64_t directory_segment =
     3;                                      // blocks of indexed directories; number 0 is never used
 constexpr std::uint64_t small_segment = 4;  // data blocks of small files; number 0 is never used
@@ -21,7 +21,7 @@ constexpr std::uint64_t spare_superblock_segment = 5;
 constexpr std::uint64_t log_segment_base = 1ull << 32;
 constexpr std::uint64_t orphan_segment_base = 2ull << 32;
 constexpr std::uint64_t slot_limit = 1ull << 32;
-// Data segments: the top bit, the number of the piece that handed it out, and its running number
+// Data segments: the top bit, the number of the allocation group that handed it out, and its running number
 // there.
 constexpr std::uint64_t data_segment_bit = 1ull << 63;
 

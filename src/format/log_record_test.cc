@@ -120,13 +120,13 @@ TEST(LogRecord, NoDeltaIsLongerThanTheBound) {
 
 TEST(LogRecord, SeveralChangesKeepTheirOrder) {
   RecordBuilder builder;
-  builder.add_image({piece_segment, 3}, block_of_version(1));
+  builder.add_image({alloc_group_segment, 3}, block_of_version(1));
   builder.add_image(inode_17, block_of_version(2));
   const Bytes record = builder.take();
   const auto changes = decode_record(record);
   ASSERT_TRUE(changes);
   ASSERT_EQ(changes->size(), 2u);
-  EXPECT_EQ(changes->at(0).block, (BlockId{piece_segment, 3}));
+  EXPECT_EQ(changes->at(0).block, (BlockId{alloc_group_segment, 3}));
   EXPECT_EQ(changes->at(1).version, 2u);
 }
 

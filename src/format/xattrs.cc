@@ -66,7 +66,7 @@ Status check_xattr_block(ByteView block, BlockId id, std::uint64_t inode) {
   if (used_of(block) > xattr_part_max) {
     return damaged_xattrs(id, "extended attributes longer than the block");
   }
-  if (piece_of(Unit::directory_block, next_of(block)) >= piece_limit) {
+  if (alloc_group_of(Unit::directory_block, next_of(block)) >= alloc_group_limit) {
     return damaged_xattrs(id, "extended attributes go on in a block that cannot be");
   }
   return {};

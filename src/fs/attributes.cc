@@ -42,7 +42,7 @@ bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
 }
 
 // As setattr_prepare() in Linux's fs/attr.c, by the owner and the group that the file has now.
-Status check_rights(const InodeView& view, const Caller& caller, Changes& changes) {
+Status check_mode_and_owner(const InodeView& view, const Caller& caller, Changes& changes) {
   const bool is_for_owner = changes.mode || changes.uid || changes.gid;
   if (is_for_owner && caller.acts_as && !caller.acts_as(view.uid()))
     return fail(Errc::not_permitted);
@@ -147,7 +147,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   DataHold hold;
   if (changes.size) {
     if (access == Access::normal) co_await wait_for_cache();
-    CO_TRY(change.barrier, co_await hold_barrier(inode, access));
+    CO_TRY(change.barrier, co_await hold_freeze_lock(inode, access));
     auto held = co_await hold_data(inode, Mode::exclusive, access);
     if (!held) co_return fail(std::move(held).error());
     CO_TRY_STATUS(check_lost(inode));
@@ -163,7 +163,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
-  CO_TRY_STATUS(check_rights(view, caller, changes));
+  CO_TRY_STATUS(check_mode_and_owner(view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.
@@ -185,8 +185,8 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     CO_TRY_STATUS(co_await truncate(inode, *block, *changes.size, unprivileged));
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
     wake_.notify_all();
-    wal::Reservation& room = change;
-    CO_TRY(room, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
+    wal::Reservation& reservation = change;
+    CO_TRY(reservation, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
   }
   CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
   reply.value = attributes_of(block->bytes(), core_.find_file(inode));
@@ -220,7 +220,7 @@ Task<Status> FileSystem::truncate(InodeNumber inode, BlockRef block, std::uint64
 
 // Requires: the inode is held exclusively.
 Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
-                                        wal::Reservation& room) {
+                                        wal::Reservation& reservation) {
   const Changes changes = changes_by_reference;
   auto block = co_await load_named(inode);
   if (!block) co_return fail(std::move(block).error());
@@ -228,7 +228,7 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
   if (InodeView(block->bytes()).xattr_block() != 0 &&
       (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
     CO_TRY(xattrs, co_await follow_attributes(*block, changes));
-    CO_TRY_STATUS(co_await make_room_to_save(core_, &*xattrs, &room));
+    CO_TRY_STATUS(co_await reserve_log_to_save(core_, &*xattrs, &reservation));
   }
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
@@ -251,7 +251,7 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
       file->mtime.reset();  // what was written before is older than what was asked for
   }
   core_.touch_inode(bytes, now);
-  auto position = transaction.commit(room);
+  auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
   if (file != nullptr) file->last = *position;
   co_return Status();
@@ -290,8 +290,8 @@ Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
   Changes changes;
   if (kills_ids) changes.mode = mode & 07777;
   changes.kill_capabilities = true;
-  CO_TRY(wal::Reservation room, co_await core_.log.reserve(operation_log_bytes, true));
-  CO_TRY_STATUS(co_await set_attributes(inode, changes, room));
+  CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes, true));
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, reservation));
   co_return co_await core_.log.sync_all();
 }
 

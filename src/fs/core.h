@@ -42,7 +42,7 @@ using lock::Mode;
 
 inline LockName inode_lock(InodeNumber n) { return {LockClass::inode, raw(n)}; }
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
-inline LockName piece_lock(std::uint64_t n) { return {LockClass::piece, n}; }
+inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 constexpr LockName rename_lock{LockClass::rename, 0};
 // Held shared with every name that a kernel keeps, exclusively to change the owner of a file that
@@ -50,14 +50,14 @@ constexpr LockName rename_lock{LockClass::rename, 0};
 constexpr LockName owners_lock{LockClass::inode, raw(all_owners)};
 // Held shared by every operation that changes what others may see, exclusively for the moment in
 // which a snapshot is made (docs/protocol.md, "Snapshots").
-constexpr LockName barrier_lock{LockClass::snapshot, 0};
+constexpr LockName freeze_lock{LockClass::snapshot, 0};
 // Held shared by every mount. Who is about to take the barrier takes it first: whoever gives it up
 // writes everything back while work goes on.
 constexpr LockName preparation_lock{LockClass::snapshot, 1};
 
 // What one operation may need in the log: the blocks of a directory's path, split, and a few more.
 constexpr std::uint64_t operation_log_bytes = 64u << 10;
-// To free a file: each of its small blocks, its inode and its attributes may be of another piece.
+// To free a file: each of its small blocks, its inode and its attributes may be of another allocation group.
 constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
 
 // How far two mounts may disagree about the store's time, in nanoseconds.

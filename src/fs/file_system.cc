@@ -15,7 +15,7 @@ namespace {
 // How many files' data go to the disk side by side in the background: their flushes are shared.
 constexpr std::size_t commits_in_flight = 256;
 // Before the barrier of a snapshot is taken: all at once, and again until little is left.
-constexpr std::size_t commits_before_barrier = 512;
+constexpr std::size_t commits_before_freeze = 512;
 constexpr int preparations_max = 8;
 constexpr Duration preparation_is_short = 20ms;
 // From then on, this long, only so much may be dirty as is written within the pause.
@@ -106,7 +106,7 @@ void FileSystem::lose() {
   is_lost_ = true;
   stopping_ = true;
   // Nobody trims it any more. Not Errc::lost: some are in the middle of what must not be repeated.
-  core_.log.end_waits_for_room(Error{Errc::io, "the log is full, and its lease is lost"});
+  core_.log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
   orphans_.stop();
   clean_.notify_all();
   wake_.notify_all();
@@ -189,17 +189,17 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
     order.pop_front();
     const FileState* file = core_.find_file(entry.inode);
     if (file == nullptr || !file->is_dirty() || file->dirty_since != entry.since) continue;
-    if (allocator_.is_piece_away() && commit_needs_piece(core_, *file)) {
-      without_piece_.push_back(entry.inode);
+    if (allocator_.is_alloc_group_away() && commit_needs_alloc_group(core_, *file)) {
+      without_alloc_group_.push_back(entry.inode);
     } else {
       commits.push_back(commit_one(entry.inode));
     }
   }
-  if (!without_piece_.empty() && !std::exchange(awaits_piece_, true)) {
-    tasks_.spawn(commit_when_piece_is_back());
+  if (!without_alloc_group_.empty() && !std::exchange(awaits_alloc_group_, true)) {
+    tasks_.spawn(commit_when_alloc_group_is_back());
   }
   if (commits.empty()) co_return false;
-  // One may still come to wait for a piece that a dead mount has, which the next ones do not need.
+  // One may still come to wait for an allocation group that a dead mount has, which the next ones do not need.
   const auto left = std::make_shared<std::size_t>(commits.size());
   for (Task<Status>& commit : commits) tasks_.spawn(count_commit(std::move(commit), left));
   const TimePoint end = core_.world.clock.now() + options_.write_back_interval / 2;
@@ -212,19 +212,19 @@ Task<bool> FileSystem::commit_oldest(TimePoint begun) {
 }
 
 // A commit that waited for it would keep its room in the log, and its place among those in flight.
-Task<void> FileSystem::commit_when_piece_is_back() {
-  rarely<"fs: write-back waits for its piece">();
-  while (!without_piece_.empty() && !stopping_) {
+Task<void> FileSystem::commit_when_alloc_group_is_back() {
+  rarely<"fs: write-back waits for its allocation group">();
+  while (!without_alloc_group_.empty() && !stopping_) {
     (void)co_await allocator_.pin({});  // The commits meet an error again.
     std::vector<Task<Status>> commits;
-    while (!without_piece_.empty() && !stopping_ && commits.size() < commits_in_flight) {
-      commits.push_back(commit_one(without_piece_.front()));
-      without_piece_.pop_front();
+    while (!without_alloc_group_.empty() && !stopping_ && commits.size() < commits_in_flight) {
+      commits.push_back(commit_one(without_alloc_group_.front()));
+      without_alloc_group_.pop_front();
     }
     (void)co_await run_all(core_.world.executor, std::move(commits));
     if (core_.dirty_bytes <= dirty_data_max()) clean_.notify_all();
   }
-  awaits_piece_ = false;
+  awaits_alloc_group_ = false;
 }
 
 Task<void> FileSystem::count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left) {
@@ -296,10 +296,10 @@ Task<void> FileSystem::wait_for_cache() {
 }
 
 // Before anything is pinned or changed, so the call can be repeated under another lease.
-Task<Result<wal::Reservation>> FileSystem::wait_for_log_room() {
-  auto room = co_await core_.log.reserve(operation_log_bytes);
-  if (!room && is_lost_) co_return fail(Errc::lost);
-  co_return room;
+Task<Result<wal::Reservation>> FileSystem::wait_for_log_space() {
+  auto reservation = co_await core_.log.reserve(operation_log_bytes);
+  if (!reservation && is_lost_) co_return fail(Errc::lost);
+  co_return reservation;
 }
 
 // What every operation on names and attributes does first: waits until there is room in the cache
@@ -307,16 +307,16 @@ Task<Result<wal::Reservation>> FileSystem::wait_for_log_room() {
 // nobody who has it waits for room.
 Task<Result<FileSystem::Change>> FileSystem::begin_change() {
   if (core_.cache.pressure() >= 1.0) co_await wait_for_cache();
-  std::optional<wal::Reservation> room = core_.log.try_reserve(operation_log_bytes);
-  if (!room) {
-    CO_TRY(room, co_await wait_for_log_room());
+  std::optional<wal::Reservation> reservation = core_.log.try_reserve(operation_log_bytes);
+  if (!reservation) {
+    CO_TRY(reservation, co_await wait_for_log_space());
   }
-  Change change{*std::move(room), {}};
-  if (auto pin = core_.clerk.try_local(barrier_lock, Mode::shared)) {
+  Change change{*std::move(reservation), {}};
+  if (auto pin = core_.clerk.try_local(freeze_lock, Mode::shared)) {
     change.barrier = std::move(*pin);
     co_return change;
   }
-  CO_TRY(change.barrier, co_await core_.clerk.acquire(barrier_lock, Mode::shared));
+  CO_TRY(change.barrier, co_await core_.clerk.acquire(freeze_lock, Mode::shared));
   co_return change;
 }
 
@@ -324,16 +324,16 @@ Task<Result<FileSystem::Change>> FileSystem::begin_change() {
 // revoke. What such requests bring (pages that mappings have changed, and what blocks them) may
 // therefore be in a snapshot or not, as it may be found after a crash or not. The others are sent
 // back when the revoke of their inode begins, since it may wait for them.
-Task<Result<Pin>> FileSystem::hold_barrier(InodeNumber inode, Access access) {
+Task<Result<Pin>> FileSystem::hold_freeze_lock(InodeNumber inode, Access access) {
   if (access == Access::under_revoke) co_return Pin();
   for (;;) {
-    if (auto pin = core_.clerk.try_local(barrier_lock, Mode::shared)) co_return std::move(*pin);
+    if (auto pin = core_.clerk.try_local(freeze_lock, Mode::shared)) co_return std::move(*pin);
     if (is_lost_) co_return fail(Errc::lost);
     if (core_.clerk.revoking(inode_lock(inode))) {
       rarely<"fs: a request is sent back while a snapshot is made">();
       co_return fail(Errc::again);
     }
-    if (!std::exchange(fetching_barrier_, true)) tasks_.spawn(fetch(barrier_lock));
+    if (!std::exchange(fetching_freeze_lock_, true)) tasks_.spawn(fetch(freeze_lock));
     co_await locks_changed_.next();
   }
 }
@@ -341,8 +341,8 @@ Task<Result<Pin>> FileSystem::hold_barrier(InodeNumber inode, Access access) {
 // Locks are kept until somebody else wants them.
 Task<void> FileSystem::fetch(LockName name) {
   const auto pin = co_await core_.clerk.acquire(name, Mode::shared);
-  if (name != barrier_lock) co_return;
-  fetching_barrier_ = false;
+  if (name != freeze_lock) co_return;
+  fetching_freeze_lock_ = false;
   if (pin) locks_changed();  // Else the lease is lost, which is told to all.
 }
 
@@ -362,7 +362,7 @@ Task<Status> FileSystem::commit_all_dirty(Commit commit) {
   const std::vector<InodeNumber> dirty = core_.dirty_files();
   for (auto next = dirty.begin(); next != dirty.end();) {
     std::vector<Task<Status>> commits;
-    for (; next != dirty.end() && commits.size() < commits_before_barrier; ++next) {
+    for (; next != dirty.end() && commits.size() < commits_before_freeze; ++next) {
       commits.push_back((this->*commit)(*next));
     }
     const Status committed = co_await run_all(core_.world.executor, std::move(commits));
@@ -466,19 +466,19 @@ Task<Status> FileSystem::settle_data(InodeNumber inode) {
   co_return Status();
 }
 
-Task<void> FileSystem::give_up(LockName name, Mode keep) {
+Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
   for (;;) {
     Status status;
     if (name.lock_class == LockClass::inode) {
       status = co_await write_back_inode(InodeNumber{name.number}, keep);
     } else if (name == preparation_lock) {
       status = co_await prepare_for_snapshot();
-    } else if (name == barrier_lock) {
+    } else if (name == freeze_lock) {
       status = co_await commit_all_dirty();
     } else {
       status = co_await core_.cache.write_back(name);
-      // The next owner of a piece may use small blocks that are free in it by now.
-      const bool has_blocks = name.lock_class == LockClass::piece && logged_data_.holds_any();
+      // The next owner of an allocation group may use small blocks that are free in it by now.
+      const bool has_blocks = name.lock_class == LockClass::alloc_group && logged_data_.holds_any();
       if (status && has_blocks) status = co_await logged_data_.settle();
     }
     if (status) break;
@@ -488,14 +488,14 @@ Task<void> FileSystem::give_up(LockName name, Mode keep) {
     co_await sleep_for(core_.world, 1s);
     if (is_lost_) co_return;
   }
-  if (name.lock_class == LockClass::piece) allocator_.given_up(name.number);
+  if (name.lock_class == LockClass::alloc_group) allocator_.released(name.number);
   // For the next snapshot: it comes back when this one is made.
   if (name == preparation_lock && keep == Mode::none && !stopping_) {
     tasks_.spawn(fetch(preparation_lock));
   }
   // Nobody waits for it: without it names are only looked up again at each use.
   if (name == owners_lock && keep == Mode::none && !stopping_) tasks_.spawn(fetch(owners_lock));
-  if (name == barrier_lock) careful_until_ = TimePoint{};
+  if (name == freeze_lock) careful_until_ = TimePoint{};
   if (keep == Mode::none) core_.cache.drop(name);
 }
 

@@ -131,7 +131,7 @@ class FileSystem : public Operations {
   // For the mount, when a lock goes (clerk.h, step 4), after the kernel has forgotten what it must:
   // writes back what `name` covers, forgets it if `keep` is none. Does not return before it is
   // done; if it cannot be, not before the lease is lost.
-  Task<void> give_up(LockName name, Mode keep);
+  Task<void> prepare_release(LockName name, Mode keep);
   // As sync_everything(), but it always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything() { return commit_all_dirty(&FileSystem::commit_or_fail); }
   // A revoke has begun or ended.
@@ -146,7 +146,9 @@ class FileSystem : public Operations {
   // surely this mount's, and its inode is in the cache. Never waits.
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size);
   void end_promise(InodeNumber inode);
-  bool allocates_from(std::uint64_t piece) const { return allocator_.takes_from(piece); }
+  bool allocates_from(std::uint64_t alloc_group) const {
+    return allocator_.takes_from(alloc_group);
+  }
   bool may_reclaim(
       InodeNumber inode);  // nobody has it open here; else the duty to reclaim it is taken
 
@@ -186,8 +188,8 @@ class FileSystem : public Operations {
   void cover_owners(std::vector<Pin>& pins);
   Attributes format_new(Transaction& transaction, const BlockRef& block, std::uint64_t version,
                         InodeNumber number, const format::InodeView& parent, const NewInode& kind);
-  void make_whiteout(Transaction& transaction, const PinnedPiece& piece, InodeNumber number,
-                     ByteView parent);
+  void make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
+                     InodeNumber number, ByteView parent);
   // What a new inode gets from the directory's default list, or the umask.
   struct Inheritance {
     std::uint32_t mode = 0;
@@ -225,8 +227,8 @@ class FileSystem : public Operations {
   // What taking one link away does, decided before and finished after the transaction.
   struct LinkDrop {
     BlockRef child;
-    bool last = false;                 // no link is left
-    std::optional<PinnedPiece> piece;  // the inode can be freed at once
+    bool last = false;                            // no link is left
+    std::optional<PinnedAllocGroup> alloc_group;  // the inode can be freed at once
     FreedInode freed;
   };
   LinkDrop plan_link_drop(const BlockRef& child, std::uint32_t links);
@@ -242,11 +244,12 @@ class FileSystem : public Operations {
   struct RenamePeek;
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
   Task<Result<bool>> try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                wal::Reservation& room);
+                                wal::Reservation& reservation);
   Task<Result<bool>> is_below(InodeNumber directory, InodeNumber ancestor);
   HandleId add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags);
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // with its lock held
-  Task<Status> set_attributes(InodeNumber inode, const Changes& changes, wal::Reservation& room);
+  Task<Status> set_attributes(InodeNumber inode, const Changes& changes,
+                              wal::Reservation& reservation);
   // Whether the disk has room for so many more bytes; if so they count as promised.
   enum class Fit : std::uint8_t { surely, perhaps, not_at_all };
   enum class Reserve : std::uint8_t { kept, half_used };  // what is not for files
@@ -275,10 +278,10 @@ class FileSystem : public Operations {
   };
   Task<Result<Change>> begin_change();
   Task<void> wait_for_cache();
-  Task<Result<wal::Reservation>> wait_for_log_room();
+  Task<Result<wal::Reservation>> wait_for_log_space();
   Task<Status> wait_while_too_dirty(InodeNumber inode, Access access);
   // The barrier for an operation that a revoke may have to wait for, like hold_data().
-  Task<Result<Pin>> hold_barrier(InodeNumber inode, Access access);
+  Task<Result<Pin>> hold_freeze_lock(InodeNumber inode, Access access);
   Task<void> fetch(LockName name);
   using Commit = Task<Status> (FileSystem::*)(InodeNumber);
   Task<Status> commit_all_dirty(Commit commit = &FileSystem::commit_dirty);
@@ -293,7 +296,7 @@ class FileSystem : public Operations {
   Task<void> log_syncer();
   Task<void> trimmer();
   Task<Status> commit_one(InodeNumber inode);
-  Task<void> commit_when_piece_is_back();
+  Task<void> commit_when_alloc_group_is_back();
   Task<void> count_commit(Task<Status> commit, std::shared_ptr<std::size_t> left);
   Task<void> commit_overdue(InodeNumber inode);
   // The inode that a request names; `if_gone` if that is gone. Requires: its lock is held.
@@ -383,8 +386,9 @@ class FileSystem : public Operations {
   Event wake_;                  // work for the background task
   std::size_t committing_ = 0;  // files, for the background task
   Event committed_{core_.world.executor};
-  std::deque<InodeNumber> without_piece_;  // due, and left to commit_when_piece_is_back()
-  bool awaits_piece_ = false;              // That runs.
+  std::deque<InodeNumber>
+      without_alloc_group_;          // due, and left to commit_when_alloc_group_is_back()
+  bool awaits_alloc_group_ = false;  // That runs.
   Event wake_trimmer_;
   Event wake_syncer_{core_.world.executor};
   Event locks_changed_;
@@ -399,7 +403,7 @@ class FileSystem : public Operations {
   std::map<InodeNumber, std::uint64_t> lost_unsaid_;
   std::uint64_t losses_noted_ = 0;
   std::uint64_t losses_reported_ = 0;  // how many of them sync_everything() has reported
-  bool fetching_barrier_ = false;
+  bool fetching_freeze_lock_ = false;
   TimePoint careful_until_{};  // a snapshot is about to be made
   bool stopping_ = false, is_lost_ = false;
   TaskScope tasks_;

@@ -63,7 +63,7 @@ bool is_stuck(const std::string& status_path) {
 
 }  // namespace
 
-Result<Guardian> Guardian::start() {
+Result<Watchdog> Watchdog::start() {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) {
     return fail(Errc::io, std::string("cannot make a pipe: ") + std::strerror(errno));
@@ -101,18 +101,18 @@ Result<Guardian> Guardian::start() {
   }
   ::close(ends[0]);
   ::close(daemon_fd);
-  return Guardian(ends[1]);
+  return Watchdog(ends[1]);
 }
 
-Guardian::Guardian(Guardian&& other) noexcept : to_child_(std::exchange(other.to_child_, -1)) {}
+Watchdog::Watchdog(Watchdog&& other) noexcept : to_child_(std::exchange(other.to_child_, -1)) {}
 
-Guardian::~Guardian() {
+Watchdog::~Watchdog() {
   if (to_child_ >= 0) ::close(to_child_);
 }
 
-void Guardian::watch(std::uint32_t connection) {
+void Watchdog::watch(std::uint32_t connection) {
   if (::write(to_child_, &connection, sizeof connection) != sizeof connection)
-    std::perror("guardian");
+    std::perror("watchdog");
 }
 
 }  // namespace plumeria::fuse

@@ -6,7 +6,7 @@
 // hang, and everything that touches it with it. The only way out is to abort the connection from
 // outside.
 //
-// The guardian ends when the daemon has. Threads: start() before the program makes any.
+// The watchdog ends when the daemon has. Threads: start() before the program makes any.
 #pragma once
 
 #include <sys/types.h>
@@ -17,19 +17,19 @@
 
 namespace plumeria::fuse {
 
-class Guardian {
+class Watchdog {
  public:
-  // Forks the guardian of this process.
-  static Result<Guardian> start();
-  Guardian(Guardian&& other) noexcept;
-  Guardian& operator=(Guardian&&) = delete;
-  ~Guardian();
+  // Forks the watchdog of this process.
+  static Result<Watchdog> start();
+  Watchdog(Watchdog&& other) noexcept;
+  Watchdog& operator=(Watchdog&&) = delete;
+  ~Watchdog();
 
   // From now on it watches over this connection (a number below /sys/fs/fuse/connections).
   void watch(std::uint32_t connection);
 
  private:
-  explicit Guardian(int to_child) : to_child_(to_child) {}
+  explicit Watchdog(int to_child) : to_child_(to_child) {}
   int to_child_;
 };
 

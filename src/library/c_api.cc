@@ -71,7 +71,7 @@ int read_request(const plumeria_lock_request& from, const std::shared_ptr<Contex
                  Request& to) {
   if (from.name == nullptr) return EINVAL;
   if (from.mode != PLUMERIA_LOCK_EXCLUSIVE && from.mode != PLUMERIA_LOCK_SHARED) return EINVAL;
-  if (from.patience_ms < PLUMERIA_LOCK_TRY) return EINVAL;
+  if (from.timeout_ms < PLUMERIA_LOCK_TRY) return EINVAL;
   to.name.name = from.name;
   to.name.table = from.table != nullptr ? from.table : default_table;
   if (!lock::is_valid(to.name)) return EINVAL;
@@ -80,7 +80,7 @@ int read_request(const plumeria_lock_request& from, const std::shared_ptr<Contex
     to.range = {from.offset, from.length == 0 ? lock::last_byte : from.offset + (from.length - 1)};
     if (to.range->last < to.range->first) return EINVAL;
   }
-  to.patience_ms = from.patience_ms;
+  to.timeout_ms = from.timeout_ms;
   if (from.handler == nullptr) return 0;
   to.handler = [context](Held& held, int event) {
     plumeria_lock handle{held.shared_from_this(), fork_depth()};
@@ -124,14 +124,14 @@ int plumeria_lock_open(plumeria_lock_client** client, const char* store,
   Client::Options ours;
   ours.label = plumeria::os::process_label();
   if (options != nullptr && options->label != nullptr) ours.label = options->label;
-  if (options != nullptr && options->patience_ms < 0) return EINVAL;
-  if (options != nullptr && options->patience_ms > 0) {
-    ours.patience = std::chrono::milliseconds(options->patience_ms);
+  if (options != nullptr && options->timeout_ms < 0) return EINVAL;
+  if (options != nullptr && options->timeout_ms > 0) {
+    ours.timeout = std::chrono::milliseconds(options->timeout_ms);
   }
-  const char* folder = options != nullptr ? options->tls : nullptr;
-  if (folder == nullptr) folder = std::getenv("PLUMERIA_TLS");
-  if (folder != nullptr && *folder != '\0') {
-    auto identity = plumeria::os::TlsIdentity::load(folder);
+  const char* directory = options != nullptr ? options->tls : nullptr;
+  if (directory == nullptr) directory = std::getenv("PLUMERIA_TLS");
+  if (directory != nullptr && *directory != '\0') {
+    auto identity = plumeria::os::TlsIdentity::load(directory);
     if (!identity) return EINVAL;
     ours.tls = *std::move(identity);
   }

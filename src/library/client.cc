@@ -18,8 +18,8 @@ using os::Monitor;
 
 namespace {
 
-constexpr Duration try_patience = 10s;  // for any answer at all
-constexpr Duration leave_patience = 2s;
+constexpr Duration try_timeout = 10s;  // for any answer at all
+constexpr Duration leave_timeout = 2s;
 constexpr Duration reconnect_pause_max = 400ms;
 
 clerk::ClerkOptions clerk_options(const std::string& label) {
@@ -84,8 +84,8 @@ Client::Term::Term(Client& client, std::uint64_t term)
       transport(client.loop_, client.random_,
                 {.retry_max = reconnect_pause_max, .tls = client.options_.tls}),
       guarded(client.monitor_, transport),
-      lead(transport.connect_to_store(client.address_, client.store_identity_)),
-      clerk(World{client.loop_, client.random_, client.monitor_}, guarded, lead,
+      coordinator(transport.connect_to_store(client.address_, client.store_identity_)),
+      clerk(World{client.loop_, client.random_, client.monitor_}, guarded, coordinator,
             clerk_options(client.options_.label)) {
   clerk.set_handler(&client);
 }
@@ -102,15 +102,15 @@ int Client::open() {
 
 Task<void> Client::begin(int* error, std::function<void()> done) {
   auto term = std::make_unique<Term>(*this, ++last_term_);
-  Task<Result<clerk::Membership>> joining = term->clerk.join(options_.patience);
+  Task<Result<clerk::Membership>> joining = term->clerk.join(options_.timeout);
   const Result<clerk::Membership> joined = co_await joining;
   // The term goes with the client if nobody answers: its clerk is being used at this moment.
   term_ = std::move(term);
-  store_identity_ = term_->transport.identity_of(term_->lead);
+  store_identity_ = term_->transport.identity_of(term_->coordinator);
   if (!joined) {
     log_warning(joined.error().message());
     const bool is_foreign =
-        term_->transport.contact(term_->lead) == os::AsioTransport::Contact::foreign;
+        term_->transport.contact(term_->coordinator) == os::AsioTransport::Contact::foreign;
     *error = is_foreign ? EPROTO : ETIMEDOUT;
   }
   changed_.notify_all();
@@ -125,7 +125,7 @@ Task<void> Client::begin_again(std::unique_ptr<Term> lost) {
   co_await settling;
   while (!is_closing_) {
     auto term = std::make_unique<Term>(*this, ++last_term_);
-    Task<Result<clerk::Membership>> joining = term->clerk.join(options_.patience);
+    Task<Result<clerk::Membership>> joining = term->clerk.join(options_.timeout);
     const Result<clerk::Membership> joined = co_await joining;
     if (joined && !is_closing_) {
       term_ = std::move(term);
@@ -173,7 +173,7 @@ Task<void> Client::end(std::function<void()> done) {
     bool left = false, late = false;
     bool* const is_late = &late;
     scope_.spawn(Leave::run(&term_->clerk, &left, &changed_));
-    const TimerId timer = monitor_.at(loop_.now() + leave_patience, [this, is_late] {
+    const TimerId timer = monitor_.at(loop_.now() + leave_timeout, [this, is_late] {
       *is_late = true;
       changed_.notify_all();
     });
@@ -237,11 +237,11 @@ std::uint64_t Client::acquire(Request request, Done done) {
   call->number = ++last_call_;
   calls_.emplace(call->number, call);
   if (is_closing_) call->ended = ECANCELED;
-  if (call->request.patience_ms != PLUMERIA_LOCK_FOR_EVER) {
-    const Duration patience = call->request.patience_ms == PLUMERIA_LOCK_TRY
-                                  ? try_patience
-                                  : std::chrono::milliseconds(call->request.patience_ms);
-    call->deadline = monitor_.at(loop_.now() + patience, [this, raw_call = call.get()] {
+  if (call->request.timeout_ms != PLUMERIA_LOCK_FOR_EVER) {
+    const Duration timeout = call->request.timeout_ms == PLUMERIA_LOCK_TRY
+                                 ? try_timeout
+                                 : std::chrono::milliseconds(call->request.timeout_ms);
+    call->deadline = monitor_.at(loop_.now() + timeout, [this, raw_call = call.get()] {
       raw_call->deadline = TimerId::none;
       cancel_under_monitor(*raw_call, ETIMEDOUT);
     });
@@ -264,7 +264,7 @@ void Client::cancel_under_monitor(Call& call, int error) {
 }
 
 Task<void> Client::serve(std::shared_ptr<Call> call) {
-  const bool is_try = call->request.patience_ms == PLUMERIA_LOCK_TRY;
+  const bool is_try = call->request.timeout_ms == PLUMERIA_LOCK_TRY;
   for (;;) {
     while (term_ == nullptr && call->ended == 0) co_await changed_.next();
     if (call->ended != 0) break;

@@ -41,7 +41,7 @@ struct Request {
   lock::ProgramName name;
   lock::Mode mode = lock::Mode::exclusive;
   std::optional<lock::Range> range;  // none: the lock as a whole
-  int patience_ms = 0;               // as in lock.h
+  int timeout_ms = 0;                // as in lock.h
   Handler handler;                   // or none
 };
 
@@ -70,7 +70,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
  public:
   struct Options {
     std::string label;
-    Duration patience = 10s;  // for the first answer
+    Duration timeout = 10s;  // for the first answer
     std::shared_ptr<const os::TlsIdentity> tls;
   };
   Client(std::string address, Options options)
@@ -100,7 +100,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     const std::uint64_t number;
     os::AsioTransport transport;
     os::GuardedTransport guarded;
-    const net::PeerId lead;
+    const net::PeerId coordinator;
     clerk::Clerk clerk;
     int users = 0;  // coroutines that wait in it
   };
@@ -129,7 +129,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   void end_threads();
 
   void revoke_begins(lock::LockName name, lock::Mode keep) override;
-  Task<void> give_up(lock::LockName, lock::Mode) override { co_return; }
+  Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName name, lock::Mode) override { wanted_.erase(name); }
   // The clerk itself knows whether it is in use.
   bool may_take(lock::LockName) override { return true; }

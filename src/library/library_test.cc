@@ -37,14 +37,14 @@ class Service {
  public:
   Service() {
     std::string pattern = testing::TempDir() + "plumeria-library-XXXXXX";
-    folder_ = ::mkdtemp(pattern.data());
+    directory_ = ::mkdtemp(pattern.data());
     thread_ = std::thread([this] { run(); });
     address_ = started_.get_future().get();
   }
   ~Service() {
     executor_.stop();
     thread_.join();
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(directory_);
   }
   const std::string& address() const { return address_; }
   // Runs on the server's thread.
@@ -63,7 +63,7 @@ class Service {
 
  private:
   void run() {
-    store_ = *stores::HostStore::create(executor_, pool_, folder_ + "/store", {});
+    store_ = *stores::DirectoryStore::create(executor_, pool_, directory_ + "/store", {});
     serve::ServerOptions options;
     options.lease_duration = lease;
     options.log_size = 1u << 20;
@@ -79,13 +79,13 @@ class Service {
     store_.reset();
   }
 
-  std::string folder_, address_;
+  std::string directory_, address_;
   std::promise<std::string> started_;
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
   os::AsioTransport transport_{executor_, random_, {}};
-  std::unique_ptr<stores::HostStore> store_;
+  std::unique_ptr<stores::DirectoryStore> store_;
   std::optional<serve::Server> server_;
   std::thread thread_;
 };
@@ -334,7 +334,7 @@ TEST_F(LibraryTest, MistakesAreNamed) {
   plumeria_lock_client* client = nullptr;
   EXPECT_EQ(plumeria_lock_open(&client, "localhost:99999", nullptr), EINVAL);
   plumeria_lock_options options{};
-  options.patience_ms = 50;
+  options.timeout_ms = 50;
   EXPECT_EQ(plumeria_lock_open(&client, "127.0.0.1:1", &options), ETIMEDOUT);
   EXPECT_EQ(client, nullptr);
   EXPECT_THROW(a.acquire(""), std::system_error);

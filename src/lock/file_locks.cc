@@ -24,9 +24,9 @@ void apply(std::vector<FileLock>& held, const FileLock& lock) {
   const std::span<const FileLock> old = overlapping(held, lock);
   auto first = held.begin() + (old.data() - held.data()), end = first + std::ssize(old);
   std::vector<FileLock> next;  // in the place of these and their neighbours
-  const auto add = [&next](FileLock piece, std::uint64_t start, std::uint64_t last) {
-    piece.start = start;
-    if (next.empty() || !mergeable(next.back(), piece)) next.push_back(piece);
+  const auto add = [&next](FileLock fragment, std::uint64_t start, std::uint64_t last) {
+    fragment.start = start;
+    if (next.empty() || !mergeable(next.back(), fragment)) next.push_back(fragment);
     next.back().end = last;
   };
   if (first != held.begin()) next.push_back(*--first);

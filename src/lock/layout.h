@@ -4,7 +4,7 @@
 // Locks hash into groups, and each group has one server at a time. `since` is the epoch that gave
 // the group to it: a message of an earlier one says nothing about the group's locks.
 //
-// Invariant  There is at least one server; the first one is the lead, which minds the leases, and
+// Invariant  There is at least one server; the first one is the coordinator, which minds the leases, and
 //            always has group 0.
 #pragma once
 
@@ -32,7 +32,7 @@ inline std::size_t group_of(LockName name) {
 }
 
 struct ServerPlace {
-  std::uint64_t instance = 0;  // of its process, by chance; 0: the lead
+  std::uint64_t instance = 0;  // of its process, by chance; 0: the coordinator
   std::string address;         // for clerks; empty: where they have joined
   friend bool operator==(const ServerPlace&, const ServerPlace&) = default;
 };
@@ -53,7 +53,7 @@ struct Layout {
   GroupSet of_server(std::size_t server) const;
   GroupSet gained_after(std::size_t server, Epoch epoch) const;
 
-  // From `epoch` on the servers are the lead and these. Groups are spread evenly, and as few as
+  // From `epoch` on the servers are the coordinator and these. Groups are spread evenly, and as few as
   // possible change hands. Newcomers have none yet: clerks get to know them first.
   void change(Epoch epoch, const std::vector<ServerPlace>& others,
               const std::vector<ServerPlace>& newcomers = {});
@@ -61,7 +61,7 @@ struct Layout {
   friend bool operator==(const Layout&, const Layout&) = default;
 };
 
-// Every group with the lead, from `epoch` on.
+// Every group with the coordinator, from `epoch` on.
 Layout layout_of_one(Epoch epoch);
 
 }  // namespace plumeria::lock

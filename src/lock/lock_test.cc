@@ -120,7 +120,7 @@ std::vector<Item> clerk_items() {
           Ping{},
           Unreachable{7},
           Serve{8, "host:7412", true, true, Epoch{3}, 4, 5},
-          Condemn{Epoch{4}, LeaseNumber{5}, "silent"}};
+          Evict{Epoch{4}, LeaseNumber{5}, "silent"}};
 }
 Layout some_layout() {
   Layout layout = layout_of_one(Epoch{2});
@@ -145,8 +145,9 @@ std::vector<Item> server_items() {
           Ready{},
           FileLockAnswer{CallNumber{3}, FileLockResult::deadlock, some_file_lock, CallNumber{4}},
           Pong{},
-          Roll{3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}, 30s},
-          Dismissed{8, "out of reach"},
+          MembershipList{
+              3, 1, true, some_layout(), {{LeaseNumber{4}, true}, {LeaseNumber{5}, false}}, 30s},
+          Removed{8, "out of reach"},
           RolledBack{9}};
 }
 

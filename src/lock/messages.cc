@@ -24,7 +24,7 @@ static_assert(header_size + 16 + report_holds_max * hold_size <= lock_message_ma
 static_assert(header_size + 16 + report_file_locks_max * file_lock_size <= lock_message_max);
 constexpr std::size_t layout_size_max =
     2 + lock_servers_max * (10 + server_address_max) + group_count * 9;
-static_assert(header_size + 64 + layout_size_max + roll_leases_max * 9 <= lock_message_max);
+static_assert(header_size + 64 + layout_size_max + membership_leases_max * 9 <= lock_message_max);
 
 // Item numbers: docs/protocol.md, "Messages".
 template <class T>
@@ -42,7 +42,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Ping>) return 11;
   if constexpr (std::is_same_v<T, Unreachable>) return 12;
   if constexpr (std::is_same_v<T, Serve>) return 13;
-  if constexpr (std::is_same_v<T, Condemn>) return 14;
+  if constexpr (std::is_same_v<T, Evict>) return 14;
   if constexpr (std::is_same_v<T, Joined>) return 65;
   if constexpr (std::is_same_v<T, JoinRefused>) return 66;
   if constexpr (std::is_same_v<T, Renewed>) return 67;
@@ -56,8 +56,8 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Ready>) return 75;
   if constexpr (std::is_same_v<T, FileLockAnswer>) return 76;
   if constexpr (std::is_same_v<T, Pong>) return 77;
-  if constexpr (std::is_same_v<T, Roll>) return 78;
-  if constexpr (std::is_same_v<T, Dismissed>) return 79;
+  if constexpr (std::is_same_v<T, MembershipList>) return 78;
+  if constexpr (std::is_same_v<T, Removed>) return 79;
   if constexpr (std::is_same_v<T, RolledBack>) return 80;
 }
 constexpr std::uint8_t first_of_server = 64;
@@ -118,7 +118,7 @@ class Encoder {
       writer_.put(group.since);
     }
   }
-  void field(const Roll::Lease& lease) {
+  void field(const MembershipList::Lease& lease) {
     writer_.put(lease.lease);
     field(lease.dying);
   }
@@ -220,7 +220,7 @@ class Decoder {
       require(group.server < layout.servers.size());
     }
   }
-  void field(Roll::Lease& lease) {
+  void field(MembershipList::Lease& lease) {
     field(lease.lease);
     field(lease.dying);
   }
@@ -277,12 +277,12 @@ void fields(Coder& coder, T& item) {
     coder.field(item.instance), coder.field(item.address), coder.field(item.leaves);
     coder.field(item.known), coder.field(item.epoch), coder.field(item.version),
         coder.field(item.locks);
-  } else if constexpr (std::is_same_v<I, Condemn>) {
+  } else if constexpr (std::is_same_v<I, Evict>) {
     coder.field(item.epoch), coder.field(item.lease), coder.field(item.why);
-  } else if constexpr (std::is_same_v<I, Roll>) {
+  } else if constexpr (std::is_same_v<I, MembershipList>) {
     coder.field(item.version), coder.field(item.page), coder.field(item.last);
     coder.field(item.layout), coder.field(item.leases), coder.field(item.program_deadline);
-  } else if constexpr (std::is_same_v<I, Dismissed>) {
+  } else if constexpr (std::is_same_v<I, Removed>) {
     coder.field(item.instance), coder.field(item.why);
   } else if constexpr (std::is_same_v<I, RolledBack>) {
     coder.field(item.id);
@@ -469,15 +469,15 @@ std::string to_string(const Item& item) {
     std::string operator()(const Serve& i) {
       return absl::StrCat("serve at ", i.address, i.leaves ? " leaves" : "");
     }
-    std::string operator()(const Condemn& i) {
-      return absl::StrCat("condemn lease=", raw(i.lease), ": ", i.why);
+    std::string operator()(const Evict& i) {
+      return absl::StrCat("evict lease=", raw(i.lease), ": ", i.why);
     }
     std::string operator()(const Pong&) { return "pong"; }
-    std::string operator()(const Roll& i) {
-      return absl::StrCat("roll ", i.version, " servers=", i.layout.servers.size(),
+    std::string operator()(const MembershipList& i) {
+      return absl::StrCat("membership list ", i.version, " servers=", i.layout.servers.size(),
                           " leases=", i.leases.size());
     }
-    std::string operator()(const Dismissed& i) { return absl::StrCat("dismissed: ", i.why); }
+    std::string operator()(const Removed& i) { return absl::StrCat("removed: ", i.why); }
     std::string operator()(const RolledBack&) { return "rolled back"; }
     std::string operator()(const Joined& i) {
       return absl::StrCat("joined lease=", raw(i.lease), " slot=", i.slot);

@@ -104,7 +104,7 @@ struct Named {
 struct Ping {
   friend bool operator==(const Ping&, const Ping&) = default;
 };
-// To the lead: another lock server does not answer us.
+// To the coordinator: another lock server does not answer us.
 struct Unreachable {
   std::uint64_t instance = 0;  // of that server
   friend bool operator==(const Unreachable&, const Unreachable&) = default;
@@ -119,24 +119,24 @@ struct FileLockCall {
   friend bool operator==(const FileLockCall&, const FileLockCall&) = default;
 };
 
-// From a lock server to the lead, as long as it takes part or wants to.
+// From a lock server to the coordinator, as long as it takes part or wants to.
 struct Serve {
   std::uint64_t instance = 0;
   std::string address;  // where clerks reach it
   bool leaves = false;  // it wants to have no groups any more
   bool known = false;   // in this epoch every lease has reported to it: it can have groups
-  // Of the newest roll that it has.
+  // Of the newest membership list that it has.
   Epoch epoch{};
   std::uint64_t version = 0;
   std::uint64_t locks = 0;  // that it knows, for those who ask
   friend bool operator==(const Serve&, const Serve&) = default;
 };
-// From a lock server to the lead: this lease should not be renewed any more.
-struct Condemn {
+// From a lock server to the coordinator: this lease should not be renewed any more.
+struct Evict {
   Epoch epoch{};  // of the server's knowledge
   LeaseNumber lease{};
   std::string why;
-  friend bool operator==(const Condemn&, const Condemn&) = default;
+  friend bool operator==(const Evict&, const Evict&) = default;
 };
 
 // From the server.
@@ -206,9 +206,9 @@ struct Ready {
 struct Pong {
   friend bool operator==(const Pong&, const Pong&) = default;
 };
-// From the lead to the other lock servers: who they are, and all leases that are not gone. Has as
+// From the coordinator to the other lock servers: who they are, and all leases that are not gone. Has as
 // many pages as the leases take.
-struct Roll {
+struct MembershipList {
   std::uint64_t version = 0;  // grows within an epoch
   std::uint32_t page = 0;
   bool last = false;
@@ -220,15 +220,15 @@ struct Roll {
   };
   std::vector<Lease> leases;
   Duration program_deadline{};  // to obey a revoke of a lock of programs; zero: none
-  friend bool operator==(const Roll&, const Roll&) = default;
+  friend bool operator==(const MembershipList&, const MembershipList&) = default;
 };
-// From the lead to a lock server that is not wanted (any more).
-struct Dismissed {
+// From the coordinator to a lock server that is not wanted (any more).
+struct Removed {
   std::uint64_t instance = 0;
   std::string why;  // empty: as it wished
-  friend bool operator==(const Dismissed&, const Dismissed&) = default;
+  friend bool operator==(const Removed&, const Removed&) = default;
 };
-// From the lead, as its only answer to a message whose position its store does not contain.
+// From the coordinator, as its only answer to a message whose position its store does not contain.
 struct RolledBack {
   std::uint64_t id = 0;  // of that position
   friend bool operator==(const RolledBack&, const RolledBack&) = default;
@@ -246,14 +246,14 @@ struct FileLockAnswer {
 using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
-                          Condemn, Pong, Roll, Dismissed, RolledBack>;
+                          Evict, Pong, MembershipList, Removed, RolledBack>;
 
 struct Header {
   Direction direction = Direction::from_clerk;
   Epoch epoch{};
   LeaseNumber lease{};
-  std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the lead
-  StorePosition position{};  // from the lead: of its store; to it: the newest that was seen
+  std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the coordinator
+  StorePosition position{};  // from the coordinator: of its store; to it: the newest that was seen
   friend bool operator==(const Header&, const Header&) = default;
 };
 struct Message {
@@ -279,7 +279,7 @@ Result<Message> decode_message(ByteView bytes, Direction from);
 // How many entries fit into one report.
 constexpr std::size_t report_holds_max = 1800;
 constexpr std::size_t report_file_locks_max = 1000;
-constexpr std::size_t roll_leases_max = 4000;  // of one page
+constexpr std::size_t membership_leases_max = 4000;  // of one page
 
 // One line, for transcripts and traces.
 std::string to_string(const Item& item);

@@ -19,9 +19,9 @@ enum class LockClass : std::uint8_t {
   inode = 3,     // an inode, its data, and the blocks of a directory; by inode number
   open =
       4,  // held shared while a file is open somewhere, exclusively to reclaim it; by inode number
-  slot = 5,     // a mount's log slot and orphan list; by slot number
-  piece = 6,    // an allocation piece; by piece number
-  program = 7,  // of programs, not of the file system: lock/program_name.h
+  slot = 5,         // a mount's log slot and orphan list; by slot number
+  alloc_group = 6,  // an allocation group; by allocation group number
+  program = 7,      // of programs, not of the file system: lock/program_name.h
 };
 
 // 64-bit pair: class (and later: table) in `space`, number in `number`.
@@ -50,8 +50,8 @@ inline const char* class_name(LockClass lock_class) {
       return "open";
     case LockClass::slot:
       return "slot";
-    case LockClass::piece:
-      return "piece";
+    case LockClass::alloc_group:
+      return "allocation group";
     case LockClass::program:
       return "program";
   }
@@ -63,7 +63,9 @@ inline std::string to_string(LockName name) {
 
 // Whether operations of one client may hold a lock of this class exclusively side by side, because
 // it is exclusive against other clients only: changes under it are transactions that do not wait.
-constexpr bool shared_within_client(LockClass lock_class) { return lock_class == LockClass::piece; }
+constexpr bool shared_within_client(LockClass lock_class) {
+  return lock_class == LockClass::alloc_group;
+}
 
 enum class Mode : std::uint8_t { none = 0, shared = 1, exclusive = 2 };
 

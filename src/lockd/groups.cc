@@ -25,10 +25,10 @@ constexpr std::size_t queued_max_to_repeat = 256u << 10;
 
 }  // namespace
 
-Groups::Groups(World world, net::Transport& transport, Duration revoke_deadline, Condemn condemn)
+Groups::Groups(World world, net::Transport& transport, Duration revoke_deadline, Evict evict)
     : world_(world),
       transport_(transport),
-      condemn_(std::move(condemn)),
+      evict_(std::move(evict)),
       revoke_deadline_(revoke_deadline),
       locks_({.revoke_deadline = revoke_deadline}),
       reports_(revoke_deadline) {}
@@ -256,8 +256,8 @@ void Groups::carry_out(const Decisions& decisions) {
         send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
         break;
       case Decision::Kind::expire:
-        condemn_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
-                                              " within the revoke deadline"));
+        evict_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
+                                            " within the revoke deadline"));
         break;
       case Decision::Kind::revoke:
         ++revokes_;
@@ -281,7 +281,7 @@ void Groups::tick() {
   const TimePoint now = world_.clock.now();
   if (!granting()) {  // Else nobody waits for it.
     for (LeaseNumber lease : reports_.due(now)) {
-      condemn_(lease, "it has not reported its locks in time");
+      evict_(lease, "it has not reported its locks in time");
     }
   }
   Decisions decisions;

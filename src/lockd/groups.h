@@ -27,12 +27,12 @@ namespace plumeria::lockd {
 class Groups {
  public:
   // Called for a lease that is not to be renewed any more; may be repeated.
-  using Condemn = absl::AnyInvocable<void(LeaseNumber, const std::string& why)>;
+  using Evict = absl::AnyInvocable<void(LeaseNumber, const std::string& why)>;
   // A holder that does not answer a revoke, or a clerk that does not report, within
-  // `revoke_deadline` is condemned.
-  Groups(World world, net::Transport& transport, Duration revoke_deadline, Condemn condemn);
+  // `revoke_deadline` is evicted.
+  Groups(World world, net::Transport& transport, Duration revoke_deadline, Evict evict);
   void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
-  // Of the lead: the store whose position goes with every message.
+  // Of the coordinator: the store whose position goes with every message.
   void set_history(const lock::StoreHistory* history) { history_ = history; }
   // Forgets all leases and locks, and the epoch, without a message to anybody.
   void reset();
@@ -49,7 +49,7 @@ class Groups {
   void joined(LeaseNumber lease);
   void add(LeaseNumber lease, bool dying);
   void dying(LeaseNumber lease);
-  // Undoes dying(). Only a new lead can say so, and the install() of its epoch has to follow.
+  // Undoes dying(). Only a new coordinator can say so, and the install() of its epoch has to follow.
   void revive(LeaseNumber lease);
   void gone(LeaseNumber lease);
   const ReportTable& reports() const { return reports_; }
@@ -92,7 +92,7 @@ class Groups {
 
   World world_;
   net::Transport& transport_;
-  Condemn condemn_;
+  Evict evict_;
   const Duration revoke_deadline_;
   const lock::StoreHistory* history_ = nullptr;
   Epoch epoch_{};

@@ -32,7 +32,7 @@ bool LeaseTable::live(LeaseNumber lease) const {
 
 bool LeaseTable::is_failing(TimePoint now, LeaseNumber lease) const {
   auto at = leases_.find(lease);
-  return at != leases_.end() && (at->second.condemned || left(now, lease) < duration_ / 2);
+  return at != leases_.end() && (at->second.evicted || left(now, lease) < duration_ / 2);
 }
 
 Duration LeaseTable::left(TimePoint now, LeaseNumber lease) const {
@@ -43,16 +43,16 @@ Duration LeaseTable::left(TimePoint now, LeaseNumber lease) const {
 
 bool LeaseTable::renew(TimePoint now, LeaseNumber lease) {
   auto at = leases_.find(lease);
-  if (at == leases_.end() || !at->second.live || at->second.condemned) return false;
+  if (at == leases_.end() || !at->second.live || at->second.evicted) return false;
   State& state = at->second;
   state.expires_at = std::max(state.expires_at, lock::lease_expires_at(now, duration_));
   return true;
 }
 
-bool LeaseTable::condemn(LeaseNumber lease, std::string why) {
+bool LeaseTable::evict(LeaseNumber lease, std::string why) {
   auto at = leases_.find(lease);
-  if (at == leases_.end() || !at->second.live || at->second.condemned) return false;
-  at->second.condemned = true;
+  if (at == leases_.end() || !at->second.live || at->second.evicted) return false;
+  at->second.evicted = true;
   at->second.why = std::move(why);
   return true;
 }
@@ -62,7 +62,7 @@ std::vector<LeaseTable::Due> LeaseTable::due(TimePoint now) const {
   for (const auto& [lease, state] : leases_) {
     if (!state.live) continue;
     if (now < state.expires_at) continue;
-    due.push_back({lease, state.condemned ? state.why : "it has not renewed its lease in time"});
+    due.push_back({lease, state.evicted ? state.why : "it has not renewed its lease in time"});
   }
   return due;
 }
@@ -93,7 +93,7 @@ void LeaseTable::gone(LeaseNumber lease) { leases_.erase(lease); }
 void LeaseTable::check_invariants() const {
   for (const auto& [lease, state] : leases_) {
     CHECK(lease != LeaseNumber::none);
-    CHECK(state.condemned || state.why.empty());
+    CHECK(state.evicted || state.why.empty());
     CHECK(!state.live || state.expires_at != TimePoint{});
   }
 }

@@ -31,14 +31,14 @@ class LeaseTable {
   bool renew(TimePoint now, LeaseNumber lease);
   bool live(LeaseNumber lease) const;
   bool known(LeaseNumber lease) const { return leases_.contains(lease); }  // live or dying
-  // Whether it is dying, condemned, or has not been renewed for half of its time.
+  // Whether it is dying, evicted, or has not been renewed for half of its time.
   bool is_failing(TimePoint now, LeaseNumber lease) const;
   // The time that is left to a live lease.
   Duration left(TimePoint now, LeaseNumber lease) const;
 
   // This lease is not renewed any more and ends when it runs out: until then its clerk may use its
-  // locks, whatever it has done. False if it is not live, or condemned already.
-  bool condemn(LeaseNumber lease, std::string why);
+  // locks, whatever it has done. False if it is not live, or evicted already.
+  bool evict(LeaseNumber lease, std::string why);
 
   struct Due {
     LeaseNumber lease{};
@@ -58,8 +58,8 @@ class LeaseTable {
  private:
   struct State {
     bool live = true;
-    bool condemned = false;
-    std::string why;  // it is condemned
+    bool evicted = false;
+    std::string why;  // it is evicted
     TimePoint expires_at{};
   };
   absl::btree_map<LeaseNumber, State> leases_;

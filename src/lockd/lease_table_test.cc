@@ -33,12 +33,12 @@ TEST(LeaseTableTest, AnInheritedLeaseHasTheLongestTimeThatItMayHaveBeenGiven) {
 
 // Its clerk goes on using what it holds until its lease has run out (tests/model/lease.pml, fault
 // ended_before_it_ran_out).
-TEST(LeaseTableTest, ACondemnedLeaseEndsWhenItRunsOut) {
+TEST(LeaseTableTest, AEvictedLeaseEndsWhenItRunsOut) {
   LeaseTable table(10s);
   table.joined(TimePoint{}, one);
   EXPECT_TRUE(table.renew(TimePoint{4s}, one));
-  EXPECT_TRUE(table.condemn(one, "it keeps a lock"));
-  EXPECT_FALSE(table.condemn(one, "again"));
+  EXPECT_TRUE(table.evict(one, "it keeps a lock"));
+  EXPECT_FALSE(table.evict(one, "again"));
   EXPECT_FALSE(table.renew(TimePoint{8s}, one));
   EXPECT_TRUE(table.live(one));
   EXPECT_TRUE(table.due(TimePoint{13s}).empty());

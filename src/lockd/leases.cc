@@ -136,7 +136,7 @@ Task<Status> Leases::record_and_admit(lock::Join join) {
   if (!is_minded) {
     table_.joined(world_.clock.now(), lease);
     groups_.joined(lease);
-    members_.send_rolls();
+    members_.send_membership_lists();
     rearm_();
   } else if (!live(lease)) {
     co_return fail(over);
@@ -163,25 +163,25 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
 
 // A mount may be cut off for as long as its lease lasts. And it may keep a lock because it waits
 // for one of a mount that is on its way out, which takes as long as that one's lease and replay.
-bool Leases::is_excused(LeaseNumber lease) {
+bool Leases::is_in_grace_period(LeaseNumber lease) {
   if (term_.view().find(lease)->slot == lock::no_slot) return false;
   const TimePoint now = world_.clock.now();
   const auto [entry, is_first] = late_.try_emplace(lease);
   Late& late = entry->second;
   if (is_first || now - late.last_told > grace) {
-    late.excused_until = now + options_.lease_duration - options_.revoke_deadline;
+    late.grace_period_end = now + options_.lease_duration - options_.revoke_deadline;
   }
   late.last_told = now;
   const bool another_fails = std::ranges::any_of(term_.view().leases, [&](const auto& other) {
     return other.lease != lease && other.slot != lock::no_slot &&
            table_.is_failing(now, other.lease);
   });
-  if (another_fails) late.excused_until = std::max(late.excused_until, now + grace);
-  return now < late.excused_until;
+  if (another_fails) late.grace_period_end = std::max(late.grace_period_end, now + grace);
+  return now < late.grace_period_end;
 }
 
-void Leases::condemn(LeaseNumber lease, const std::string& why) {
-  if (!live(lease) || is_excused(lease) || !table_.condemn(lease, why)) return;
+void Leases::evict(LeaseNumber lease, const std::string& why) {
+  if (!live(lease) || is_in_grace_period(lease) || !table_.evict(lease, why)) return;
   log_warning(absl::StrCat(term_.describe(lease), " is renewed no more: ", why));
 }
 
@@ -209,13 +209,13 @@ void Leases::end(LeaseNumber lease, std::string why) {
 
 void Leases::leave(LeaseNumber lease) {
   die(lease);
-  term_.spawn(dismiss(lease));
+  term_.spawn(retire(lease));
 }
 
 void Leases::die(LeaseNumber lease) {
   table_.dying(lease);
   groups_.dying(lease);
-  members_.send_rolls();
+  members_.send_membership_lists();
 }
 
 Task<void> Leases::bury(LeaseNumber lease) {
@@ -299,7 +299,7 @@ Task<Status> Leases::record_gone(LeaseNumber lease) {
 }
 
 // A clerk leaves in peace: nothing of it needs a replay.
-Task<void> Leases::dismiss(LeaseNumber lease) {
+Task<void> Leases::retire(LeaseNumber lease) {
   for (Duration pause = retry_first;; pause = std::min(pause * 2, retry_most)) {
     Task<Status> fencing = disk_.fence(lease);
     Status status = co_await fencing;
@@ -325,7 +325,7 @@ void Leases::drop(LeaseNumber lease) {
   late_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);
-  members_.send_rolls();
+  members_.send_membership_lists();
   rearm_();
 }
 

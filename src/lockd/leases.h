@@ -48,7 +48,7 @@ class Leases {
   void end(LeaseNumber lease, std::string why);
   // It has missed a deadline, which is told again every few seconds while it lasts. Unless it has
   // an excuse it is not renewed any more. Until it has run out its clerk may use all its locks.
-  void condemn(LeaseNumber lease, const std::string& why);
+  void evict(LeaseNumber lease, const std::string& why);
   // A clerk speaks whose lease is not live: tells it what became of that.
   void tell_ending(net::PeerId to, LeaseNumber lease);
 
@@ -66,9 +66,9 @@ class Leases {
   Task<void> take_in(net::PeerId from, lock::Join join);
   Task<Status> record_and_admit(lock::Join join);
   Task<void> shorten_recorded_duration(Duration wait);
-  bool is_excused(LeaseNumber lease);
+  bool is_in_grace_period(LeaseNumber lease);
   void die(LeaseNumber lease);
-  Task<void> dismiss(LeaseNumber lease);
+  Task<void> retire(LeaseNumber lease);
   Task<void> bury(LeaseNumber lease);
   Task<Status> record_state(LeaseNumber lease, lock::LeaseState state);
   Task<Status> record_gone(LeaseNumber lease);
@@ -90,7 +90,7 @@ class Leases {
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
   struct Late {
-    TimePoint last_told{}, excused_until{};
+    TimePoint last_told{}, grace_period_end{};
   };
   absl::btree_map<LeaseNumber, Late> late_;
   std::uint64_t expired_ = 0, recovered_ = 0;

@@ -525,14 +525,14 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   // A program holds its lock for as long as its command runs, and renews its lease; but who only
   // tries to get it is not kept waiting by one that is stopped.
   const bool of_program = name.lock_class == lock::LockClass::program;
-  const Duration patience = of_program ? options_.try_deadline : options_.revoke_deadline;
-  const bool too_late = !of_program && now >= contention.first_revoke + patience;
+  const Duration timeout = of_program ? options_.try_deadline : options_.revoke_deadline;
+  const bool too_late = !of_program && now >= contention.first_revoke + timeout;
   rarely<"lock server: a revoke is repeated">();
   repeat_revokes(name, entry, too_late ? Decision::Kind::expire : Decision::Kind::revoke, out);
   if (of_program && program_deadline_ != Duration::zero()) expire_programs(now, name, entry, out);
   for (std::size_t i = 0; i < contention.queue.size();) {
     const Waiter& waiter = contention.queue[i];
-    if (waiter.round != 0 && now >= waiter.since + patience) {
+    if (waiter.round != 0 && now >= waiter.since + timeout) {
       out.push_back(refusal(name, waiter));
       remove_waiter(entry, waiter);
       continue;

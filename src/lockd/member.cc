@@ -24,11 +24,11 @@ using net::PeerId;
 namespace {
 
 constexpr int unanswered_max = 4;         // beats, before a new connection is made
-constexpr Duration ask_again_min = 10ms;  // between questions for a newer roll
-constexpr Duration return_first = 5s;     // after it was dismissed; then twice that, …
+constexpr Duration ask_again_min = 10ms;  // between questions for a newer membership list
+constexpr Duration return_first = 5s;     // after it was removed; then twice that, …
 constexpr Duration return_most = 5min;
-constexpr Duration good_time = 10min;  // of service, after which a dismissal is the first again
-constexpr Duration leave_patience = 5s;
+constexpr Duration good_time = 10min;  // of service, after which a removal is the first again
+constexpr Duration leave_timeout = 5s;
 
 }  // namespace
 
@@ -36,11 +36,11 @@ struct Member::State {
   State(World w, net::Transport& t, PeerId l, MemberOptions o)
       : world(w),
         transport(t),
-        lead(l),
+        coordinator(l),
         options(std::move(o)),
         groups(w, t, options.revoke_deadline,
                [this](LeaseNumber lease, const std::string& why) {
-                 send_to_lead(lock::Condemn{groups.epoch(), lease, why});
+                 send_to_coordinator(lock::Evict{groups.epoch(), lease, why});
                }),
         changed(w.executor) {}
 
@@ -56,30 +56,30 @@ struct Member::State {
   bool is_known() const { return takes_part() && groups.reports().complete(); }
 
   void receive(PeerId from, ByteView bytes);
-  void receive_from_lead(const lock::Message& message);
+  void receive_from_coordinator(const lock::Message& message);
   void receive_from_clerk(PeerId from, const lock::Message& message);
-  void turn_page(Epoch epoch, const lock::Roll& page);
+  void turn_page(Epoch epoch, const lock::MembershipList& page);
   void adopt(Epoch epoch);
-  void dismissed(const std::string& why);
+  void removed(const std::string& why);
   void start_over();
-  void send_to_lead(const lock::Item& item);
+  void send_to_coordinator(const lock::Item& item);
   void offer();
   void ask_for_news();
   void tick();
   void rearm();
-  Task<bool> wait_until(bool (*done)(const State&), Duration patience);
+  Task<bool> wait_until(bool (*done)(const State&), Duration timeout);
 
   World world;
   net::Transport& transport;
-  const PeerId lead;
+  const PeerId coordinator;
   MemberOptions options;
   Groups groups;
-  std::uint64_t instance = 0;  // a new one after each dismissal
+  std::uint64_t instance = 0;  // a new one after each removal
   lock::SeenPosition seen;
 
-  std::uint64_t roll_version = 0;
-  lock::Roll roll;  // the pages that have come of a newer one
-  Epoch roll_epoch{};
+  std::uint64_t membership_version = 0;
+  lock::MembershipList membership_list;  // the pages that have come of a newer one
+  Epoch membership_epoch{};
 
   bool leaves = false, left = false;
   bool said_known = false;  // in the last offer
@@ -94,18 +94,20 @@ struct Member::State {
 // ---- Messages ----
 
 void Member::State::receive(PeerId from, ByteView bytes) {
-  const bool is_lead = from == lead;
-  const auto direction = is_lead ? lock::Direction::from_server : lock::Direction::from_clerk;
+  const bool is_coordinator = from == coordinator;
+  const auto direction =
+      is_coordinator ? lock::Direction::from_server : lock::Direction::from_clerk;
   auto message = lock::decode_message(bytes, direction);
   if (!message) {
     log_warning(absl::StrCat("lock server: ", message.error().message()));
     transport.disconnect(from, message.error().message());
     return;
   }
-  if (is_lead) {
-    receive_from_lead(*message);
-  } else if (transport.is_guest(from) && !std::ranges::all_of(message->items, guest_may_send)) {
-    transport.disconnect(from, guest_refusal);
+  if (is_coordinator) {
+    receive_from_coordinator(*message);
+  } else if (transport.is_unprivileged(from) &&
+             !std::ranges::all_of(message->items, unprivileged_may_send)) {
+    transport.disconnect(from, unprivileged_refusal);
   } else {
     receive_from_clerk(from, *message);
   }
@@ -113,7 +115,7 @@ void Member::State::receive(PeerId from, ByteView bytes) {
   rearm();
 }
 
-void Member::State::receive_from_lead(const lock::Message& message) {
+void Member::State::receive_from_coordinator(const lock::Message& message) {
   unanswered = 0;
   for (const lock::Item& item : message.items) {
     if (const auto* refusal = std::get_if<lock::RolledBack>(&item)) {
@@ -121,10 +123,10 @@ void Member::State::receive_from_lead(const lock::Message& message) {
       return;
     }
     seen.update(message.header.position);
-    if (const auto* page = std::get_if<lock::Roll>(&item)) {
+    if (const auto* page = std::get_if<lock::MembershipList>(&item)) {
       turn_page(message.header.epoch, *page);
-    } else if (const auto* dismissal = std::get_if<lock::Dismissed>(&item)) {
-      if (dismissal->instance == instance) dismissed(dismissal->why);
+    } else if (const auto* removal = std::get_if<lock::Removed>(&item)) {
+      if (removal->instance == instance) removed(removal->why);
     }
   }
 }
@@ -142,36 +144,39 @@ void Member::State::receive_from_clerk(PeerId from, const lock::Message& message
   for (const lock::Item& item : message.items) groups.receive(header.lease, header.epoch, item);
 }
 
-// ---- What the lead tells ----
+// ---- What the coordinator tells ----
 
-// Gathers the pages of one roll, in order; of another one than before from the first page on.
-void Member::State::turn_page(Epoch epoch, const lock::Roll& page) {
-  const std::pair known(groups.epoch(), roll_version);
+// Gathers the pages of one membership list, in order; of another one than before from the first page on.
+void Member::State::turn_page(Epoch epoch, const lock::MembershipList& page) {
+  const std::pair known(groups.epoch(), membership_version);
   if (std::pair(epoch, page.version) <= known) return;
   if (page.page == 0) {
-    roll = page;
-    roll_epoch = epoch;
+    membership_list = page;
+    membership_epoch = epoch;
   } else {
-    if (epoch != roll_epoch || page.version != roll.version || page.page != roll.page + 1) return;
-    roll.page = page.page;
-    roll.last = page.last;
-    roll.leases.insert(roll.leases.end(), page.leases.begin(), page.leases.end());
+    if (epoch != membership_epoch || page.version != membership_list.version ||
+        page.page != membership_list.page + 1)
+      return;
+    membership_list.page = page.page;
+    membership_list.last = page.last;
+    membership_list.leases.insert(membership_list.leases.end(), page.leases.begin(),
+                                  page.leases.end());
   }
-  if (roll.last) adopt(epoch);
+  if (membership_list.last) adopt(epoch);
 }
 
 void Member::State::adopt(Epoch epoch) {
-  roll_version = roll.version;
-  groups.set_program_deadline(roll.program_deadline);
+  membership_version = membership_list.version;
+  groups.set_program_deadline(membership_list.program_deadline);
   absl::btree_set<LeaseNumber> alive;
-  for (const lock::Roll::Lease& one : roll.leases) {
+  for (const lock::MembershipList::Lease& one : membership_list.leases) {
     alive.insert(one.lease);
     if (!groups.reports().contains(one.lease)) {
       groups.add(one.lease, one.dying);
     } else if (one.dying && groups.reports().live(one.lease)) {
       groups.dying(one.lease);
     } else if (!one.dying && !groups.reports().live(one.lease)) {
-      // The lead before announced the end of this lease, and died before the view recorded it.
+      // The coordinator before announced the end of this lease, and died before the view recorded it.
       groups.revive(one.lease);
     }
   }
@@ -180,7 +185,7 @@ void Member::State::adopt(Epoch epoch) {
   }
   if (epoch == groups.epoch()) return;
   const std::size_t share_before = share();
-  groups.install(epoch, roll.layout, roll.layout.find(instance));
+  groups.install(epoch, membership_list.layout, membership_list.layout.find(instance));
   if (share() > 0 && share_before == 0) {
     why_not.clear();
     taken_in_at = now();
@@ -192,17 +197,18 @@ void Member::State::adopt(Epoch epoch) {
 }
 
 // Not wanted: it comes back after a while, as somebody new.
-void Member::State::dismissed(const std::string& why) {
+void Member::State::removed(const std::string& why) {
   if (leaves) {
     left = true;
     changed.notify_all();
     return;
   }
-  rarely<"lock server: this member was dismissed">();
+  rarely<"lock server: this member was removed">();
   const TimePoint served_since = std::exchange(taken_in_at, TimePoint{});
   if (served_since != TimePoint{} && now() - served_since > good_time) pause = return_first;
   why_not = why;
-  log_warning(absl::StrCat("the lead does without this lock server: ", why, "; it asks again in ",
+  log_warning(absl::StrCat("the coordinator does without this lock server: ", why,
+                           "; it asks again in ",
                            std::chrono::duration_cast<std::chrono::seconds>(pause).count(), " s"));
   instance = world.random.next() | 1;
   offer_at = now() + pause;
@@ -218,19 +224,19 @@ void Member::State::start_over() {
                            "joins anew"));
   groups.reset();
   seen = {};
-  roll_version = 0;
-  roll_epoch = Epoch::none;
+  membership_version = 0;
+  membership_epoch = Epoch::none;
   instance = world.random.next() | 1;
   left = leaves;
   changed.notify_all();
   offer();
 }
 
-void Member::State::send_to_lead(const lock::Item& item) {
+void Member::State::send_to_coordinator(const lock::Item& item) {
   lock::Outbox outbox;
   outbox.add(item);
   for (Bytes& bytes : outbox.take({.position = seen.get()})) {
-    transport.send(lead, net::Channel::lock, std::move(bytes));
+    transport.send(coordinator, net::Channel::lock, std::move(bytes));
   }
 }
 
@@ -241,9 +247,9 @@ void Member::State::offer() {
   serve.leaves = leaves;
   serve.known = said_known = is_known();
   serve.epoch = groups.epoch();
-  serve.version = roll_version;
+  serve.version = membership_version;
   serve.locks = groups.locks().locks();
-  send_to_lead(serve);
+  send_to_coordinator(serve);
   offered_at = now();
   offer_at = now() + member_beat;
 }
@@ -264,7 +270,7 @@ void Member::State::tick() {
   if (now() >= offer_at) {
     if (++unanswered > unanswered_max) {
       unanswered = 0;
-      transport.disconnect(lead, "the lead does not answer");
+      transport.disconnect(coordinator, "the coordinator does not answer");
     }
     offer();
   }
@@ -277,8 +283,8 @@ void Member::State::rearm() {
 
 // ---- The interface ----
 
-Member::Member(World world, net::Transport& transport, PeerId lead, MemberOptions options)
-    : state_(std::make_unique<State>(world, transport, lead, std::move(options))) {}
+Member::Member(World world, net::Transport& transport, PeerId coordinator, MemberOptions options)
+    : state_(std::make_unique<State>(world, transport, coordinator, std::move(options))) {}
 
 Member::~Member() {
   state_->transport.on_message(net::Channel::lock, {});
@@ -294,17 +300,17 @@ void Member::start() {
   });
   state->transport.on_connection(net::Channel::lock, [state](PeerId peer, bool connected) {
     const bool may_ask = state->why_not.empty() || state->now() >= state->offer_at;
-    if (peer == state->lead && connected && may_ask) state->offer();
+    if (peer == state->coordinator && connected && may_ask) state->offer();
   });
   state->offer();
   state->rearm();
 }
 
-// Whether `done` comes true within `patience`; looked at whenever something has changed.
-Task<bool> Member::State::wait_until(bool (*done)(const State&), Duration patience) {
+// Whether `done` comes true within `timeout`; looked at whenever something has changed.
+Task<bool> Member::State::wait_until(bool (*done)(const State&), Duration timeout) {
   bool over = false;
   bool* is_over = &over;
-  const TimerId until = world.executor.at(now() + patience, [this, is_over] {
+  const TimerId until = world.executor.at(now() + timeout, [this, is_over] {
     *is_over = true;
     changed.notify_all();
   });
@@ -313,14 +319,14 @@ Task<bool> Member::State::wait_until(bool (*done)(const State&), Duration patien
   co_return done(*this);
 }
 
-Task<Status> Member::taken_in(Duration patience) {
+Task<Status> Member::taken_in(Duration timeout) {
   State& s = *state_;
   Task<bool> waiting = s.wait_until(
-      [](const State& state) { return state.share() > 0 || !state.why_not.empty(); }, patience);
+      [](const State& state) { return state.share() > 0 || !state.why_not.empty(); }, timeout);
   co_await waiting;
   if (s.share() > 0) co_return Status{};
   std::string why = s.why_not;
-  if (why.empty()) why = s.transport.last_error(s.lead);
+  if (why.empty()) why = s.transport.last_error(s.coordinator);
   if (why.empty() && s.takes_part()) why = "not all mounts have connected to this server yet";
   if (why.empty()) why = "it does not answer";
   co_return fail(Errc::unavailable, absl::StrCat("lock service: ", why));
@@ -331,11 +337,12 @@ Task<Status> Member::leave() {
   s.leaves = true;
   s.left = !s.takes_part();
   s.offer();
-  Task<bool> waiting = s.wait_until([](const State& state) { return state.left; }, leave_patience);
+  Task<bool> waiting = s.wait_until([](const State& state) { return state.left; }, leave_timeout);
   const bool left = co_await waiting;
   if (left) co_return Status{};
-  co_return fail(Errc::unavailable,
-                 "the lead does not answer; others take the locks over when it misses this one");
+  co_return fail(
+      Errc::unavailable,
+      "the coordinator does not answer; others take the locks over when it misses this one");
 }
 
 ListPage Member::program_locks(const ListQuestion& question) const {

@@ -11,12 +11,12 @@ namespace plumeria::lockd {
 
 namespace {
 
-constexpr std::size_t dismissed_max = 100;  // remembered, the last ones
+constexpr std::size_t removed_max = 100;  // remembered, the last ones
 
 }  // namespace
 
 Status MemberTable::heard(TimePoint now, net::PeerId from, lock::Serve serve) {
-  for (const auto& [instance, why] : dismissed_) {
+  for (const auto& [instance, why] : removed_) {
     if (instance == serve.instance) return fail(Errc::invalid, why);
   }
   if (!members_.contains(serve.instance) && members_.size() + 1 >= lock::lock_servers_max) {
@@ -35,10 +35,10 @@ void MemberTable::disconnected(TimePoint now, net::PeerId peer) {
   }
 }
 
-bool MemberTable::dismiss(std::uint64_t instance, const std::string& why) {
+bool MemberTable::remove_member(std::uint64_t instance, const std::string& why) {
   if (members_.erase(instance) == 0) return false;
-  dismissed_.emplace_back(instance, why);
-  if (dismissed_.size() > dismissed_max) dismissed_.pop_front();
+  removed_.emplace_back(instance, why);
+  if (removed_.size() > removed_max) removed_.pop_front();
   return true;
 }
 
@@ -72,10 +72,10 @@ std::vector<lock::ServerPlace> MemberTable::places(bool known) const {
 }
 
 void MemberTable::check_invariants() const {
-  CHECK(members_.size() < lock::lock_servers_max);  // The lead is one, too.
+  CHECK(members_.size() < lock::lock_servers_max);  // The coordinator is one, too.
   for (const auto& [instance, member] : members_) CHECK(member.said.instance == instance);
-  CHECK(dismissed_.size() <= dismissed_max);
-  for (const auto& [instance, why] : dismissed_) CHECK(!members_.contains(instance));
+  CHECK(removed_.size() <= removed_max);
+  for (const auto& [instance, why] : removed_) CHECK(!members_.contains(instance));
 }
 
 }  // namespace plumeria::lockd

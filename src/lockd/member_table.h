@@ -1,4 +1,4 @@
-// The lock servers beside the lead, as the lead knows them: who wants to take part, who is silent
+// The lock servers beside the coordinator, as the coordinator knows them: who wants to take part, who is silent
 // (docs/protocol.md, "Several lock servers"). A pure state machine.
 //
 // Nothing rests on its judgement but how long a lock of a dead server is waited for: who is taken
@@ -37,11 +37,11 @@ class MemberTable {
   // Its process may be dead, or the network: it has less time now.
   void disconnected(TimePoint now, net::PeerId peer);
   // It is not to come back with this instance number; nothing if it is not here.
-  bool dismiss(std::uint64_t instance, const std::string& why);
+  bool remove_member(std::uint64_t instance, const std::string& why);
   // Those who have been silent too long go; true if one of them had not said that it leaves.
   bool drop_silent(TimePoint now);
   TimePoint next_silent() const;
-  void extend_all(TimePoint now);  // the lead was stopped itself
+  void extend_all(TimePoint now);  // the coordinator was stopped itself
   void forget(std::uint64_t instance) { members_.erase(instance); }
 
   // Who is to have groups, and who is to be known first. Both by instance.
@@ -55,8 +55,8 @@ class MemberTable {
  private:
   std::vector<lock::ServerPlace> places(bool known) const;
 
-  absl::btree_map<std::uint64_t, Member> members_;               // by instance
-  std::deque<std::pair<std::uint64_t, std::string>> dismissed_;  // instances, and why
+  absl::btree_map<std::uint64_t, Member> members_;             // by instance
+  std::deque<std::pair<std::uint64_t, std::string>> removed_;  // instances, and why
 };
 
 }  // namespace plumeria::lockd

@@ -47,11 +47,11 @@ TEST(MemberTableTest, ABrokenConnectionLeavesTimeForAnotherOne) {
   EXPECT_TRUE(table->drop_silent(TimePoint{2s} + member_reconnect_max));
 }
 
-TEST(MemberTableTest, WhoWasDismissedDoesNotComeBackAsTheSame) {
+TEST(MemberTableTest, WhoWasRemovedDoesNotComeBackAsTheSame) {
   Checked<MemberTable> table;
-  EXPECT_FALSE(table->dismiss(1, "unknown"));
+  EXPECT_FALSE(table->remove_member(1, "unknown"));
   EXPECT_TRUE(table->heard(TimePoint{}, peer, serve(1)).has_value());
-  EXPECT_TRUE(table->dismiss(1, "out of reach"));
+  EXPECT_TRUE(table->remove_member(1, "out of reach"));
   EXPECT_TRUE(table->sharing().empty());
   const Status again = table->heard(TimePoint{}, peer, serve(1));
   ASSERT_FALSE(again.has_value());

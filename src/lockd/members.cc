@@ -36,19 +36,19 @@ void Members::heard(PeerId from, const lock::Serve& serve) {
                      ? fail(Errc::invalid, "this store is mounted directly, not served")
                      : table_.heard(world_.clock.now(), from, said);
   if (!heard) {
-    answer(lock::Dismissed{serve.instance, heard.error().what});
+    answer(lock::Removed{serve.instance, heard.error().what});
     return;
   }
   const lock::Layout& layout = groups_.layout();
   if (serve.leaves && layout.find(serve.instance) == layout.servers.size()) {
     table_.forget(serve.instance);
-    answer(lock::Dismissed{serve.instance, ""});
+    answer(lock::Removed{serve.instance, ""});
     return;
   }
-  if (serve.epoch == groups_.epoch() && serve.version == roll_version_) {
+  if (serve.epoch == groups_.epoch() && serve.version == membership_version_) {
     answer(lock::Pong{});
   } else {
-    send_roll(from);
+    send_membership_list(from);
   }
   change_layout_if_needed();
 }
@@ -58,8 +58,8 @@ void Members::unreachable(LeaseNumber by, std::uint64_t instance) {
   const std::string why = absl::StrCat(term_.describe(by), " cannot reach it");
   const lock::Layout& layout = groups_.layout();
   const std::size_t place = layout.find(instance);
-  if (place == layout.servers.size() || !table_.dismiss(instance, why)) return;
-  rarely<"lock server: one that a clerk cannot reach is dismissed">();
+  if (place == layout.servers.size() || !table_.remove_member(instance, why)) return;
+  rarely<"lock server: one that a clerk cannot reach is removed">();
   log_warning(absl::StrCat("lock server at ", layout.servers[place].address,
                            " has no locks any more: ", why));
   change_layout_if_needed();
@@ -71,29 +71,30 @@ void Members::tick() {
   change_layout_if_needed();
 }
 
-// ---- The roll ----
+// ---- The membership list ----
 
-void Members::send_roll(PeerId to) {
-  lock::Roll roll;
-  roll.version = roll_version_;
-  roll.program_deadline = options_.program_deadline;
-  roll.layout = groups_.layout();
+void Members::send_membership_list(PeerId to) {
+  lock::MembershipList membership_list;
+  membership_list.version = membership_version_;
+  membership_list.program_deadline = options_.program_deadline;
+  membership_list.layout = groups_.layout();
   const std::vector<LeaseNumber> all = groups_.reports().leases();
   std::size_t next = 0;
   do {
-    roll.leases.clear();
-    for (; next < all.size() && roll.leases.size() < lock::roll_leases_max; ++next) {
-      roll.leases.push_back({all[next], !groups_.reports().live(all[next])});
+    membership_list.leases.clear();
+    for (; next < all.size() && membership_list.leases.size() < lock::membership_leases_max;
+         ++next) {
+      membership_list.leases.push_back({all[next], !groups_.reports().live(all[next])});
     }
-    roll.last = next == all.size();
-    groups_.send_to_peer(to, LeaseNumber::none, roll);
-    ++roll.page;
-  } while (!roll.last);
+    membership_list.last = next == all.size();
+    groups_.send_to_peer(to, LeaseNumber::none, membership_list);
+    ++membership_list.page;
+  } while (!membership_list.last);
 }
 
-void Members::send_rolls() {
-  ++roll_version_;
-  for (const auto& [instance, member] : table_.members()) send_roll(member.peer);
+void Members::send_membership_lists() {
+  ++membership_version_;
+  for (const auto& [instance, member] : table_.members()) send_membership_list(member.peer);
 }
 
 // ---- The layout ----
@@ -143,7 +144,7 @@ Task<void> Members::change_layout() {
   log_info(absl::StrCat("epoch ", raw(epoch), ": ", layout.servers.size(), " lock servers, ",
                         layout.of_server(0).count(), " of ", lock::group_count,
                         " groups are here"));
-  send_rolls();  // Before the clerks, who turn to them.
+  send_membership_lists();  // Before the clerks, who turn to them.
   groups_.send_to_all(lock::Rejoin{layout});
   rearm_();
 }

@@ -12,7 +12,7 @@ void ReportTable::begin(TimePoint now, Epoch epoch) {
   missing_ = leases_.size();
   for (auto& [lease, state] : leases_) {
     state.next_page = 0;
-    state.due = now + patience_;
+    state.due = now + timeout_;
   }
 }
 
@@ -25,7 +25,7 @@ void ReportTable::add_new(LeaseNumber lease) {
 void ReportTable::add(TimePoint now, LeaseNumber lease, bool dying) {
   State state;
   state.dying = dying;
-  state.due = now + patience_;
+  state.due = now + timeout_;
   if (leases_.emplace(lease, state).second) ++missing_;
 }
 
@@ -54,7 +54,7 @@ ReportTable::Page ReportTable::report(TimePoint now, LeaseNumber lease, std::uin
   if (state.known == epoch_ || page < state.next_page) return {.acknowledge = true};
   if (page > state.next_page) return {};
   ++state.next_page;
-  state.due = now + patience_;
+  state.due = now + timeout_;
   if (last) {
     state.known = epoch_;
     --missing_;
@@ -87,7 +87,7 @@ std::vector<LeaseNumber> ReportTable::due(TimePoint now) const {
 }
 
 void ReportTable::extend_all(TimePoint now) {
-  for (auto& [lease, state] : leases_) state.due = std::max(state.due, now + patience_);
+  for (auto& [lease, state] : leases_) state.due = std::max(state.due, now + timeout_);
 }
 
 void ReportTable::check_invariants() const {

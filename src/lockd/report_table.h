@@ -22,7 +22,7 @@ using lock::LeaseNumber;
 class ReportTable {
  public:
   // Who reports nothing for so long is due().
-  explicit ReportTable(Duration patience) : patience_(patience) {}
+  explicit ReportTable(Duration timeout) : timeout_(timeout) {}
 
   // From now on `epoch` is reported.
   void begin(TimePoint now, Epoch epoch);
@@ -64,7 +64,7 @@ class ReportTable {
   };
   absl::btree_map<LeaseNumber, State> leases_;
   Epoch epoch_{};
-  Duration patience_;
+  Duration timeout_;
   std::size_t missing_ = 0;  // leases whose `known` is not `epoch_`
 };
 

@@ -25,7 +25,7 @@ using lock::LeaseState;
 using lock::View;
 using net::PeerId;
 
-// What the lead is made of. Here messages and time are handed to the part that they are about.
+// What the coordinator is made of. Here messages and time are handed to the part that they are about.
 struct LockServer::State {
   State(World w, net::Transport& t, disk::VirtualDisk& disk, Recoverer& recoverer,
         LockServerOptions o)
@@ -34,7 +34,7 @@ struct LockServer::State {
         options(o),
         term(w, disk, [this] { groups.silence(); }),
         groups(w, t, o.revoke_deadline,
-               [this](LeaseNumber lease, const std::string& why) { leases.condemn(lease, why); }),
+               [this](LeaseNumber lease, const std::string& why) { leases.evict(lease, why); }),
         members(w, options, term, groups, [this] { rearm(); }),
         leases(w, options, disk, recoverer, term, groups, members, [this] { rearm(); }) {}
 
@@ -87,8 +87,8 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return;
   }
   const lock::Header& header = message->header;
-  if (transport.is_guest(from) && !is_of_a_program(*message)) {
-    return transport.disconnect(from, guest_refusal);
+  if (transport.is_unprivileged(from) && !is_of_a_program(*message)) {
+    return transport.disconnect(from, unprivileged_refusal);
   }
   if (header.server != 0) return;  // Meant for one that was at this address before.
   // Before all else: the lease and epoch of such a client mean something different here.
@@ -109,7 +109,7 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return;
   }
   groups.reached_at(header.lease, from);
-  // Of a former lead's time; or only of the servers before the last change, which it is told of.
+  // Of a former coordinator's time; or only of the servers before the last change, which it is told of.
   if (header.epoch < groups.layout().groups[0].since) {
     receive_of_another_time(from, *message);
     return;
@@ -128,7 +128,7 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
 bool LockServer::State::is_of_a_program(const lock::Message& message) const {
   const LeaseRecord* record = term.view().find(message.header.lease);
   return (record == nullptr || record->slot == lock::no_slot) &&
-         std::ranges::all_of(message.items, guest_may_send);
+         std::ranges::all_of(message.items, unprivileged_may_send);
 }
 
 // From a clerk that has not joined, or from another lock server.
@@ -138,15 +138,15 @@ void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& 
       leases.join(from, *request);
     } else if (const auto* serve = std::get_if<lock::Serve>(&item)) {
       members.heard(from, *serve);
-    } else if (const auto* unanswered = std::get_if<lock::Condemn>(&item)) {
+    } else if (const auto* unanswered = std::get_if<lock::Evict>(&item)) {
       // What a server says that was stopped, and has missed a change since, is not believed.
-      if (unanswered->epoch == groups.epoch()) leases.condemn(unanswered->lease, unanswered->why);
+      if (unanswered->epoch == groups.epoch()) leases.evict(unanswered->lease, unanswered->why);
     }
   }
   rearm();
 }
 
-// From a clerk of a former lead's time, or about a lease in whatever epoch.
+// From a clerk of a former coordinator's time, or about a lease in whatever epoch.
 void LockServer::State::receive_of_another_time(PeerId from, const lock::Message& message) {
   const LeaseNumber lease = message.header.lease;
   for (const lock::Item& item : message.items) {
@@ -169,7 +169,7 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
   } else if (const auto* request = std::get_if<lock::Join>(&item)) {
     leases.join(from, *request);
   } else if (const auto* silent = std::get_if<lock::Unreachable>(&item)) {
-    const bool is_believed = header.epoch == groups.epoch() && !transport.is_guest(from);
+    const bool is_believed = header.epoch == groups.epoch() && !transport.is_unprivileged(from);
     if (is_believed) members.unreachable(lease, silent->instance);
   }
 }
@@ -195,7 +195,7 @@ void LockServer::State::tick() {
 }
 
 // At least every tenth of a lease, to notice when this process was stopped; and so often that
-// complaints of a lease are known to be about one matter (Leases::condemn).
+// complaints of a lease are known to be about one matter (Leases::evict).
 void LockServer::State::rearm() {
   if (!serving()) return;
   const Duration pause = std::min<Duration>(options.lease_duration / 10, 2s);

@@ -55,9 +55,9 @@ struct LeaseStatus {
   Duration left{};  // until it expires, if live
   std::uint64_t locks = 0;
 };
-// One of the lock servers of the store; the first is the lead, which tells this.
+// One of the lock servers of the store; the first is the coordinator, which tells this.
 struct ServerStatus {
-  std::string address;  // empty: the lead's
+  std::string address;  // empty: the coordinator's
   std::uint64_t groups = 0, locks = 0;
 };
 struct LockServerStatus {

@@ -1,4 +1,4 @@
-// The term of this process as the lead of the lock servers (docs/protocol.md, "The view"): it
+// The term of this process as the coordinator of the lock servers (docs/protocol.md, "The view"): it
 // begins by raising the epoch in the store's view, and ends when it is stopped, or when another
 // process has begun one.
 //

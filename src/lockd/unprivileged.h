@@ -1,5 +1,5 @@
-// What a guest (net::Transport::is_guest) may say to a lock server: all that a program needs for
-// its locks. Whose lease he names is for the caller to check; only the lead knows those of mounts.
+// What an unprivileged client (net::Transport::is_unprivileged) may say to a lock server: all that a program needs for
+// its locks. Whose lease he names is for the caller to check; only the coordinator knows those of mounts.
 #pragma once
 
 #include <algorithm>
@@ -10,11 +10,11 @@
 
 namespace plumeria::lockd {
 
-constexpr std::string_view guest_refusal = "this user may only take locks of programs";
+constexpr std::string_view unprivileged_refusal = "this user may only take locks of programs";
 
 // One overload for each kind of message and no default, so that a new kind does not compile until
 // somebody has decided whether unprivileged clients may send it.
-struct GuestPolicy {
+struct UnprivilegedPolicy {
   static bool is_program_lock(lock::LockName name) {
     return name.lock_class == lock::LockClass::program;
   }
@@ -24,7 +24,7 @@ struct GuestPolicy {
   bool operator()(const lock::Leave&) const { return true; }
   bool operator()(const lock::Abandon&) const { return true; }
   bool operator()(const lock::Ping&) const { return true; }
-  bool operator()(const lock::Unreachable&) const { return true; }  // The lead ignores it.
+  bool operator()(const lock::Unreachable&) const { return true; }  // The coordinator ignores it.
   bool operator()(const lock::Request& request) const { return is_program_lock(request.name); }
   bool operator()(const lock::Release& release) const { return is_program_lock(release.name); }
   bool operator()(const lock::Keep& keep) const { return is_program_lock(keep.name); }
@@ -37,7 +37,7 @@ struct GuestPolicy {
   // Only mounts and lock servers send these.
   bool operator()(const lock::FileLockCall&) const { return false; }
   bool operator()(const lock::Serve&) const { return false; }
-  bool operator()(const lock::Condemn&) const { return false; }
+  bool operator()(const lock::Evict&) const { return false; }
   bool operator()(const lock::Joined&) const { return false; }
   bool operator()(const lock::JoinRefused&) const { return false; }
   bool operator()(const lock::Renewed&) const { return false; }
@@ -51,11 +51,13 @@ struct GuestPolicy {
   bool operator()(const lock::Ready&) const { return false; }
   bool operator()(const lock::FileLockAnswer&) const { return false; }
   bool operator()(const lock::Pong&) const { return false; }
-  bool operator()(const lock::Roll&) const { return false; }
-  bool operator()(const lock::Dismissed&) const { return false; }
+  bool operator()(const lock::MembershipList&) const { return false; }
+  bool operator()(const lock::Removed&) const { return false; }
   bool operator()(const lock::RolledBack&) const { return false; }
 };
 
-inline bool guest_may_send(const lock::Item& item) { return std::visit(GuestPolicy(), item); }
+inline bool unprivileged_may_send(const lock::Item& item) {
+  return std::visit(UnprivilegedPolicy(), item);
+}
 
 }  // namespace plumeria::lockd

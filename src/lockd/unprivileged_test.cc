@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-namespace plumeria::lockd::guests_test {
+namespace plumeria::lockd::unprivileged_test {
 namespace {
 
 template <std::size_t... kinds>
@@ -27,7 +27,7 @@ std::vector<lock::Item> messages_about(lock::LockName name) {
           report};
 }
 
-TEST(GuestsTest, OnlyWhatAProgramNeedsIsAllowed) {
+TEST(UnprivilegedTest, OnlyWhatAProgramNeedsIsAllowed) {
   lock::Join join;
   join.has_log = false;
   std::vector<lock::Item> needed = messages_about({lock::LockClass::program, 7});
@@ -35,27 +35,27 @@ TEST(GuestsTest, OnlyWhatAProgramNeedsIsAllowed) {
                                lock::Unreachable()});
   std::set<std::size_t> needed_kinds;
   for (const lock::Item& item : needed) {
-    EXPECT_TRUE(guest_may_send(item)) << "kind " << item.index();
+    EXPECT_TRUE(unprivileged_may_send(item)) << "kind " << item.index();
     needed_kinds.insert(item.index());
   }
   constexpr std::size_t kinds = std::variant_size_v<lock::Item>;
   for (const lock::Item& item : one_of_each_kind(std::make_index_sequence<kinds>())) {
     if (needed_kinds.contains(item.index())) continue;
-    EXPECT_FALSE(guest_may_send(item)) << "kind " << item.index();
+    EXPECT_FALSE(unprivileged_may_send(item)) << "kind " << item.index();
   }
 }
 
-TEST(GuestsTest, NothingAboutTheFileSystemIsAllowed) {
+TEST(UnprivilegedTest, NothingAboutTheFileSystemIsAllowed) {
   for (const lock::Item& item : messages_about({lock::LockClass::inode, 7})) {
-    EXPECT_FALSE(guest_may_send(item)) << "kind " << item.index();
+    EXPECT_FALSE(unprivileged_may_send(item)) << "kind " << item.index();
   }
   lock::Join mount;
   mount.has_log = true;
-  EXPECT_FALSE(guest_may_send(mount));
+  EXPECT_FALSE(unprivileged_may_send(mount));
   lock::Report report;
   report.file_locks.emplace_back();
-  EXPECT_FALSE(guest_may_send(report));
+  EXPECT_FALSE(unprivileged_may_send(report));
 }
 
 }  // namespace
-}  // namespace plumeria::lockd::guests_test
+}  // namespace plumeria::lockd::unprivileged_test

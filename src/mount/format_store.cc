@@ -52,10 +52,11 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
   auto old = co_await disk.read({disk::Segment{format::superblock_segment}, 0}, format::block_size);
   if (!old) co_return fail(std::move(old).error());
   if (!all_zero(*old)) co_return fail(Errc::exist, "the store already holds a file system");
-  Bytes piece(format::block_size);
-  format::format_piece(piece, 0, 1);
-  format::PieceEditor(piece).set_used(format::Unit::inode, raw(fs::root_inode), true);
-  CO_TRY_STATUS(co_await write_block(disk, format::piece_block(0), std::move(piece), options));
+  Bytes alloc_group(format::block_size);
+  format::format_alloc_group(alloc_group, 0, 1);
+  format::AllocGroupEditor(alloc_group).set_used(format::Unit::inode, raw(fs::root_inode), true);
+  CO_TRY_STATUS(
+      co_await write_block(disk, format::alloc_group_block(0), std::move(alloc_group), options));
   CO_TRY_STATUS(co_await write_block(disk, format::inode_block(raw(fs::root_inode)),
                                      root_directory(options), options));
   CO_TRY_STATUS(co_await disk.flush());

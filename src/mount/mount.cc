@@ -24,9 +24,9 @@ using lock::Mode;
 namespace {
 
 // Everything that belongs to one lease.
-struct Session {
+struct LeaseScope {
   // The clerk outlives the pins of the others, and the others its calls of the handler.
-  ~Session() {
+  ~LeaseScope() {
     if (clerk) clerk->abandon_calls();
   }
 
@@ -54,7 +54,7 @@ struct Mount::State : clerk::RevokeHandler {
         lock_server(server),
         kernel(k),
         options(std::move(o)),
-        front(w.executor, k) {
+        proxy(w.executor, k) {
     disk.on_fenced([this](lock::LeaseNumber lease) { fenced(lease); });
     disk.on_failure([this](const Error& error) { cannot_write(error); });
     if (options.seen_position != nullptr) {
@@ -64,7 +64,7 @@ struct Mount::State : clerk::RevokeHandler {
   // A pin that goes with a part could begin a revoke, which uses all of them.
   ~State() override {
     if (options.seen_position != nullptr) options.seen_position->on_rolled_back({});
-    if (session) session->clerk->abandon_calls();
+    if (scope) scope->clerk->abandon_calls();
   }
 
   World world;
@@ -74,8 +74,8 @@ struct Mount::State : clerk::RevokeHandler {
   KernelCache& kernel;
   MountOptions options;
   format::Superblock superblock;
-  std::unique_ptr<Session> session;
-  Front front;  // Its writes of mapped pages use the session until they are destroyed.
+  std::unique_ptr<LeaseScope> scope;
+  ReconnectingProxy proxy;  // Its writes of mapped pages use the session until they are destroyed.
   std::uint64_t rejoins = 0, losses = 0;
   std::uint64_t earlier_losses_of_changes = 0;  // of the sessions before this one
   bool serving = false;                         // calls go to the session's file system
@@ -87,7 +87,7 @@ struct Mount::State : clerk::RevokeHandler {
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
   TaskScope tasks;
 
-  Task<Result<std::unique_ptr<Session>>> new_session(Duration give_up_after);
+  Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   void rolled_back();
@@ -95,17 +95,17 @@ struct Mount::State : clerk::RevokeHandler {
     return options.seen_position != nullptr && options.seen_position->is_rolled_back();
   }
   void abandon(lock::LeaseNumber lease, const Error& why);
-  Task<void> end_session();
+  Task<void> end_scope();
   Task<void> rejoin();
   Task<void> forget_rest(bool forgot_all);
   Task<void> until_no_snapshot_calls();
 
-  bool knows_file_system() const { return session != nullptr && session->file_system != nullptr; }
+  bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(LockName name) const;
   What what_to_drop(fs::InodeNumber inode, Mode keep) const;
 
   void revoke_begins(LockName name, Mode keep) override;
-  Task<void> give_up(LockName name, Mode keep) override;
+  Task<void> prepare_release(LockName name, Mode keep) override;
   void revoke_ended(LockName name, Mode keep) override;
   bool may_take(LockName name) override;
   Task<void> suspended(TimePoint deadline) override;
@@ -113,8 +113,8 @@ struct Mount::State : clerk::RevokeHandler {
   void lost(std::string_view reason) override;
 };
 
-Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_up_after) {
-  auto fresh = std::make_unique<Session>();
+Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeout) {
+  auto fresh = std::make_unique<LeaseScope>();
   clerk::ClerkOptions clerk_options;
   clerk_options.label = options.label;
   clerk_options.observer = options.lock_observer;
@@ -124,7 +124,7 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
-  auto member = co_await fresh->clerk->join(give_up_after);
+  auto member = co_await fresh->clerk->join(timeout);
   if (!member) co_return fail(std::move(member).error());
   const lock::LeaseNumber lease = member->lease;
   fresh->log = std::make_unique<wal::Log>(world, disk, member->slot, superblock.log_size, lease,
@@ -158,9 +158,9 @@ Task<Result<std::unique_ptr<Session>>> Mount::State::new_session(Duration give_u
 // What the kernel knows it uses without a word to us; the others would be asked for again at once.
 bool Mount::State::is_needed(LockName name) const {
   if (name.lock_class == LockClass::snapshot) return true;
-  // Another mount would begin to use the piece, too, and the two take it from each other.
-  if (name.lock_class == LockClass::piece) {
-    return knows_file_system() && session->file_system->allocates_from(name.number);
+  // Another mount would begin to use the allocation group, too, and the two take it from each other.
+  if (name.lock_class == LockClass::alloc_group) {
+    return knows_file_system() && scope->file_system->allocates_from(name.number);
   }
   if (name.lock_class != LockClass::inode) return false;
   const fs::InodeNumber inode{name.number};
@@ -171,8 +171,8 @@ What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {
   What what;
   if (!knows_file_system()) return what;
   what.is_exclusive =
-      session->clerk->held({lock::LockClass::inode, raw(inode)}) == lock::Mode::exclusive;
-  const cache::BlockRef block = session->cache->find(format::inode_block(raw(inode)));
+      scope->clerk->held({lock::LockClass::inode, raw(inode)}) == lock::Mode::exclusive;
+  const cache::BlockRef block = scope->cache->find(format::inode_block(raw(inode)));
   const bool directory = block && format::InodeView(block.bytes()).is_directory();
   if (keep == Mode::none) {
     what.attributes = true;
@@ -180,70 +180,70 @@ What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {
     // Under a shared lock a file that may be written here has no pages: they went when the lock
     // became shared, and reading takes it exclusively. Asking the kernel to forget pages all the
     // same would wait for a WRITE, which must not be answered before the lock is exclusive.
-    const bool has_pages = what.is_exclusive || !session->file_system->has_writer(inode);
+    const bool has_pages = what.is_exclusive || !scope->file_system->has_writer(inode);
     what.pages = (!block || !directory) && has_pages;
   } else {
     // Under a shared lock pages may stay only if nobody here can store into them.
-    what.pages = session->file_system->has_writer(inode);
+    what.pages = scope->file_system->has_writer(inode);
   }
   return what;
 }
 
 void Mount::State::revoke_begins(LockName name, Mode) {
   if (name.lock_class == LockClass::inode) kernel.hold(fs::InodeNumber{name.number});
-  if (knows_file_system()) session->file_system->locks_changed();
+  if (knows_file_system()) scope->file_system->locks_changed();
 }
 
-Task<void> Mount::State::give_up(LockName name, Mode keep) {
+Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
   if (name.lock_class == LockClass::inode) {
     const fs::InodeNumber inode{name.number};
     const What what = what_to_drop(inode, keep);
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
-      front.revoke_waits(inode, true);
+      proxy.revoke_waits(inode, true);
       co_await kernel.drop(inode, what);
-      front.revoke_waits(inode, false);
+      proxy.revoke_waits(inode, false);
     }
-    co_await front.mapped_writes().wait_for_late(inode);
+    co_await proxy.mapped_writes().wait_for_late(inode);
   }
   if (!knows_file_system()) co_return;
-  co_await session->file_system->give_up(name, keep);
+  co_await scope->file_system->prepare_release(name, keep);
   if (name.lock_class == LockClass::inode && kernel.keeps_write(fs::InodeNumber{name.number})) {
-    session->clerk->will_be_missed(name);
+    scope->clerk->will_be_missed(name);
   }
 }
 
 void Mount::State::revoke_ended(LockName name, Mode) {
   if (name.lock_class == LockClass::inode) kernel.release(fs::InodeNumber{name.number});
-  if (knows_file_system()) session->file_system->locks_changed();
+  if (knows_file_system()) scope->file_system->locks_changed();
 }
 
 bool Mount::State::may_take(LockName name) {
-  return !knows_file_system() || session->file_system->may_reclaim(fs::InodeNumber{name.number});
+  return !knows_file_system() || scope->file_system->may_reclaim(fs::InodeNumber{name.number});
 }
 
 Task<void> Mount::State::suspended(TimePoint deadline) {
   log_warning(
       absl::StrCat(options.label, ": the lease cannot be renewed; waiting for the lock server"));
-  front.mapped_writes().set_hurried(true);
+  proxy.mapped_writes().set_hurried(true);
   (void)co_await kernel.drop_everything(deadline);
 }
 
 void Mount::State::resumed() {
   log_info(absl::StrCat(options.label, ": the lease is renewed"));
-  front.mapped_writes().set_hurried(false);
+  proxy.mapped_writes().set_hurried(false);
 }
 
 void Mount::State::lost(std::string_view reason) {
   log_error(absl::StrCat(options.label, ": the lease is lost (", std::string(reason),
                          "); what was not yet durable is lost"));
-  front.mapped_writes().set_hurried(false);
+  proxy.mapped_writes().set_hurried(false);
   if (!knows_file_system()) return;
   ++losses;
-  front.serve_from(nullptr);
-  if (disk_error) front.refuse_all(*disk_error);
-  front.refuse_mapped();
-  session->file_system->lose();
+  proxy.serve_from(nullptr);
+  if (disk_error) proxy.refuse_all(*disk_error);
+  proxy.refuse_mapped();
+  scope->file_system->lose();
   // A session that was lost before it served is seen to by whoever made it.
   if (stopping || !std::exchange(serving, false)) return;
   rejoining = true;
@@ -255,9 +255,9 @@ void Mount::State::fenced(lock::LeaseNumber lease) {
   std::weak_ptr<bool> guard = alive;
   world.executor.post([this, guard, lease] {
     if (guard.expired() || !knows_file_system()) return;
-    if (session->clerk->membership().lease != lease) return;
-    if (session->clerk->usable()) rarely<"mount: the disk's fence is noticed first">();
-    session->clerk->declare_lost("the disk refuses it");
+    if (scope->clerk->membership().lease != lease) return;
+    if (scope->clerk->usable()) rarely<"mount: the disk's fence is noticed first">();
+    scope->clerk->declare_lost("the disk refuses it");
   });
 }
 
@@ -265,14 +265,14 @@ void Mount::State::fenced(lock::LeaseNumber lease) {
 // locked. Whoever calls is told, and does not wait for a disk that may be broken for good.
 void Mount::State::cannot_write(const Error& error) {
   if (error.code == Errc::fenced || error.code == Errc::shut_down || !knows_file_system()) return;
-  const lock::LeaseNumber lease = session->clerk->membership().lease;
+  const lock::LeaseNumber lease = scope->clerk->membership().lease;
   std::weak_ptr<bool> guard = alive;
   world.executor.post([this, guard, lease, error] {
     if (guard.expired() || !knows_file_system()) return;
-    if (session->clerk->membership().lease != lease || session->clerk->status().lost) return;
+    if (scope->clerk->membership().lease != lease || scope->clerk->status().lost) return;
     rarely<"mount: its lease is given up for an error of the disk">();
     disk_error = Error{error.code == Errc::no_space ? Errc::no_space : Errc::io, error.what};
-    session->clerk->declare_lost(absl::StrCat("nothing can be written: ", error.message()));
+    scope->clerk->declare_lost(absl::StrCat("nothing can be written: ", error.message()));
   });
 }
 
@@ -282,8 +282,8 @@ void Mount::State::rolled_back() {
   rarely<"mount: the store has gone back in time">();
   disk_error = Error{Errc::io, lock::rolled_back_text};
   log_error(absl::StrCat(options.label, ": ", lock::rolled_back_text, "; ", rolled_back_advice));
-  front.refuse_all(*disk_error);
-  if (knows_file_system()) session->clerk->declare_lost(lock::rolled_back_text);
+  proxy.refuse_all(*disk_error);
+  if (knows_file_system()) scope->clerk->declare_lost(lock::rolled_back_text);
 }
 
 // Others need not wait until it has run out: it is fenced, and its log replayed. Requires: nothing
@@ -300,45 +300,45 @@ void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
 }
 
 // Of a lease that is over. What the disk keeps of it to send again would fail every later flush.
-Task<void> Mount::State::end_session() {
-  co_await session->log->settled();
-  earlier_losses_of_changes += session->file_system->losses_noted();
-  const lock::LeaseNumber lease = session->clerk->membership().lease;
-  session.reset();
+Task<void> Mount::State::end_scope() {
+  co_await scope->log->settled();
+  earlier_losses_of_changes += scope->file_system->losses_noted();
+  const lock::LeaseNumber lease = scope->clerk->membership().lease;
+  scope.reset();
   disk.forget(lease);
 }
 
 // Takes what must survive out of the session of the lost lease, and goes on under a new one.
 Task<void> Mount::State::rejoin() {
   (void)co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
-  co_await front.drained();
+  co_await proxy.drained();
   co_await until_no_snapshot_calls();
-  std::vector<fs::Handle> handles = session->file_system->handles();
-  const std::vector<fs::Loss> lost_files = session->file_system->losses();
+  std::vector<fs::Handle> handles = scope->file_system->handles();
+  const std::vector<fs::Loss> lost_files = scope->file_system->losses();
   for (const fs::Loss& lost : lost_files) {
     log_error(absl::StrCat(options.label, ": inode ", raw(lost.inode), " lost changes"));
   }
-  co_await session->file_system->wait_for_tasks();
-  co_await session->clerk->settled();
+  co_await scope->file_system->wait_for_tasks();
+  co_await scope->clerk->settled();
   // What the last calls answered has gone into the kernel's cache since.
   const bool forgot_all = co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
-  if (disk_error && forgot_all) abandon(session->clerk->membership().lease, *disk_error);
-  co_await end_session();
+  if (disk_error && forgot_all) abandon(scope->clerk->membership().lease, *disk_error);
+  co_await end_scope();
   std::string complaint;
   Duration pause = 1s;
   while (!stopping && !is_rolled_back()) {
-    auto fresh = co_await new_session(disk_error ? join_on_broken_disk : options.join_timeout);
+    auto fresh = co_await new_scope(disk_error ? join_on_broken_disk : options.join_timeout);
     if (fresh) {
-      session = std::move(*fresh);
-      Status started = co_await session->file_system->start();
-      if (started && (session->clerk->status().lost || is_rolled_back()))
+      scope = std::move(*fresh);
+      Status started = co_await scope->file_system->start();
+      if (started && (scope->clerk->status().lost || is_rolled_back()))
         started = fail(Errc::lost, "the new lease");
       if (started) break;
       log_error(absl::StrCat(options.label, ": ", started.error().message()));
-      session->file_system->lose();
-      co_await session->file_system->wait_for_tasks();
-      co_await session->clerk->settled();
-      co_await end_session();
+      scope->file_system->lose();
+      co_await scope->file_system->wait_for_tasks();
+      co_await scope->clerk->settled();
+      co_await end_scope();
     } else if (const std::string why = fresh.error().message(); why != complaint) {
       log_error(absl::StrCat(options.label, ": cannot join again: ", why));
       complaint = why;
@@ -349,17 +349,17 @@ Task<void> Mount::State::rejoin() {
     }
     if (disk_error) pause = std::min(2 * pause, join_pause_max);
   }
-  if (session == nullptr) co_return co_await forget_rest(forgot_all);
-  const std::set<fs::HandleId> released = front.take_released();
+  if (scope == nullptr) co_return co_await forget_rest(forgot_all);
+  const std::set<fs::HandleId> released = proxy.take_released();
   std::erase_if(handles, [&](const fs::Handle& handle) { return released.contains(handle.id); });
-  session->file_system->adopt(handles, lost_files);
-  for (fs::InodeNumber inode : front.take_refused()) session->file_system->note_lost(inode);
+  scope->file_system->adopt(handles, lost_files);
+  for (fs::InodeNumber inode : proxy.take_refused()) scope->file_system->note_lost(inode);
   ++rejoins;
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",
-                           session->file_system->lost_files(), " open files lost changes"));
+                           scope->file_system->lost_files(), " open files lost changes"));
   serving = true;
   disk_error.reset();
-  front.serve_from(session->file_system.get());
+  proxy.serve_from(scope->file_system.get());
   co_await forget_rest(forgot_all);
 }
 
@@ -372,7 +372,7 @@ Task<void> Mount::State::forget_rest(bool forgot_all) {
     forgot_all = co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
   }
   if (loss != losses || stopping || is_rolled_back()) co_return;
-  front.accept_mapped();
+  proxy.accept_mapped();
   rejoining = false;
 }
 
@@ -384,47 +384,47 @@ Mount::~Mount() = default;
 
 Task<Status> Mount::start() {
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
-  auto session = co_await state_->new_session(state_->options.join_timeout);
-  if (!session) co_return fail(std::move(session).error());
-  state_->session = std::move(*session);
-  CO_TRY_STATUS(co_await state_->session->file_system->start());
-  if (state_->session->clerk->status().lost || state_->is_rolled_back()) {
+  auto scope = co_await state_->new_scope(state_->options.join_timeout);
+  if (!scope) co_return fail(std::move(scope).error());
+  state_->scope = std::move(*scope);
+  CO_TRY_STATUS(co_await state_->scope->file_system->start());
+  if (state_->scope->clerk->status().lost || state_->is_rolled_back()) {
     co_return fail(Errc::lost, "the lease ended before the mount was up");
   }
   // Without its root directory the mount could only answer each call with EIO.
-  auto root = co_await state_->session->file_system->getattr(fs::root_inode);
+  auto root = co_await state_->scope->file_system->getattr(fs::root_inode);
   if (!root) {
     const Error& why = root.error();
     co_return fail(why.code, "the root directory can't be read, see `plumeria fsck`: " + why.what);
   }
   state_->serving = true;
-  state_->front.serve_from(state_->session->file_system.get());
+  state_->proxy.serve_from(state_->scope->file_system.get());
   co_return Status();
 }
 
 Task<Status> Mount::stop() {
   State& state = *state_;
   state.stopping = true;
-  state.front.end();
-  co_await state.front.drained();
+  state.proxy.end();
+  co_await state.proxy.drained();
   co_await state.until_no_snapshot_calls();
   // The attempt to join that is under way uses the session, and ends.
   while (state.rejoining && !state.serving && state.tasks.running() > 0) {
     co_await sleep_for(state.world, 1ms);
   }
-  if (state.session == nullptr && state.disk_error) co_return fail(*state.disk_error);
-  if (state.session == nullptr) co_return fail(Errc::lost, "the mount had no lease at its end");
-  Session& session = *state.session;
-  Status status = co_await session.file_system->stop();
-  if (status) status = co_await session.log->finish();
+  if (state.scope == nullptr && state.disk_error) co_return fail(*state.disk_error);
+  if (state.scope == nullptr) co_return fail(Errc::lost, "the mount had no lease at its end");
+  LeaseScope& scope = *state.scope;
+  Status status = co_await scope.file_system->stop();
+  if (status) status = co_await scope.log->finish();
   state.leaving = true;
   // Who leaves in peace says that all of its log is in place, and nobody would replay it.
-  if (!status && !session.clerk->status().lost) {
+  if (!status && !scope.clerk->status().lost) {
     rarely<"mount: it ends without having written everything back">();
-    session.clerk->declare_lost(absl::StrCat("it ends with an error: ", status.error().message()));
-    state.abandon(session.clerk->membership().lease, status.error());
+    scope.clerk->declare_lost(absl::StrCat("it ends with an error: ", status.error().message()));
+    state.abandon(scope.clerk->membership().lease, status.error());
   }
-  Status left = co_await session.clerk->leave();
+  Status left = co_await scope.clerk->leave();
   co_return status ? left : status;
 }
 
@@ -436,12 +436,12 @@ Task<Result<SnapshotMade>> Mount::create_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   ++state.snapshot_calls;
-  fs::FileSystem* const file_system = state.session->file_system.get();
+  fs::FileSystem* const file_system = state.scope->file_system.get();
   WriteBack write_back = [file_system](LockName lock) {
-    return file_system->give_up(lock, Mode::shared);
+    return file_system->prepare_release(lock, Mode::shared);
   };
-  auto made = co_await make_snapshot(state.world, *state.session->clerk, state.disk,
-                                     std::move(name), std::move(write_back));
+  auto made = co_await make_snapshot(state.world, *state.scope->clerk, state.disk, std::move(name),
+                                     std::move(write_back));
   --state.snapshot_calls;
   state.snapshot_call_ended.notify_all();
   co_return made;
@@ -451,22 +451,21 @@ Task<Status> Mount::delete_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   ++state.snapshot_calls;
-  const Status removed =
-      co_await remove_snapshot(*state.session->clerk, state.disk, std::move(name));
+  const Status removed = co_await remove_snapshot(*state.scope->clerk, state.disk, std::move(name));
   --state.snapshot_calls;
   state.snapshot_call_ended.notify_all();
   co_return removed;
 }
 
-Task<Status> Mount::make_durable() { return state_->front.commit_everything(); }
+Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 
-fs::Operations& Mount::operations() { return state_->front; }
+fs::Operations& Mount::operations() { return state_->proxy; }
 
 // Others may have the locks of one who leaves before it hears that it has left.
 Mode Mount::may_use(LockName name) const {
   if (state_->leaving) return Mode::none;
-  if (state_->session == nullptr || !state_->session->clerk->lasts()) return Mode::none;
-  return state_->session->clerk->held(name);
+  if (state_->scope == nullptr || !state_->scope->clerk->lasts()) return Mode::none;
+  return state_->scope->clerk->held(name);
 }
 
 MountStatus Mount::status() const {
@@ -480,16 +479,16 @@ MountStatus Mount::status() const {
   status.rolled_back = state_->is_rolled_back();
   status.fenced_writes = state_->disk.fenced();
   if (!state_->knows_file_system()) return status;
-  const Session& session = *state_->session;
-  status.clerk = session.clerk->status();
-  status.log = session.log->status();
-  const cache::BlockCacheStatus blocks = session.cache->status();
+  const LeaseScope& scope = *state_->scope;
+  status.clerk = scope.clerk->status();
+  status.log = scope.log->status();
+  const cache::BlockCacheStatus blocks = scope.cache->status();
   status.dirty_blocks = blocks.dirty;
-  status.dirty_data = session.file_system->dirty_bytes();
+  status.dirty_data = scope.file_system->dirty_bytes();
   status.cache_used = blocks.blocks * format::block_size + status.dirty_data;
-  status.open_files = session.file_system->open_files();
-  status.lost_files = session.file_system->lost_files();
-  status.losses_of_changes += session.file_system->losses_noted();
+  status.open_files = scope.file_system->open_files();
+  status.lost_files = scope.file_system->lost_files();
+  status.losses_of_changes += scope.file_system->losses_noted();
   return status;
 }
 

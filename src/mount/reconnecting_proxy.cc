@@ -31,7 +31,7 @@ bool has_lost_changes(const FileSystem& file_system) {
 
 }  // namespace
 
-Front::Front(Executor& executor, KernelCache& kernel)
+ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel)
     : kernel_(kernel),
       changed_(executor),
       mapped_writes_(executor, [this](InodeNumber inode, bool is_lost) {
@@ -41,33 +41,33 @@ Front::Front(Executor& executor, KernelCache& kernel)
   kernel.on_held_up([this](InodeNumber inode) { mapped_writes_.hurry_truncations(inode); });
 }
 
-Front::~Front() { kernel_.on_held_up(nullptr); }
+ReconnectingProxy::~ReconnectingProxy() { kernel_.on_held_up(nullptr); }
 
-void Front::serve_from(FileSystem* file_system) {
+void ReconnectingProxy::serve_from(FileSystem* file_system) {
   if (file_system_ != nullptr) previous_ = file_system_;
   file_system_ = file_system;
   if (file_system != nullptr) refusal_.reset();
   changed_.notify_all();
 }
 
-void Front::refuse_all(Error error) {
+void ReconnectingProxy::refuse_all(Error error) {
   refusal_ = std::move(error);
   changed_.notify_all();
 }
 
-void Front::end() {
+void ReconnectingProxy::end() {
   ended_ = true;
   changed_.notify_all();
 }
 
-Task<void> Front::drained() {
+Task<void> ReconnectingProxy::drained() {
   co_await mapped_writes_.drained();
   while (running_ > 0) co_await changed_.next();
   if (previous_ != nullptr) previous_lost_changes_ = has_lost_changes(*previous_);
   previous_ = nullptr;
 }
 
-void Front::revoke_waits(InodeNumber inode, bool waits) {
+void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
   if (waits) {
     revokes_.insert(inode);
   } else {
@@ -80,7 +80,8 @@ void Front::revoke_waits(InodeNumber inode, bool waits) {
 // the next lease. But whoever gives up a lock of the lost lease is waited for before the next one
 // begins: a request in his way is sent back, and fails if it is answered under his revoke then.
 template <class R, class Call>
-Task<R> Front::run(Call call, std::optional<InTheWay> request, const bool* is_interrupted) {
+Task<R> ReconnectingProxy::run(Call call, std::optional<InTheWay> request,
+                               const bool* is_interrupted) {
   const auto is_called_off = [=] { return is_interrupted != nullptr && *is_interrupted; };
   const auto must_leave = [&] {
     return is_called_off() || (request && revokes_.contains(request->inode));
@@ -111,35 +112,36 @@ Task<R> Front::run(Call call, std::optional<InTheWay> request, const bool* is_in
 }
 
 template <class R>
-Task<R> Front::after_late_writes(std::optional<InodeNumber> inode, Task<R> call) {
+Task<R> ReconnectingProxy::after_late_writes(std::optional<InodeNumber> inode, Task<R> call) {
   if (!mapped_writes_.any_late()) return call;
   return one_after_the_other(mapped_writes_.wait_for_late(inode), std::move(call));
 }
 
-Task<Result<Front::LookupReply>> Front::lookup(InodeNumber parent, std::string name) {
+Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumber parent,
+                                                                       std::string name) {
   return run<Result<LookupReply>>([=](FileSystem& f) { return f.lookup(parent, name); });
 }
-void Front::forget(InodeNumber inode) {
+void ReconnectingProxy::forget(InodeNumber inode) {
   if (file_system_ != nullptr) file_system_->forget(inode);
 }
-Task<Result<Covered<Attributes>>> Front::getattr(InodeNumber inode) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>([=](FileSystem& f) { return f.getattr(inode); });
 }
-Task<Result<clerk::Pin>> Front::keep(InodeNumber inode) {
+Task<Result<clerk::Pin>> ReconnectingProxy::keep(InodeNumber inode) {
   return run<Result<clerk::Pin>>([=](FileSystem& f) { return f.keep(inode); });
 }
-Task<Result<Covered<Attributes>>> Front::getattr_under_revoke(InodeNumber inode) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_under_revoke(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.getattr_under_revoke(inode); },
       InTheWay{inode, Access::under_revoke});
 }
-Task<Result<Covered<Attributes>>> Front::getattr_unless_revoked(InodeNumber inode,
-                                                                lock::Mode mode) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_unless_revoked(InodeNumber inode,
+                                                                            lock::Mode mode) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.getattr_unless_revoked(inode, mode); });
 }
-Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes changes,
-                                                 Caller caller, Access access) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, fs::Changes changes,
+                                                             Caller caller, Access access) {
   using Reply = Result<Covered<Attributes>>;
   if (!changes.size) {
     return after_late_writes(inode, run<Reply>([=](FileSystem& f) {
@@ -152,54 +154,53 @@ Task<Result<Covered<Attributes>>> Front::setattr(InodeNumber inode, fs::Changes 
       },
       InTheWay{inode, access});
 }
-Task<Result<std::string>> Front::readlink(InodeNumber inode) {
+Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
 }
-Task<Result<Covered<Attributes>>> Front::mknod(InodeNumber parent, std::string name,
-                                               std::uint32_t mode, std::uint32_t rdev,
-                                               Caller caller) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::mknod(InodeNumber parent, std::string name,
+                                                           std::uint32_t mode, std::uint32_t rdev,
+                                                           Caller caller) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
 }
-Task<Result<Covered<Attributes>>> Front::mkdir(InodeNumber parent, std::string name,
-                                               std::uint32_t mode, Caller caller) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::mkdir(InodeNumber parent, std::string name,
+                                                           std::uint32_t mode, Caller caller) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
 }
-Task<Result<Covered<Attributes>>> Front::symlink(InodeNumber parent, std::string name,
-                                                 std::string target, Caller caller) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent, std::string name,
+                                                             std::string target, Caller caller) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
-Task<Result<Covered<Attributes>>> Front::link(InodeNumber inode, InodeNumber parent,
-                                              std::string name) {
+Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
+                                                          std::string name) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.link(inode, parent, name); });
 }
-Task<Status> Front::unlink(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
+Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
   return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, acts_as); });
 }
-Task<Status> Front::rmdir(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
+Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
   return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, acts_as); });
 }
-Task<Status> Front::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                           std::string new_name, std::uint32_t flags, fs::ActsAs acts_as,
-                           fs::IsMeant is_meant) {
+Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
+                                       std::string new_name, std::uint32_t flags,
+                                       fs::ActsAs acts_as, fs::IsMeant is_meant) {
   return run<Status>([=](FileSystem& f) {
     return f.rename(parent, name, new_parent, new_name, flags, acts_as, is_meant);
   });
 }
-Task<Result<Front::CreateReply>> Front::create(InodeNumber parent, std::string name,
-                                               std::uint32_t mode, std::uint32_t flags,
-                                               Caller caller) {
+Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
+    InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
   return run<Result<CreateReply>>(
       [=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
 }
-Task<Result<fs::HandleId>> Front::open(InodeNumber inode, std::uint32_t flags) {
+Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
   return run<Result<fs::HandleId>>([=](FileSystem& f) { return f.open(inode, flags); });
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
-Task<Status> Front::release(fs::HandleId handle) {
+Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
   // Without the handle the number of their file could be given to another.
   if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
   if (file_system_ == nullptr && !ended_) {
@@ -208,18 +209,18 @@ Task<Status> Front::release(fs::HandleId handle) {
   }
   co_return co_await run<Status>([=](FileSystem& f) { return f.release(handle); });
 }
-Task<Result<Bytes>> Front::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
-                                Access access) {
+Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t offset,
+                                            std::uint32_t size, Access access) {
   return after_late_writes(
       inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
                                 InTheWay{inode, access}));
 }
-std::vector<InodeNumber> Front::take_refused() {
+std::vector<InodeNumber> ReconnectingProxy::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
   return {refused.begin(), refused.end()};
 }
 
-Result<fs::WriteReply> Front::refuse(InodeNumber inode) {
+Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
   rarely<"mount: a mapped page of a lost lease is refused">();
   if (file_system_ != nullptr) {
     file_system_->note_lost(inode);
@@ -231,8 +232,9 @@ Result<fs::WriteReply> Front::refuse(InodeNumber inode) {
 }
 
 // Never repeated under the next lease: what the page holds may be older than what others wrote.
-Task<Result<fs::WriteReply>> Front::write_mapped(InodeNumber inode, std::uint64_t offset,
-                                                 SharedBytes data, Access access) {
+Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
+                                                             std::uint64_t offset, SharedBytes data,
+                                                             Access access) {
   if (ended_) co_return fail(Errc::shut_down);
   if (refusing_mapped_ || file_system_ == nullptr) co_return refuse(inode);
   auto written =
@@ -240,38 +242,40 @@ Task<Result<fs::WriteReply>> Front::write_mapped(InodeNumber inode, std::uint64_
   if (!written && written.error().code == Errc::lost) co_return refuse(inode);
   co_return written;
 }
-Task<Result<fs::WriteReply>> Front::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                          bool append, const fs::Unprivileged* by, bool durable,
-                                          Access access) {
+Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::uint64_t offset,
+                                                      SharedBytes data, bool append,
+                                                      const fs::Unprivileged* by, bool durable,
+                                                      Access access) {
   return after_late_writes(
       inode,
       run<Result<fs::WriteReply>>(
           [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
           InTheWay{inode, access}));
 }
-Task<Status> Front::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                              std::uint32_t mode, const fs::Unprivileged* by, Access access) {
+Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offset,
+                                          std::uint64_t length, std::uint32_t mode,
+                                          const fs::Unprivileged* by, Access access) {
   return after_late_writes(inode, run<Status>(
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access);
                                       },
                                       InTheWay{inode, access}));
 }
-Task<Result<std::uint64_t>> Front::seek(InodeNumber inode, std::uint64_t offset, bool hole,
-                                        Access access) {
+Task<Result<std::uint64_t>> ReconnectingProxy::seek(InodeNumber inode, std::uint64_t offset,
+                                                    bool hole, Access access) {
   return after_late_writes(
       inode,
       run<Result<std::uint64_t>>([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
                                  InTheWay{inode, access}));
 }
-Task<Status> Front::fsync(InodeNumber inode, bool data_only) {
+Task<Status> ReconnectingProxy::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode,
                            run<Status>([=](FileSystem& f) { return f.fsync(inode, data_only); }));
 }
-Task<Status> Front::commit_everything() {
+Task<Status> ReconnectingProxy::commit_everything() {
   return after_late_writes({}, run<Status>([](FileSystem& f) { return f.commit_everything(); }));
 }
-Task<Status> Front::sync_everything() {
+Task<Status> ReconnectingProxy::sync_everything() {
   if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
   if (ended_) co_return fail(Errc::shut_down);
   if (FileSystem* const file_system = file_system_) {
@@ -289,37 +293,40 @@ Task<Status> Front::sync_everything() {
   if (has_lost || !refused_.empty()) co_return fail(Errc::io, "changes were lost with the lease");
   co_return Status();
 }
-Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> Front::readdir(InodeNumber inode,
-                                                                      std::uint64_t cookie,
-                                                                      std::size_t max, bool plus) {
+Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> ReconnectingProxy::readdir(
+    InodeNumber inode, std::uint64_t cookie, std::size_t max, bool plus) {
   return run<Result<Covered<std::vector<fs::DirectoryEntry>>>>(
       [=](FileSystem& f) { return f.readdir(inode, cookie, max, plus); });
 }
-Task<Result<fs::FileSystemStatistics>> Front::statfs() {
+Task<Result<fs::FileSystemStatistics>> ReconnectingProxy::statfs() {
   return run<Result<fs::FileSystemStatistics>>([](FileSystem& f) { return f.statfs(); });
 }
-Task<Result<Covered<std::optional<Bytes>>>> Front::getxattr(InodeNumber inode, std::string name) {
+Task<Result<Covered<std::optional<Bytes>>>> ReconnectingProxy::getxattr(InodeNumber inode,
+                                                                        std::string name) {
   return run<Result<Covered<std::optional<Bytes>>>>(
       [=](FileSystem& f) { return f.getxattr(inode, name); });
 }
-Task<Result<std::optional<Bytes>>> Front::getxattr_unless_revoked(InodeNumber inode,
-                                                                  std::string name, Access access) {
+Task<Result<std::optional<Bytes>>> ReconnectingProxy::getxattr_unless_revoked(InodeNumber inode,
+                                                                              std::string name,
+                                                                              Access access) {
   return run<Result<std::optional<Bytes>>>(
       [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
       InTheWay{inode, access});
 }
-Task<Result<std::vector<std::string>>> Front::listxattr(InodeNumber inode) {
+Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber inode) {
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });
 }
-Task<Status> Front::setxattr(InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
-                             bool kill_sgid, fs::ActsAs acts_as) {
+Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
+                                         std::uint32_t flags, bool kill_sgid, fs::ActsAs acts_as) {
   return run<Status>(
       [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, acts_as); });
 }
-Task<Status> Front::removexattr(InodeNumber inode, std::string name, fs::ActsAs acts_as) {
+Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
+                                            fs::ActsAs acts_as) {
   return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name, acts_as); });
 }
-Task<Status> Front::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
+Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
+                                              std::uint64_t request) {
   const bool& is_interrupted = lock_calls_[request];
   Task<Status> call = run<Status>(
       [=](FileSystem& f) { return f.set_file_lock(lock, wait, request); }, {}, &is_interrupted);
@@ -328,17 +335,18 @@ Task<Status> Front::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t
   co_return done;
 }
 // It is told only once, and the call may be between two leases.
-void Front::cancel_file_lock(std::uint64_t request) {
+void ReconnectingProxy::cancel_file_lock(std::uint64_t request) {
   const auto call = lock_calls_.find(request);
   if (call == lock_calls_.end()) return;
   call->second = true;
   changed_.notify_all();
   if (file_system_ != nullptr) file_system_->cancel_file_lock(request);
 }
-Task<Result<clerk::FileLock>> Front::test_file_lock(clerk::FileLock lock) {
+Task<Result<clerk::FileLock>> ReconnectingProxy::test_file_lock(clerk::FileLock lock) {
   return run<Result<clerk::FileLock>>([=](FileSystem& f) { return f.test_file_lock(lock); });
 }
-Task<Status> Front::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
+Task<Status> ReconnectingProxy::drop_file_locks(InodeNumber inode, bool is_flock,
+                                                std::uint64_t owner) {
   if (file_system_ == nullptr && refusal_) co_return Status();  // They went with the lease.
   co_return co_await run<Status>(
       [=](FileSystem& f) { return f.drop_file_locks(inode, is_flock, owner); });

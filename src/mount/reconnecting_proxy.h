@@ -17,10 +17,10 @@
 
 namespace plumeria::mount {
 
-class Front : public fs::Operations {
+class ReconnectingProxy : public fs::Operations {
  public:
-  Front(Executor& executor, KernelCache& kernel);  // which outlives it
-  ~Front() override;
+  ReconnectingProxy(Executor& executor, KernelCache& kernel);  // which outlives it
+  ~ReconnectingProxy() override;
 
   // The file system that serves from now on; null: none, calls wait. Ended: they fail with
   // Errc::shut_down.

@@ -38,12 +38,12 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   CO_TRY_STATUS(co_await disk.flush());  // Else it would take its time while everybody waits.
   const TimePoint prepared = world.clock.now();
   made.prepared = prepared - begun;
-  CO_TRY(clerk::Pin barrier, co_await clerk.acquire(fs::barrier_lock, Mode::exclusive));
-  if (write_back) co_await write_back(fs::barrier_lock);
+  CO_TRY(clerk::Pin barrier, co_await clerk.acquire(fs::freeze_lock, Mode::exclusive));
+  if (write_back) co_await write_back(fs::freeze_lock);
   const WallTime now{raw(world.clock.wall()) + clerk.membership().wall_offset};
   CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.membership().lease));
   barrier.drop();
-  clerk.give_back(fs::barrier_lock);
+  clerk.give_back(fs::freeze_lock);
   made.paused = world.clock.now() - prepared;
   co_return made;
 }
@@ -66,8 +66,8 @@ Visit::Visit(World world, net::Transport& transport, net::PeerId server, std::st
   clerk_.set_handler(this);
 }
 
-Task<Status> Visit::begin(Duration give_up_after) {
-  CO_TRY_STATUS(co_await clerk_.join(give_up_after));
+Task<Status> Visit::begin(Duration timeout) {
+  CO_TRY_STATUS(co_await clerk_.join(timeout));
   co_return Status();
 }
 

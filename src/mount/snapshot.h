@@ -40,13 +40,13 @@ class Visit final : clerk::RevokeHandler {
   // `server` is a peer of `transport`, which has no other clerk.
   Visit(World world, net::Transport& transport, net::PeerId server, std::string label);
 
-  Task<Status> begin(Duration give_up_after);
+  Task<Status> begin(Duration timeout);
   Task<Status> end();
   clerk::Clerk& clerk() { return clerk_; }
 
  private:
   void revoke_begins(lock::LockName, lock::Mode) override {}
-  Task<void> give_up(lock::LockName, lock::Mode) override { co_return; }
+  Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName, lock::Mode) override {}
   bool may_take(lock::LockName) override { return true; }
   Task<void> suspended(TimePoint) override { co_return; }

@@ -66,7 +66,7 @@ class Transport {
 
   // Server side: whether this is an ordinary user of the server's machine, who has shown no
   // certificate. He may have locks of programs, and nothing of the file system.
-  virtual bool is_guest(PeerId /*peer*/) const { return false; }
+  virtual bool is_unprivileged(PeerId /*peer*/) const { return false; }
 
   // Ends one connection, with the reason for the log (garbage, a session that is over, …). A
   // client's connects again.

@@ -116,13 +116,13 @@ TEST_F(ReplayTest, BringsBlocksToTheirNewestVersion) {
   Writer(*this, disk, 3, LeaseNumber{7})
       .image(inode_17, 1)
       .delta(inode_17, 2)
-      .image({format::piece_segment, 4}, 1)
+      .image({format::alloc_group_segment, 4}, 1)
       .delta(inode_17, 3)
       .sync();
   const auto report = replay_logs({3});
   ASSERT_TRUE(report) << report.error().message();
   expect_version(inode_17, 3);
-  expect_version({format::piece_segment, 4}, 1);
+  expect_version({format::alloc_group_segment, 4}, 1);
   EXPECT_EQ(report->records, 4u);
   EXPECT_EQ(report->changes, 4u);
   EXPECT_EQ(report->blocks_written, 2u);

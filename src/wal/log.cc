@@ -25,7 +25,7 @@ using format::log_ring_start;
 using format::LogHeader;
 
 // So long after the last round a header tells how far the log is durable.
-constexpr Duration witness_after = 10ms;
+constexpr Duration marker_delay = 10ms;
 
 // Kept for giving up locks: several records even of the smallest log, no waste of a large one.
 std::uint64_t revoke_reserve(std::uint64_t ring) {
@@ -44,7 +44,7 @@ struct Write {
   SharedBytes bytes;
 };
 
-struct RoomWaiter {
+struct ReservationWaiter {
   Promise<Status> granted;
   std::uint64_t bytes;
 };
@@ -73,7 +73,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   }
   bool is_scarce() const { return pressure() > trim_above; }
   Task<Status> wait_for_room(std::uint64_t bytes, bool for_revoke);
-  void end_waits_for_room(const Error& why);
+  void fail_pending_reservations(const Error& why);
   void admit();
   void give_back(std::uint64_t bytes);
   void usage_grew();
@@ -84,8 +84,8 @@ struct Log::State : std::enable_shared_from_this<State> {
   void want_round();
   Task<void> pump();
   Task<void> round();
-  void witness_later();
-  Task<void> witness();
+  void write_marker_later();
+  Task<void> write_marker();
   SharedBytes close_chunk(ChunkBuilder builder);
   void put_writes(std::vector<Write>& writes);
   Task<Status> write_and_flush();
@@ -117,13 +117,13 @@ struct Log::State : std::enable_shared_from_this<State> {
   LogPosition end{}, durable{}, trimmed{}, forgotten{};
 
   std::uint64_t reserved = 0;
-  std::deque<RoomWaiter> revoke_waiters, waiters;
+  std::deque<ReservationWaiter> revoke_waiters, waiters;
 
   bool pumping = false;
   bool header_wanted = false;
-  std::uint64_t witnessed = 0;  // the highest durable end that a header on the disk tells
-  TimerId witness_timer{};      // runs only while nobody pumps
-  bool joinable = false;        // the round has not begun to flush
+  std::uint64_t marked_durable = 0;  // the highest durable end that a header on the disk tells
+  TimerId marker_timer{};            // runs only while nobody pumps
+  bool joinable = false;             // the round has not begun to flush
   std::vector<Promise<Status>> joined, joining_next;
   TaskScope scope;
 
@@ -140,7 +140,7 @@ Task<Status> Log::State::wait_for_room(std::uint64_t bytes, bool for_revoke) {
   if (no_more_room) co_return fail(*no_more_room);
   Promise<Status> granted(world.executor);
   rarely<"log: an operation waits for room">();
-  queue.push_back(RoomWaiter{granted, bytes});
+  queue.push_back(ReservationWaiter{granted, bytes});
   if (next_header.start > header.start) {
     header_wanted = true;
     want_round();
@@ -150,7 +150,7 @@ Task<Status> Log::State::wait_for_room(std::uint64_t bytes, bool for_revoke) {
 }
 
 void Log::State::admit() {
-  const auto admit_from = [this](std::deque<RoomWaiter>& queue, bool for_revoke) {
+  const auto admit_from = [this](std::deque<ReservationWaiter>& queue, bool for_revoke) {
     while (!queue.empty() && has_room(queue.front().bytes, for_revoke)) {
       reserved += queue.front().bytes;
       queue.front().granted.set(Status{});
@@ -201,7 +201,7 @@ Task<Status> Log::State::join(LogPosition last, bool next_round) {
 void Log::State::want_round() {
   if (pumping || sealed) return;
   pumping = true;
-  world.executor.cancel(witness_timer);  // Else each sync of a busy log costs a wake-up more.
+  world.executor.cancel(marker_timer);  // Else each sync of a busy log costs a wake-up more.
   scope.spawn(pump());
 }
 
@@ -211,23 +211,23 @@ Task<void> Log::State::pump() {
     if (!sealed) co_await round();
   }
   pumping = false;
-  witness_later();
+  write_marker_later();
 }
 
-void Log::State::witness_later() {
-  if (sealed || witnessed >= durable_end) return;
-  witness_timer = world.executor.at(world.clock.now() + witness_after, [weak = weak_from_this()] {
+void Log::State::write_marker_later() {
+  if (sealed || marked_durable >= durable_end) return;
+  marker_timer = world.executor.at(world.clock.now() + marker_delay, [weak = weak_from_this()] {
     const std::shared_ptr<State> state = weak.lock();
     if (state == nullptr || state->sealed) return;
     state->pumping = true;
-    state->scope.spawn(state->witness());
+    state->scope.spawn(state->write_marker());
   });
 }
 
 // Each chunk vouches for those before it; for the last one, once nothing follows, a header does.
 // Nobody waits for it: the next flush covers it. It goes to the place of the next header, so the
 // one that counts stays, and that place is free as long as the next one is not durable.
-Task<void> Log::State::witness() {
+Task<void> Log::State::write_marker() {
   LogHeader written = header;
   written.generation = header.generation + 1;
   written.durable = durable_end;
@@ -237,7 +237,7 @@ Task<void> Log::State::witness() {
   bytes_written += block.size();
   const Status status = co_await disk.write(to, std::move(block), lease, disk::Durability::retain);
   if (!status) seal(status.error());
-  witnessed = written.durable;
+  marked_durable = written.durable;
   co_await pump();  // What has been asked for meanwhile.
 }
 
@@ -343,13 +343,13 @@ void Log::State::seal(Error error) {
   for (auto* waiting : {&joined, &joining_next}) {
     for (const Promise<Status>& done : std::exchange(*waiting, {})) done.set(fail(*sealed));
   }
-  end_waits_for_room(*sealed);
+  fail_pending_reservations(*sealed);
 }
 
-void Log::State::end_waits_for_room(const Error& why) {
+void Log::State::fail_pending_reservations(const Error& why) {
   no_more_room = why;
   for (auto* queue : {&revoke_waiters, &waiters}) {
-    for (const RoomWaiter& waiter : std::exchange(*queue, {})) waiter.granted.set(fail(why));
+    for (const ReservationWaiter& waiter : std::exchange(*queue, {})) waiter.granted.set(fail(why));
   }
 }
 
@@ -398,7 +398,7 @@ Task<Status> Log::State::take_over() {
   CO_TRY_STATUS(co_await disk.write(to, std::move(block), lease, disk::Durability::retain));
   CO_TRY_STATUS(co_await disk.flush());
   next_header = header;
-  closed_end = durable_end = witnessed = header.start;
+  closed_end = durable_end = marked_durable = header.start;
   last_checksum = header.predecessor;
   co_return Status{};
 }
@@ -468,7 +468,7 @@ Task<Result<Reservation>> Log::reserve(std::uint64_t bytes, bool for_revoke) {
   co_return Reservation(this, total);
 }
 
-void Log::end_waits_for_room(const Error& why) { state_->end_waits_for_room(why); }
+void Log::fail_pending_reservations(const Error& why) { state_->fail_pending_reservations(why); }
 
 Result<LogPosition> Log::append(ByteView record, Reservation& reservation) {
   State& state = *state_;

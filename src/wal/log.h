@@ -103,7 +103,7 @@ class Log {
   // Nothing where that would wait or fail.
   std::optional<Reservation> try_reserve(std::uint64_t bytes, bool for_revoke = false);
   // It will not be trimmed any more: whoever waits in reserve(), or would, fails with `why`.
-  void end_waits_for_room(const Error& why);
+  void fail_pending_reservations(const Error& why);
 
   // Keeps the record in memory; a crash loses it until sync(). Pays with `reservation`, which must
   // have room for it (a CHECK).

@@ -38,9 +38,9 @@ class LogTest : public ::testing::Test, public TestWorld {
     ASSERT_TRUE(started) << started.error().message();
   }
   LogPosition append(std::string_view text) {
-    auto room = wait_for(log->reserve(text.size()));
-    CHECK(room.has_value());
-    return log->append(as_bytes(text), *room).value();
+    auto reservation = wait_for(log->reserve(text.size()));
+    CHECK(reservation.has_value());
+    return log->append(as_bytes(text), *reservation).value();
   }
   void sync() { ASSERT_TRUE(wait_for(log->sync_all())); }
 
@@ -381,7 +381,7 @@ TEST_F(LogTest, NobodyWaitsForRoomThatWillNotBeMade) {
   sync();
   TaskScope scope;
   const auto before = start(scope, log->reserve(500'000));
-  log->end_waits_for_room(Error{Errc::io, "over"});
+  log->fail_pending_reservations(Error{Errc::io, "over"});
   const auto after = start(scope, log->reserve(500'000));
   executor.advance(1ms);
   for (const auto& waited : {before, after}) {
@@ -395,15 +395,15 @@ TEST_F(LogTest, TrimmedRoomIsUsedOnlyWhenItsHeaderIsDurable) {
   while (log->pressure() < 0.95) append(std::string(30'000, 'x'));
   sync();
   TaskScope scope;
-  const auto room = start(scope, log->reserve(200'000));
+  const auto reservation = start(scope, log->reserve(200'000));
   executor.advance(1ms);
-  EXPECT_FALSE(room->has_value());
+  EXPECT_FALSE(reservation->has_value());
   const std::uint64_t flushes = disk.flushes;
   ASSERT_TRUE(wait_for(log->trim(log->durable())));
   EXPECT_EQ(log->trimmed(), log->end());
-  EXPECT_FALSE(room->has_value()) << "the old header still needs the old records";
+  EXPECT_FALSE(reservation->has_value()) << "the old header still needs the old records";
   executor.advance(1ms);
-  EXPECT_TRUE(room->has_value());
+  EXPECT_TRUE(reservation->has_value());
   EXPECT_EQ(disk.flushes, flushes + 1);
   EXPECT_LT(log->status().used, 1024u);
 }
@@ -422,7 +422,7 @@ TEST_F(LogTest, PressureIsToldWhenHalfIsPassedAndWhenSomebodyWaits) {
   executor.run();
   EXPECT_EQ(told, 1);
   TaskScope scope;
-  const auto room = start(scope, log->reserve(200'000));
+  const auto reservation = start(scope, log->reserve(200'000));
   executor.run();
   EXPECT_EQ(told, 2);
   sync();
@@ -431,21 +431,21 @@ TEST_F(LogTest, PressureIsToldWhenHalfIsPassedAndWhenSomebodyWaits) {
 
 TEST_F(LogTest, MoreThanTheLogCanHoldIsAnError) {
   start_log();
-  auto room = wait_for(log->reserve(log_size_min));
-  ASSERT_FALSE(room);
-  EXPECT_EQ(room.error().code, Errc::log_full);
+  auto reservation = wait_for(log->reserve(log_size_min));
+  ASSERT_FALSE(reservation);
+  EXPECT_EQ(reservation.error().code, Errc::log_full);
 }
 
 TEST_F(LogTest, AReservationPaysForOneRecordOfItsSize) {
   start_log();
   const std::uint64_t records = 3;
   const std::uint64_t bytes = 100 * records + record_overhead * (records - 1);
-  Reservation room = *wait_for(log->reserve(bytes));
+  Reservation reservation = *wait_for(log->reserve(bytes));
   for (std::uint64_t i = 0; i < records; ++i) {
-    ASSERT_TRUE(log->append(Bytes(100), room));
+    ASSERT_TRUE(log->append(Bytes(100), reservation));
     sync();  // each in a chunk of its own
   }
-  EXPECT_EQ(room.left(), 0u);
+  EXPECT_EQ(reservation.left(), 0u);
   EXPECT_EQ(log->status().reserved, 0u);
 }
 
@@ -454,14 +454,14 @@ TEST_F(LogTest, AFailedWriteSealsTheLog) {
   append("one");
   disk.fail_writes = Error{Errc::fenced, "test"};
   TaskScope scope;
-  Reservation room = *wait_for(log->reserve(100));
+  Reservation reservation = *wait_for(log->reserve(100));
   while (log->pressure() < 0.9) append(std::string(30'000, 'x'));
   const auto waiting = start(scope, log->reserve(400'000));
   EXPECT_EQ(wait_for(log->sync_all()).error().code, Errc::fenced);
   executor.run();
   ASSERT_TRUE(waiting->has_value());
   EXPECT_EQ((*waiting)->error().code, Errc::fenced);
-  EXPECT_EQ(log->append(as_bytes("two"), room).error().code, Errc::fenced);
+  EXPECT_EQ(log->append(as_bytes("two"), reservation).error().code, Errc::fenced);
   EXPECT_EQ(wait_for(log->reserve(1)).error().code, Errc::fenced);
   EXPECT_EQ(wait_for(log->trim(LogPosition{1})).error().code, Errc::fenced);
   EXPECT_EQ(wait_for(log->finish()).error().code, Errc::fenced);
@@ -512,16 +512,16 @@ TEST(LogPowerCut, WhatWasDurableIsReadBackAndNothingElse) {
         TaskScope scope;
         for (std::uint64_t steps = random() % 150; steps > 0; --steps) {
           const std::uint64_t size = random() % (random() % 8 == 0 ? 200'000 : 2'000);
-          auto room = test.start(scope, log.reserve(size));
-          if (!room->has_value()) {
+          auto reservation = test.start(scope, log.reserve(size));
+          if (!reservation->has_value()) {
             (void)test.start(scope, log.trim(log.durable()));
             test.executor.advance(1ms);
           }
-          if (room->has_value()) {
+          if (reservation->has_value()) {
             appended.push_back(std::to_string(appended.size()));
             appended.back().resize(std::max<std::size_t>(size, appended.back().size()), 'x');
-            if (appended.back().size() <= (**room)->left()) {
-              ASSERT_TRUE(log.append(as_bytes(appended.back()), ***room));
+            if (appended.back().size() <= (**reservation)->left()) {
+              ASSERT_TRUE(log.append(as_bytes(appended.back()), ***reservation));
             } else {
               appended.pop_back();
             }

@@ -1,7 +1,7 @@
 // For unit tests: a virtual disk in memory that keeps unflushed writes apart, so that a test can
 // cut the power. Every call takes 1 to 9 microseconds of a ManualExecutor's time.
 //
-// (The disk of the simulator can do more, but lives above this folder.)
+// (The disk of the simulator can do more, but lives above this directory.)
 #pragma once
 
 #include <algorithm>

@@ -14,7 +14,7 @@ set(full applications/fio applications/stress_ng coherence/claims coherence/move
   posix/new_files)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone coherence/name_cache coherence/sizes crash/network crash/replay posix/handles posix/scale)
-# ./run builds in build/release: where that is this folder there is nothing left to build.
+# ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   list(APPEND full commands/run)
 endif()

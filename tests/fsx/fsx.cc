@@ -47,9 +47,9 @@ struct Arguments {
 };
 
 // SplitMix64: small, and the same everywhere.
-class Chance {
+class Rng {
  public:
-  explicit Chance(std::uint64_t seed) : state_(seed) {}
+  explicit Rng(std::uint64_t seed) : state_(seed) {}
   std::uint64_t next() {
     std::uint64_t z = (state_ += 0x9e3779b97f4a7c15);
     z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9;
@@ -119,7 +119,7 @@ struct Side {
 class Exerciser {
  public:
   explicit Exerciser(const Arguments& arguments)
-      : chance_(arguments.seed), has_direct_(arguments.direct) {
+      : rng_(arguments.seed), has_direct_(arguments.direct) {
     for (const std::string& path : arguments.paths) sides_.push_back(Side{path});
     begin_file();
   }
@@ -129,10 +129,10 @@ class Exerciser {
       check_all();
       begin_file();
     }
-    side_ = &sides_[chance_.below(sides_.size())];
-    (this->*calls_[chance_.below(std::size(calls_))].run)();
+    side_ = &sides_[rng_.below(sides_.size())];
+    (this->*calls_[rng_.below(std::size(calls_))].run)();
     check_size();
-    if (chance_.one_in(20)) check_all();
+    if (rng_.one_in(20)) check_all();
   }
 
   void end() {
@@ -166,7 +166,7 @@ class Exerciser {
     log_.clear();
     model_.clear();
     calls_of_file_ = 1;
-    limit_ = size_limits[chance_.below(std::size(size_limits))];
+    limit_ = size_limits[rng_.below(std::size(size_limits))];
     note("a new file of at most " + text(limit_) + " bytes");
     sides_[0].open(O_CREAT | O_EXCL);
     if (sides_.size() > 1) sides_[1].open();
@@ -190,15 +190,15 @@ class Exerciser {
 
   // Often at, or near, a border of pages, or the end.
   std::uint64_t place(std::uint64_t limit) {
-    std::uint64_t at = chance_.below(limit + 1);
-    if (chance_.one_in(3)) at = at / page * page;
-    if (chance_.one_in(8)) at = std::min<std::uint64_t>(model_.size(), limit);
-    if (chance_.one_in(8)) at = std::min(at + 1, limit);
+    std::uint64_t at = rng_.below(limit + 1);
+    if (rng_.one_in(3)) at = at / page * page;
+    if (rng_.one_in(8)) at = std::min<std::uint64_t>(model_.size(), limit);
+    if (rng_.one_in(8)) at = std::min(at + 1, limit);
     return at;
   }
   std::uint64_t some_length(std::uint64_t most) {
-    const std::uint64_t usual = chance_.one_in(6) ? 200'000 : chance_.one_in(2) ? 12'000 : 500;
-    return most == 0 ? 0 : 1 + chance_.below(std::min(most, usual));
+    const std::uint64_t usual = rng_.one_in(6) ? 200'000 : rng_.one_in(2) ? 12'000 : 500;
+    return most == 0 ? 0 : 1 + rng_.below(std::min(most, usual));
   }
   // Within the file as it is; empty if that is.
   Range range_inside() {
@@ -221,7 +221,7 @@ class Exerciser {
     Content bytes(length);
     std::uint64_t eight = 0;
     for (std::size_t at = 0; at < length; ++at, eight >>= 8) {
-      if (at % 8 == 0) eight = chance_.next();
+      if (at % 8 == 0) eight = rng_.next();
       bytes[at] = static_cast<std::uint8_t>(eight | 1);  // Never zero: a hole shows.
     }
     return bytes;
@@ -255,7 +255,7 @@ class Exerciser {
   // --- Checks ------------------------------------------------------------------------------------
 
   void check_size() {
-    const Side& side = sides_[chance_.below(sides_.size())];
+    const Side& side = sides_[rng_.below(sides_.size())];
     struct stat status {};
     if (::fstat(side.file, &status) != 0) fail_errno("fstat");
     if (static_cast<std::uint64_t>(status.st_size) == model_.size()) return;
@@ -355,7 +355,7 @@ class Exerciser {
   void mapped_write() {
     const Range range = range_inside();
     if (range.length == 0) return;
-    const bool sync = chance_.one_in(3);
+    const bool sync = rng_.one_in(3);
     note("mapped write", range, sync ? " and msync" : "");
     ask_for_size();
     const Content bytes = new_bytes(range.length);
@@ -370,9 +370,9 @@ class Exerciser {
 
   void truncate() {
     std::uint64_t size = place(limit_);
-    if (chance_.one_in(10)) size = 0;
+    if (rng_.one_in(10)) size = 0;
     note("truncate", Range{0, size});
-    const bool by_path = chance_.one_in(2);
+    const bool by_path = rng_.one_in(2);
     const int result = by_path ? ::truncate(side_->path.c_str(), static_cast<off_t>(size))
                                : ::ftruncate(side_->file, static_cast<off_t>(size));
     if (result != 0) fail_errno("truncate");
@@ -467,7 +467,7 @@ class Exerciser {
   }
 
   void synchronize() {
-    const bool data_only = chance_.one_in(2);
+    const bool data_only = rng_.one_in(2);
     note(data_only ? "fdatasync" : "fsync", Range{0, model_.size()});
     if ((data_only ? ::fdatasync(side_->file) : ::fsync(side_->file)) != 0) fail_errno("fsync");
   }
@@ -482,7 +482,7 @@ class Exerciser {
     if (::posix_fadvise(side_->file, 0, 0, POSIX_FADV_DONTNEED) != 0) fail("fadvise");
   }
 
-  Chance chance_;
+  Rng rng_;
   std::vector<Side> sides_;
   Side* side_ = nullptr;
   bool has_direct_;

@@ -18,7 +18,7 @@ void run(ByteView bytes) {
   if (const auto acl = fs::decode_acl(bytes)) CHECK(fs::encode_acl(*acl) == to_bytes(bytes));
   if (bytes.size() < 2) return;
   // The first bytes choose the place.
-  constexpr std::uint64_t segments[] = {superblock_segment, piece_segment, inode_segment,
+  constexpr std::uint64_t segments[] = {superblock_segment, alloc_group_segment, inode_segment,
                                         directory_segment, log_segment(3)};
   const BlockId id{segments[static_cast<std::size_t>(bytes[0]) % std::size(segments)],
                    static_cast<std::uint64_t>(bytes[1])};

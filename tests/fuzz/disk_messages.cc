@@ -1,4 +1,4 @@
-// What mounts and disk servers send each other, and a store's lists of leases and far parts.
+// What mounts and disk servers send each other, and a store's lists of leases and overflow files.
 #include "disk/admission.h"
 #include "disk/wire.h"
 #include "fuzz.h"
@@ -15,8 +15,8 @@ void run(ByteView bytes) {
   (void)decode_segment_max(bytes);
   (void)decode_segments(bytes);
   (void)decode_snapshots(bytes);
-  if (const auto parts = stores::FarParts::decode(bytes)) {
-    const auto again = stores::FarParts::decode(parts->encode());
+  if (const auto parts = stores::OverflowFiles::decode(bytes)) {
+    const auto again = stores::OverflowFiles::decode(parts->encode());
     CHECK(again && again->encode() == parts->encode());
   }
   (void)disk::Admission::decode(bytes);

@@ -3,18 +3,18 @@
 set -eu
 seconds=8 status=0
 if [ "${PLUMERIA_LONG:-}" = 1 ]; then seconds=600; fi
-folder=$(mktemp -d)
-trap 'rm -r "$folder"' EXIT
-mkdir "$folder/corpus"
+directory=$(mktemp -d)
+trap 'rm -r "$directory"' EXIT
+mkdir "$directory/corpus"
 "$1" -max_total_time=$seconds -max_len=9000 -timeout=10 -rss_limit_mb=2000 -use_value_profile=1 \
-  -print_final_stats=1 -artifact_prefix="$folder/" "$folder/corpus" >"$folder/log" 2>&1 || status=$?
-tail -n 60 "$folder/log"
-for found in "$folder"/crash-* "$folder"/timeout-* "$folder"/oom-* "$folder"/leak-*; do
+  -print_final_stats=1 -artifact_prefix="$directory/" "$directory/corpus" >"$directory/log" 2>&1 || status=$?
+tail -n 60 "$directory/log"
+for found in "$directory"/crash-* "$directory"/timeout-* "$directory"/oom-* "$directory"/leak-*; do
   if [ -e "$found" ]; then
     echo "found $(basename "$found"):"
     base64 "$found"
     exit 1
   fi
 done
-grep -q 'stat::number_of_executed_units' "$folder/log"
+grep -q 'stat::number_of_executed_units' "$directory/log"
 exit "$status"

@@ -22,11 +22,11 @@ printf '%s\\n' "${COMPREPLY[@]}"
 """
 
 
-def complete(*words, folder="/"):
+def complete(*words, directory="/"):
     """The candidates for the last one of the words after `plumeria`."""
     done = subprocess.run(
         ["bash", "-u", "-c", SCRIPT, "bash", TREE / "share/plumeria.bash", "plumeria", *words],
-        cwd=folder, check=True, capture_output=True, text=True, timeout=30)
+        cwd=directory, check=True, capture_output=True, text=True, timeout=30)
     assert not done.stderr, done.stderr
     return sorted(done.stdout.split("\n")[:-1]) if done.stdout.strip() else []
 
@@ -69,11 +69,11 @@ class Completion(unittest.TestCase):
         self.assertEqual(complete("bench", "lock", "-"), options("bench", "lock"))
 
     def test_words(self):
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory() as directory:
             for name in ("store", "other"):
-                os.mkdir(f"{folder}/{name}")
-            os.mkdir(f"{folder}/store/two words")
-            pathlib.Path(folder, "state.log").touch()
+                os.mkdir(f"{directory}/{name}")
+            os.mkdir(f"{directory}/store/two words")
+            pathlib.Path(directory, "state.log").touch()
             for words, expected in (
                     (("mk",), ["mkfs"]),
                     (("s",), ["serve", "snapshot", "status", "sync"]),
@@ -98,7 +98,7 @@ class Completion(unittest.TestCase):
                     (("serve", "--foreground", "st"), ["store"]),
                     (("version", ""), []),
                     (("umount", "/no"), [])):
-                self.assertEqual(complete(*words, folder=folder), expected, words)
+                self.assertEqual(complete(*words, directory=directory), expected, words)
 
 
 if __name__ == "__main__":

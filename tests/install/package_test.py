@@ -4,7 +4,7 @@
 Everything happens in a mount namespace whose root is a layer of memory over the real one, so that
 the machine itself does not change. Needs root.
 
-    package_test.py BUILD_FOLDER       the release build, with the program in it
+    package_test.py BUILD_DIRECTORY       the release build, with the program in it
 """
 import os
 import pathlib
@@ -105,15 +105,15 @@ def run(*command, **options):
 class Package(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.folder = tempfile.TemporaryDirectory(prefix="plumeria-package-")
-        cls.deb_folder = pathlib.Path(cls.folder.name) / "deb"
-        # Like tools/deb, but leaving the build folder as it is.
-        run("cpack", "-G", "DEB", "-B", cls.deb_folder, cwd=BUILD)
-        cls.debs = list(cls.deb_folder.glob("*.deb"))
+        cls.directory = tempfile.TemporaryDirectory(prefix="plumeria-package-")
+        cls.deb_directory = pathlib.Path(cls.directory.name) / "deb"
+        # Like tools/deb, but leaving the build directory as it is.
+        run("cpack", "-G", "DEB", "-B", cls.deb_directory, cwd=BUILD)
+        cls.debs = list(cls.deb_directory.glob("*.deb"))
 
     @classmethod
     def tearDownClass(cls):
-        cls.folder.cleanup()
+        cls.directory.cleanup()
 
     def test_what_it_says_of_itself(self):
         self.assertEqual(len(self.debs), 1)
@@ -148,9 +148,9 @@ class Package(unittest.TestCase):
             self.assertEqual((files[path][0], files[path][1]), (mode, "root/root"), path)
 
     def test_it_installs_works_and_goes(self):
-        layer = pathlib.Path(self.folder.name) / "layer"
+        layer = pathlib.Path(self.directory.name) / "layer"
         layer.mkdir()
-        done = run("unshare", "-m", "sh", "-c", LAYER, "sh", layer, self.deb_folder, "sh", "-c",
+        done = run("unshare", "-m", "sh", "-c", LAYER, "sh", layer, self.deb_directory, "sh", "-c",
                    INSIDE)
         self.assertIn("== end", done.stdout)
         self.assertIn("\n5\nthe first reader has it\n", done.stdout)

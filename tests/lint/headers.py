@@ -3,7 +3,7 @@
 
     headers.py BUILD COMPILER FLAG...    run from the root of the tree; exits 1 if one does not
 
-A header that is compiled before anything else in the folder BUILD has shown it there. The
+A header that is compiled before anything else in the directory BUILD has shown it there. The
 others are compiled here, with FLAGs. Those in include/ are compiled as strictly as a program that
 uses them may be, and the ones that end with .h as C as well.
 """
@@ -35,7 +35,7 @@ def first_include(source):
 
 
 def included_first(build):
-    """What is compiled before anything else in a build folder."""
+    """What is compiled before anything else in a build directory."""
     commands = json.loads((pathlib.Path(build) / "compile_commands.json").read_text())
     return {first_include(command["file"]) for command in commands}
 
@@ -43,8 +43,8 @@ def included_first(build):
 def main():
     build, compiler, *flags = sys.argv[1:]
     shown = included_first(build)
-    headers = [path for folder in ("src", "sim", "tests")
-               for path in sorted(pathlib.Path(folder).rglob("*.h"))]
+    headers = [path for directory in ("src", "sim", "tests")
+               for path in sorted(pathlib.Path(directory).rglob("*.h"))]
     jobs = [(path, compiler, *flags, "-x", "c++") for path in headers
             if str(path).removeprefix("src/") not in shown]
     print(f"{len(headers) - len(jobs)} headers compile alone in the build")

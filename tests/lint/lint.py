@@ -15,7 +15,7 @@ import re
 import subprocess
 import sys
 
-# The levels of ARCHITECTURE.md. A folder includes only folders of lower levels, and itself.
+# The levels of ARCHITECTURE.md. A directory includes only directories of lower levels, and itself.
 LEVELS = {
     "base": 0,
     "format": 1, "net": 1, "lock": 1,
@@ -29,9 +29,9 @@ LEVELS = {
     "cli": 9,
     "tests": 10,
 }
-# Folders whose business is the operating system.
+# Directories whose business is the operating system.
 WORLDLY = {"os", "store", "fuse", "tests"}
-# Folders that put parts together for a real process. They alone may include `os` besides, and these
+# Directories that put parts together for a real process. They alone may include `os` besides, and these
 # headers; they make no call of their own. Their unit tests run in the real world, as tests/ does.
 PROGRAMS = {
     "cli": {"CLI/CLI.hpp", "nlohmann/json.hpp", "absl/time/time.h"},
@@ -91,7 +91,7 @@ def tree(root):
                   and not {"build", ".git"} & set(p.relative_to(root).parts))
 
 
-def folder_of(root, path):
+def directory_of(root, path):
     parts = path.relative_to(root).parts
     if parts[0] == "src" and len(parts) > 2:
         return parts[1]
@@ -128,43 +128,43 @@ def own_include(root, line):
 
 def check_levels(root, files):
     for path in files:
-        folder = folder_of(root, path)
-        if path.suffix not in SOURCE or folder is None:
+        directory = directory_of(root, path)
+        if path.suffix not in SOURCE or directory is None:
             continue
         where = path.relative_to(root)
-        if folder not in LEVELS:
-            yield f"{where}:1: folder {folder} has no level in tests/lint/lint.py"
+        if directory not in LEVELS:
+            yield f"{where}:1: directory {directory} has no level in tests/lint/lint.py"
             continue
         for number, line in code_lines(path.read_text()):
             included = own_include(root, line)
             if included is None:
                 continue
             if "/" not in included:
-                if folder != "tests":
+                if directory != "tests":
                     yield f"{where}:{number}: include by its path from src/"
                 continue
             to = included.split("/")[0]
             if to not in LEVELS:
-                yield f"{where}:{number}: includes unknown folder {to}"
-            elif to != folder and LEVELS[to] >= LEVELS[folder]:
-                yield (f"{where}:{number}: {folder} (level {LEVELS[folder]}) includes "
+                yield f"{where}:{number}: includes unknown directory {to}"
+            elif to != directory and LEVELS[to] >= LEVELS[directory]:
+                yield (f"{where}:{number}: {directory} (level {LEVELS[directory]}) includes "
                        f"{to} (level {LEVELS[to]})")
-            elif to in ("os", "store") and folder not in WORLDLY and folder not in PROGRAMS:
-                yield f"{where}:{number}: {folder} must not know the operating system"
+            elif to in ("os", "store") and directory not in WORLDLY and directory not in PROGRAMS:
+                yield f"{where}:{number}: {directory} must not know the operating system"
 
 
 def check_seams(root, files):
     for path in files:
-        folder = folder_of(root, path)
-        if path.suffix not in SOURCE or folder is None or folder in WORLDLY:
+        directory = directory_of(root, path)
+        if path.suffix not in SOURCE or directory is None or directory in WORLDLY:
             continue
         is_test = path.name.endswith("_test.cc")
-        if is_test and folder in PROGRAMS:
+        if is_test and directory in PROGRAMS:
             continue
         rules = SEAMS if is_test else [*SEAMS, GENERATORS]
         for number, line in code_lines(path.read_text()):
             header = re.match(r"\s*#\s*include\s*<([^>]+)>", line)
-            if header and header[1] in PROGRAMS.get(folder, ()):
+            if header and header[1] in PROGRAMS.get(directory, ()):
                 continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
                 yield (f"{path.relative_to(root)}:{number}: header outside os and fuse: "

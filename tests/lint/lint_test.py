@@ -31,7 +31,7 @@ BREACHES = [
         "#include <asio.hpp>", "#include <thread>", "#include <iostream>", "#include <unistd.h>",
         "#include <sys/socket.h>", "#include <absl/synchronization/mutex.h>",
         "#include <absl/time/clock.h>", "#include <random>",
-        "int f = open(path, O_RDONLY);", "return openat(folder, path, flags);",
+        "int f = open(path, O_RDONLY);", "return openat(directory, path, flags);",
         "::connect(s, a, n);", "if (::send(s, p, n, 0) < 0) return;", "::unlink(path);",
         "::read(f, p, n);", "FILE* f = fopen(path, mode);", "std::remove(path.c_str());",
         "const auto t = clock();", "auto t = std::time(nullptr);", "sleep(1);",
@@ -42,7 +42,7 @@ BREACHES = [
     )),
     ("seams", "src/wal/a_test.cc", "::fsync(f);"),
     ("seams", "sim/a.cc", "usleep(5);"),
-    *(("seams", f"src/{folder}/a.cc", text) for folder in lint.PROGRAMS for text in (
+    *(("seams", f"src/{directory}/a.cc", text) for directory in lint.PROGRAMS for text in (
         "::unlink(path);", "std::mutex mutex;", "#include <asio.hpp>", "#include <unistd.h>",
         "std::filesystem::status(path);", "std::ifstream file(path);", "auto t = absl::Now();",
     )),
@@ -88,8 +88,8 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
 
 @contextlib.contextmanager
 def tree(files):
-    with tempfile.TemporaryDirectory(prefix="plumeria-lint-") as folder:
-        root = pathlib.Path(folder)
+    with tempfile.TemporaryDirectory(prefix="plumeria-lint-") as directory:
+        root = pathlib.Path(directory)
         for name, text in files.items():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).write_text(text, encoding="utf-8")
@@ -97,11 +97,11 @@ def tree(files):
 
 
 def build_libraries(root, text):
-    """One for each folder, all empty but that of fs."""
+    """One for each directory, all empty but that of fs."""
     for name in set(lint.LEVELS) - lint.WORLDLY:
-        folder = root / ("sim" if name == "sim" else f"src/{name}")
-        folder.mkdir(parents=True)
-        subprocess.run(["ar", "rc", folder / f"lib{name}.a"], check=True)
+        directory = root / ("sim" if name == "sim" else f"src/{name}")
+        directory.mkdir(parents=True)
+        subprocess.run(["ar", "rc", directory / f"lib{name}.a"], check=True)
     source = "#include <fcntl.h>\n#include <chrono>\n#include <iostream>\n" + text
     subprocess.run(["c++", "-std=c++20", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,
                    text=True, check=True)

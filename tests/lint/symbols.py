@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""What the compiled folders ask of the system's libraries: the rule "seams" with no way round it.
+"""What the compiled directories ask of the system's libraries: the rule "seams" with no way round it.
 
-    symbols.py BUILD_FOLDER     of a build without sanitizers; exits 1 if there is a breach
+    symbols.py BUILD_DIRECTORY     of a build without sanitizers; exits 1 if there is a breach
 
 The text of open(path) does not tell whether it is the C library's; what the linker is asked does.
 """
@@ -25,7 +25,7 @@ WORLDLY = re.compile(
     r"basic_[io]?f\w+|basic_[io]?ostream|cout|cin|cerr|__future_base)\b|"
     r"absl::(\w+::)*(Mutex|CondVar|Notification|Now|GetCurrentTimeNanos|SleepFor|BitGen\w*)\b|"
     r"\b(asio|spdlog|CLI)::")
-# What programs may use besides, by the beginning of FOLDER/FILE.
+# What programs may use besides, by the beginning of DIRECTORY/FILE.
 ALLOWED = [
     ("library/", r"getenv|__errno_location"),
     # How a shared object finds its thread's frames (base/frame_pool.h).
@@ -39,7 +39,7 @@ ALLOWED = [
     ("cli/", r"std::filesystem::(status\(|__cxx11::path::).*"),
     ("cli/main.cc", r"(\w+ for )?std::basic_(ifstream|filebuf)<.*"),
 ]
-# Code that is in no static library: {folder: the target that it is compiled for}.
+# Code that is in no static library: {directory: the target that it is compiled for}.
 LINKED_DIRECTLY = {"cli": "plumeria", "library": "plumeria-lock"}
 SOURCES = pathlib.Path(__file__).resolve().parents[2] / "src"
 
@@ -61,13 +61,13 @@ def undefined(library):
 
 
 def compiled(build):
-    """{static library or object file: its folder}"""
+    """{static library or object file: its directory}"""
     paths = list(build.glob("s*/**/lib*.a"))
-    for folder, target in LINKED_DIRECTLY.items():
-        # An object file stays in the build folder when its source has gone.
-        paths += [path for path in build.glob(f"src/{folder}/CMakeFiles/{target}.dir/*.o")
-                  if (SOURCES / folder / path.stem).exists()]
-    return {path: lint.folder_of(build, path) for path in sorted(paths)}
+    for directory, target in LINKED_DIRECTLY.items():
+        # An object file stays in the build directory when its source has gone.
+        paths += [path for path in build.glob(f"src/{directory}/CMakeFiles/{target}.dir/*.o")
+                  if (SOURCES / directory / path.stem).exists()]
+    return {path: lint.directory_of(build, path) for path in sorted(paths)}
 
 
 def is_breach(file, symbol, told):
@@ -79,17 +79,17 @@ def is_breach(file, symbol, told):
 def main():
     build = pathlib.Path(sys.argv[1])
     libraries = compiled(build)
-    folders = set(lint.LEVELS) - lint.WORLDLY
-    missing = folders - set(libraries.values())
-    breaches = [f"{folder}: not built" for folder in sorted(missing)]
-    for library, folder in libraries.items():
-        if folder not in folders:
+    directories = set(lint.LEVELS) - lint.WORLDLY
+    missing = directories - set(libraries.values())
+    breaches = [f"{directory}: not built" for directory in sorted(missing)]
+    for library, directory in libraries.items():
+        if directory not in directories:
             continue
         for member, symbol, told in undefined(library):
-            file = f"{folder}/{member.removesuffix('.o')}"
+            file = f"{directory}/{member.removesuffix('.o')}"
             if is_breach(file, symbol, told):
                 breaches.append(f"{file}: uses {told}")
-    print("\n".join(breaches) or f"{len(folders)} folders: no breach")
+    print("\n".join(breaches) or f"{len(directories)} directories: no breach")
     return 1 if breaches else 0
 
 

@@ -108,11 +108,11 @@ void CoreWorld::give_back(ClientNumber number, std::uint64_t lock) {
   carry_out(number, std::move(effects));
 }
 
-void CoreWorld::finish_give_up(ClientNumber number, std::uint64_t lock) {
+void CoreWorld::finish_release(ClientNumber number, std::uint64_t lock) {
   Client& client = client_of(number);
-  CHECK(client.giving_up.erase(lock) == 1);
+  CHECK(client.releasing.erase(lock) == 1);
   clerk::Effects effects;
-  client.core->given_up(now_, name_of(lock), effects);
+  client.core->released(now_, name_of(lock), effects);
   carry_out(number, std::move(effects));
 }
 
@@ -148,9 +148,9 @@ void CoreWorld::carry_out_one(ClientNumber number, const Effect& effect, clerk::
     case Effect::Kind::revoke_begins:
       say(absl::StrCat("revoke begins ", to_string(effect.name), " keep ", mode_name(effect.mode)));
       break;
-    case Effect::Kind::give_up: {
+    case Effect::Kind::prepare_release: {
       say(absl::StrCat("gives up ", to_string(effect.name), " keep ", mode_name(effect.mode)));
-      client.giving_up.insert(lock);
+      client.releasing.insert(lock);
       const auto [shared, exclusive] = client.pinned[lock];
       CHECK(!exclusive && (shared == 0 || effect.mode == Mode::shared));
       break;
@@ -313,7 +313,7 @@ void CoreWorld::gone(ClientNumber client) {
   client_of(client).core = std::make_unique<ClerkCore>(clerk::ClerkCoreOptions{});
   client_of(client).pinned.clear();
   client_of(client).waiting.clear();
-  client_of(client).giving_up.clear();
+  client_of(client).releasing.clear();
   lockd::Decisions decisions;
   table_->gone(now_, LeaseNumber{client}, decisions);
   carry_out(decisions);
@@ -341,11 +341,11 @@ std::vector<std::pair<ClientNumber, WaiterId>> CoreWorld::waiters() const {
   return all;
 }
 
-std::vector<std::pair<ClientNumber, std::uint64_t>> CoreWorld::giving_up() const {
+std::vector<std::pair<ClientNumber, std::uint64_t>> CoreWorld::releasing() const {
   std::vector<std::pair<ClientNumber, std::uint64_t>> all;
   for (const auto& [number, client] : clients_) {
     if (client.dead) continue;
-    for (std::uint64_t lock : client.giving_up) all.emplace_back(number, lock);
+    for (std::uint64_t lock : client.releasing) all.emplace_back(number, lock);
   }
   return all;
 }

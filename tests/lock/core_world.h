@@ -50,7 +50,7 @@ class CoreWorld {
   void weaken(ClientNumber client, std::uint64_t lock);  // its exclusive pin to a shared one
   void drop(ClientNumber client, std::uint64_t lock, Mode mode);
   void give_back(ClientNumber client, std::uint64_t lock);
-  void finish_give_up(ClientNumber client, std::uint64_t lock);
+  void finish_release(ClientNumber client, std::uint64_t lock);
   void refuse_tries(ClientNumber client, bool refuse) { client_of(client).refuses = refuse; }
 
   // The network.
@@ -74,7 +74,7 @@ class CoreWorld {
   std::vector<std::pair<ClientNumber, WaiterId>> waiters() const;
   bool was_granted(ClientNumber client, WaiterId waiter) const;
   std::size_t waiting() const;
-  std::vector<std::pair<ClientNumber, std::uint64_t>> giving_up() const;
+  std::vector<std::pair<ClientNumber, std::uint64_t>> releasing() const;
   // Pins that clerks have given: client, lock number, mode.
   struct Held {
     ClientNumber client;
@@ -94,7 +94,7 @@ class CoreWorld {
     std::map<WaiterId, std::pair<std::uint64_t, Mode>> waiting;
     std::set<WaiterId> granted;
     std::map<std::uint64_t, std::pair<std::uint32_t, bool>> pinned;  // shared pins, exclusive
-    std::set<std::uint64_t> giving_up;
+    std::set<std::uint64_t> releasing;
   };
   Client& client_of(ClientNumber number) { return clients_.at(number); }
   void note(const std::string& line);

@@ -36,9 +36,9 @@ class LoneGroupsTest : public ::testing::Test {
   static constexpr net::PeerId slow{9};
   sim::Simulation simulation_{1};
   Clogged transport_;
-  int condemned_ = 0;
+  int evicted_ = 0;
   Groups groups_{simulation_.add_node("lockd").world(), transport_, 60s,
-                 [this](LeaseNumber, const auto&) { ++condemned_; }};
+                 [this](LeaseNumber, const auto&) { ++evicted_; }};
 };
 
 TEST_F(LoneGroupsTest, RevokesAreNotRepeatedToWhoHasMuchToRead) {
@@ -64,7 +64,7 @@ TEST_F(LoneGroupsTest, NorBeyondTheDeadlineWhichHoldsAllTheSame) {
   request(2, 7, Mode::exclusive, lock::LockClass::inode);
   simulation_.run_for(61s);
   groups_.tick();
-  EXPECT_EQ(condemned_, 1);
+  EXPECT_EQ(evicted_, 1);
   EXPECT_EQ(groups_.revokes(), 1u);
   transport_.bytes = 0;
   simulation_.run_for(3s);

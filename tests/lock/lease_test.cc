@@ -32,7 +32,7 @@ void run_until_it_expires(std::uint64_t seed) {
     } else if (what < 99) {
       keeper.renewed(at_clerk, answers[random.below(answers.size())], terms);
     } else {
-      table.condemn(lease, "it keeps a lock");
+      table.evict(lease, "it keeps a lock");
     }
     keeper.check_invariants();
     table.check_invariants();

@@ -88,10 +88,10 @@ class RandomRun {
     if (pin.mode == Mode::exclusive) world_.weaken(pin.client, pin.lock);
   }
   void finish_one() {
-    const auto all = world_.giving_up();
+    const auto all = world_.releasing();
     if (all.empty()) return;
     const auto [client, lock] = all[random_.below(all.size())];
-    world_.finish_give_up(client, lock);
+    world_.finish_release(client, lock);
   }
   void network() {
     if (world_.in_flight() == 0) return;
@@ -132,7 +132,7 @@ class RandomRun {
       drop_one();
       finish_one();
       world_.check();
-      if (world_.pins().empty() && world_.giving_up().empty() && world_.in_flight() == 0) {
+      if (world_.pins().empty() && world_.releasing().empty() && world_.in_flight() == 0) {
         world_.advance(std::min(world_.until_next_tick(), Duration(1s)));
       }
     }

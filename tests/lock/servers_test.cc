@@ -34,7 +34,7 @@ Task<void> take_one(clerk::Clerk* clerk, LockName name, std::vector<clerk::Pin>*
 
 class ServersTest : public ServiceTest {
  protected:
-  // A lock that server number `server` of the status has: 0 the lead, then as in the layout.
+  // A lock that server number `server` of the status has: 0 the coordinator, then as in the layout.
   LockName lock_of_server(std::size_t server, std::uint64_t from = 0) {
     const lock::Layout layout = world_->server().layout();
     for (std::uint64_t number = from;; ++number) {
@@ -44,7 +44,7 @@ class ServersTest : public ServiceTest {
   }
   std::size_t claimed_twice(std::uint64_t seed);
   // Client 0 has a lock of member 0 and client 1 waits for it. The member is stopped, and the
-  // release comes to its socket; the others turn to the lead.
+  // release comes to its socket; the others turn to the coordinator.
   LockName stop_member_with_a_waiter(TaskScope* scope);
   // Where member `index` is in the layout.
   std::size_t place_of(int index) {
@@ -207,11 +207,11 @@ TEST_F(ServersTest, ALockServerThatDiesTakesNoLockWithIt) {
 // the replay of the clerk's log; the others do not.
 TEST_F(ServersTest, ClerkAndLockServerDieTogether) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
-  const LockName of_dead = lock_of_server(1), of_lead = lock_of_server(0);
+  const LockName of_dead = lock_of_server(1), of_coordinator = lock_of_server(0);
   { auto pin = acquire(0, of_dead, Mode::exclusive); }
   world.crash_client(0);
   world.crash_member(0);
-  EXPECT_TRUE(acquire(1, of_lead, Mode::exclusive).has_value());
+  EXPECT_TRUE(acquire(1, of_coordinator, Mode::exclusive).has_value());
   EXPECT_EQ(world.recoveries(), 0u);
   EXPECT_TRUE(acquire(1, of_dead, Mode::exclusive).has_value());
   EXPECT_EQ(world.recoveries(), 1u);
@@ -284,9 +284,9 @@ TEST_F(ServersTest, JoinAndLeaveUnderLoadCostMillisecondsOnly) {
   EXPECT_EQ(world.server().status().expired, 0u);
 }
 
-TEST_F(ServersTest, ALeaseWhoseEndADeadLeadHadNotRecordedLivesOnAtTheMembers) {
+TEST_F(ServersTest, ALeaseWhoseEndADeadCoordinatorHadNotRecordedLivesOnAtTheMembers) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
-  world.disk().fail_after(0, /*done=*/false);  // The lead cannot record the end at once.
+  world.disk().fail_after(0, /*done=*/false);  // The coordinator cannot record the end at once.
   world.client(0).node().pause();
   ASSERT_TRUE(run_until([&] { return world.server().status().expired == 1; }, 10s));
   world.simulation().run_for(10ms);  // The member hears of it.
@@ -305,7 +305,7 @@ TEST_F(ServersTest, ALeaseWhoseEndADeadLeadHadNotRecordedLivesOnAtTheMembers) {
 
 // A clerk that cannot reach one lock server would hold up everybody who wants its locks there, so
 // that server has to go, not the clerk.
-TEST_F(ServersTest, AServerOutOfAClerksReachIsDismissed) {
+TEST_F(ServersTest, AServerOutOfAClerksReachIsRemoved) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   const LockName name = lock_of_server(1);
   { auto pin = acquire(0, name, Mode::exclusive); }
@@ -319,8 +319,8 @@ TEST_F(ServersTest, AServerOutOfAClerksReachIsDismissed) {
   EXPECT_EQ(world.server().status().expired, 0u);
 }
 
-// The mount that cannot reach it stays, so it would only be dismissed again.
-TEST_F(ServersTest, AServerThatIsDismissedAgainAndAgainComesBackMoreAndMoreRarely) {
+// The mount that cannot reach it stays, so it would only be removed again.
+TEST_F(ServersTest, AServerThatIsRemovedAgainAndAgainComesBackMoreAndMoreRarely) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   world.simulation().run_for(11min);
   world.network().cut_both("client0", "member0");
@@ -366,7 +366,7 @@ TEST_F(ServersTest, ARevokeFindsAClerkWhoseConnectionHasBroken) {
   }
 }
 
-// The holder never answers the revoke of a member, which has it condemned by the lead.
+// The holder never answers the revoke of a member, which has it evicted by the coordinator.
 TEST_F(ServersTest, AHolderThatDoesNotGiveUpToAMemberLosesItsLease) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   const LockName name = lock_of_server(1);
@@ -378,7 +378,7 @@ TEST_F(ServersTest, AHolderThatDoesNotGiveUpToAMemberLosesItsLease) {
   EXPECT_EQ(world.server().status().expired, 1u);
 }
 
-TEST_F(ServersTest, TheLeadsDeadlineForProgramsHoldsOnEveryServer) {
+TEST_F(ServersTest, TheCoordinatorsDeadlineForProgramsHoldsOnEveryServer) {
   ServiceWorld& world = make({.members = 1, .program_deadline = 10s, .programs = true});
   for (const int server : {0, 1}) {
     LockName name{lock::LockClass::program, 0};
@@ -395,7 +395,7 @@ TEST_F(ServersTest, TheLeadsDeadlineForProgramsHoldsOnEveryServer) {
 
 // Stopped for longer than the revoke deadline, it has every reason to complain of a holder that it
 // has not heard of since, and none of its complaints counts.
-TEST_F(ServersTest, AServerThatWasStoppedCondemnsNobody) {
+TEST_F(ServersTest, AServerThatWasStoppedEvictsNobody) {
   ServiceWorld& world = make({.clients = 2, .members = 1});
   TaskScope scope;
   const LockName name = stop_member_with_a_waiter(&scope);

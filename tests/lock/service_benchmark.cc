@@ -42,7 +42,7 @@ class Client final : public clerk::RevokeHandler {
 
  private:
   void revoke_begins(LockName, Mode) override {}
-  Task<void> give_up(LockName, Mode) override { co_return; }
+  Task<void> prepare_release(LockName, Mode) override { co_return; }
   void revoke_ended(LockName, Mode) override {}
   bool may_take(LockName) override { return true; }
   Task<void> suspended(TimePoint) override { co_return; }
@@ -53,8 +53,8 @@ class Client final : public clerk::RevokeHandler {
 class Service final : public lockd::Recoverer {
  public:
   explicit Service(std::int64_t clerks) {
-    CHECK(::mkdtemp(folder_.data()) != nullptr);
-    store_ = stores::HostStore::create(executor_, pool_, folder_ + "/store", {}).value();
+    CHECK(::mkdtemp(directory_.data()) != nullptr);
+    store_ = stores::DirectoryStore::create(executor_, pool_, directory_ + "/store", {}).value();
     start_server();
     const std::string address = transport_.listen("127.0.0.1:0").value();
     for (std::int64_t i = 0; i < clerks; ++i) {
@@ -65,7 +65,7 @@ class Service final : public lockd::Recoverer {
     CHECK(run(server_->stop()).has_value());
     server_.reset();
     store_.reset();
-    std::filesystem::remove_all(folder_);
+    std::filesystem::remove_all(directory_);
   }
 
   // With an empty table, in the place of the one before. The connections stay.
@@ -106,12 +106,12 @@ class Service final : public lockd::Recoverer {
     co_return fail(Errc::invalid, "nobody here has a log");
   }
 
-  std::string folder_ = std::filesystem::temp_directory_path() / "plumeria-benchmark-XXXXXX";
+  std::string directory_ = std::filesystem::temp_directory_path() / "plumeria-benchmark-XXXXXX";
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::ThreadPool pool_{executor_, 2};
   os::AsioTransport transport_{executor_, random_, {.connections_max = 20'000}};
-  std::unique_ptr<stores::HostStore> store_;
+  std::unique_ptr<stores::DirectoryStore> store_;
   std::optional<lockd::LockServer> server_;
 
  public:

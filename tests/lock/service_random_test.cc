@@ -10,14 +10,14 @@
 namespace plumeria::lock_test::service_random_test {
 namespace {
 
-void disturb_a_member(ServiceWorld& world, sim::RandomStream& chance, const std::string& client) {
-  const int victim = static_cast<int>(chance.below(static_cast<std::uint64_t>(world.members())));
+void disturb_a_member(ServiceWorld& world, sim::RandomStream& rng, const std::string& client) {
+  const int victim = static_cast<int>(rng.below(static_cast<std::uint64_t>(world.members())));
   sim::Node& node = world.member_node(victim);
   if (!world.member_is_up(victim)) {
     world.start_member(victim);
     return;
   }
-  switch (chance.below(8)) {
+  switch (rng.below(8)) {
     case 0:
     case 1:
       world.crash_member(victim);
@@ -45,12 +45,12 @@ void disturb_a_member(ServiceWorld& world, sim::RandomStream& chance, const std:
 }
 
 // Any of the clients and other lock servers, at one moment.
-void crash_some(ServiceWorld& world, sim::RandomStream& chance) {
+void crash_some(ServiceWorld& world, sim::RandomStream& rng) {
   for (int i = 0; i < world.members(); ++i) {
-    if (world.member_is_up(i) && chance.chance(1, 2)) world.crash_member(i);
+    if (world.member_is_up(i) && rng.with_probability(1, 2)) world.crash_member(i);
   }
   for (int i = 0; i < world.clients(); ++i) {
-    if (chance.chance(1, 2)) continue;
+    if (rng.with_probability(1, 2)) continue;
     world.crash_client(i);
     world.start_client(i);
   }
@@ -70,33 +70,33 @@ void demand_fair_progress(ServiceWorld& world, const ServiceOptions& options, st
 }
 
 // 1 to 5 lock servers and 2 to 50 clerks; many of them seldom, because they take long.
-ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& chance) {
+ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& rng) {
   ServiceOptions options;
   options.seed = seed;
-  options.clients = 2 + static_cast<int>(chance.below(3));
-  options.members = seed % 2 == 0 ? 0 : 1 + static_cast<int>(chance.below(4));
+  options.clients = 2 + static_cast<int>(rng.below(3));
+  options.members = seed % 2 == 0 ? 0 : 1 + static_cast<int>(rng.below(4));
   if (options.members > 0) options.locks = 12;
-  if (chance.chance(1, 50)) {
-    options.clients = 5 + static_cast<int>(chance.below(46));
+  if (rng.with_probability(1, 50)) {
+    options.clients = 5 + static_cast<int>(rng.below(46));
     options.workers = 1;
-  } else if (chance.chance(1, 4)) {
-    options.clients = 5 + static_cast<int>(chance.below(8));
+  } else if (rng.with_probability(1, 4)) {
+    options.clients = 5 + static_cast<int>(rng.below(8));
     options.workers = 1;
   }
-  options.programs = chance.chance(1, 5);
-  if (options.programs && chance.chance(1, 3)) options.program_deadline = 1s;
-  options.wild_clocks = !options.programs && chance.chance(1, 10);
-  options.network.lost = static_cast<std::uint32_t>(chance.below(20'000));
-  options.network.doubled = static_cast<std::uint32_t>(chance.below(20'000));
-  options.network.reordered = static_cast<std::uint32_t>(chance.below(20'000));
-  options.network.delayed_long = static_cast<std::uint32_t>(chance.below(5'000));
+  options.programs = rng.with_probability(1, 5);
+  if (options.programs && rng.with_probability(1, 3)) options.program_deadline = 1s;
+  options.wild_clocks = !options.programs && rng.with_probability(1, 10);
+  options.network.lost = static_cast<std::uint32_t>(rng.below(20'000));
+  options.network.doubled = static_cast<std::uint32_t>(rng.below(20'000));
+  options.network.reordered = static_cast<std::uint32_t>(rng.below(20'000));
+  options.network.delayed_long = static_cast<std::uint32_t>(rng.below(5'000));
   return options;
 }
 
 // Faults of every kind for a while, then none, and progress is demanded. Returns how long all took.
 Duration random_run(std::uint64_t seed, int rounds) {
-  sim::RandomStream chance(seed * 77 + 1);
-  const ServiceOptions options = choose_cluster(seed, chance);
+  sim::RandomStream with_probability(seed * 77 + 1);
+  const ServiceOptions options = choose_cluster(seed, rng);
   ServiceWorld world(options);
   world.set_recovery_failures(30);
   world.start_server();
@@ -104,20 +104,20 @@ Duration random_run(std::uint64_t seed, int rounds) {
   for (int i = 0; i < options.clients; ++i) world.start_client(i);
   world.start_workers();
   for (int round = 0; round < rounds; ++round) {
-    world.simulation().run_for(chance.between(Duration(10ms), Duration(1500ms)));
+    world.simulation().run_for(rng.between(Duration(10ms), Duration(1500ms)));
     // At most moments nothing is under way. So a fault strikes between any two steps.
-    for (std::uint64_t steps = chance.below(40); steps > 0; --steps) world.simulation().step();
-    const int victim = static_cast<int>(chance.below(static_cast<std::uint64_t>(options.clients)));
+    for (std::uint64_t steps = rng.below(40); steps > 0; --steps) world.simulation().step();
+    const int victim = static_cast<int>(rng.below(static_cast<std::uint64_t>(options.clients)));
     sim::Node& node = world.client(victim).node();
-    if (chance.chance(1, 20)) crash_some(world, chance);
-    switch (chance.below(7)) {
+    if (rng.with_probability(1, 20)) crash_some(world, rng);
+    switch (rng.below(7)) {
       case 0:
-        chance.chance(1, 5) ? world.client(victim).abandon() : world.crash_client(victim);
+        rng.with_probability(1, 5) ? world.client(victim).abandon() : world.crash_client(victim);
         world.start_client(victim);
         break;
       case 1:
         world.crash_server();
-        world.simulation().run_for(chance.between(Duration(0), Duration(5s)));
+        world.simulation().run_for(rng.between(Duration(0), Duration(5s)));
         world.start_server();
         break;
       case 2:
@@ -135,13 +135,13 @@ Duration random_run(std::uint64_t seed, int rounds) {
         break;
       case 5:
         world.server_node().pause();
-        world.simulation().run_for(chance.between(Duration(0), Duration(4s)));
+        world.simulation().run_for(rng.between(Duration(0), Duration(4s)));
         world.server_node().resume();
         break;
       default:
         world.network().heal();
     }
-    if (options.members > 0) disturb_a_member(world, chance, node.name());
+    if (options.members > 0) disturb_a_member(world, rng, node.name());
     for (int i = 0; i < options.clients; ++i) {
       if (!world.client(i).is_lost() || world.client(i).node().paused()) continue;
       world.crash_client(i);

@@ -102,7 +102,7 @@ Task<Status> ServiceWorld::recover(LeaseNumber dead, std::uint32_t slot) {
   }
   Task<void> replaying = sleep_for(server_node_.world(), random_.between(1ms, 300ms));
   co_await replaying;
-  if (recovery_fails_ || random_.chance(recovery_failures_, 100)) {
+  if (recovery_fails_ || random_.with_probability(recovery_failures_, 100)) {
     co_return fail(Errc::io, "the log cannot be read");
   }
   frozen_.erase(dead);
@@ -117,8 +117,8 @@ void ServiceWorld::start_member(int index) {
   OtherServer& it = other(index);
   if (!it.node->alive()) it.node->start();
   it.transport = std::make_unique<sim::SimTransport>(network_, *it.node);
-  const net::PeerId lead = it.transport->connect("server");
-  it.member = std::make_unique<lockd::Member>(it.node->world(), *it.transport, lead,
+  const net::PeerId coordinator = it.transport->connect("server");
+  it.member = std::make_unique<lockd::Member>(it.node->world(), *it.transport, coordinator,
                                               lockd::MemberOptions{.address = it.node->name()});
   it.node->deliver(it.node->life(), [&it] { it.member->start(); });
 }
@@ -270,11 +270,11 @@ Machine::~Machine() = default;
 void Machine::start() {
   if (!node_.alive()) node_.start();
   transport_ = std::make_unique<sim::SimTransport>(world_.network_, node_);
-  lead_ = transport_->connect("server");
+  coordinator_ = transport_->connect("server");
   clerk::ClerkOptions options;
   options.label = node_.name();
   options.has_log = !world_.options_.programs;
-  clerk_ = std::make_unique<clerk::Clerk>(node_.world(), *transport_, lead_, options);
+  clerk_ = std::make_unique<clerk::Clerk>(node_.world(), *transport_, coordinator_, options);
   clerk_->set_handler(this);
   disk_ = world_.disk_.open(node_, sim::Attachment::outside);
   scope_ = std::make_unique<TaskScope>();
@@ -305,7 +305,7 @@ void Machine::crash() {
   clerk_.reset();
   transport_.reset();
   leaving_.clear();
-  giving_up_.clear();
+  releasing_.clear();
   joined_ = lost_ = false;
 }
 
@@ -313,7 +313,7 @@ void Machine::abandon() {
   lock::Outbox outbox;
   if (joined_) outbox.add(lock::Abandon{"it cannot write"});
   for (Bytes& bytes : outbox.take({.lease = clerk_->membership().lease})) {
-    transport_->send(lead_, net::Channel::lock, std::move(bytes), {});
+    transport_->send(coordinator_, net::Channel::lock, std::move(bytes), {});
   }
   crash();
 }
@@ -336,7 +336,7 @@ Task<void> Machine::work(Machine* self) {
     LockName first{lock::LockClass::inode, random.below(locks)};
     LockName second{lock::LockClass::inode, random.below(locks)};
     if (second < first) std::swap(first, second);
-    const Mode mode = random.chance(1, 2) ? Mode::shared : Mode::exclusive;
+    const Mode mode = random.with_probability(1, 2) ? Mode::shared : Mode::exclusive;
     Task<void> operation = self->world_.options_.programs
                                ? operate_as_program(self, first.number, mode)
                                : operate(self, first, second, mode);
@@ -346,11 +346,11 @@ Task<void> Machine::work(Machine* self) {
   }
 }
 
-// Some only try, and some lose patience.
+// Some only try, and some lose timeout.
 Task<Result<clerk::ProgramPin>> Machine::wait_as_program(Machine* self, clerk::ProgramWish wish) {
   sim::RandomStream& random = self->world_.random_;
   const World world = self->node_.world();
-  const bool is_try = random.chance(1, 10), cancels = random.chance(1, 10);
+  const bool is_try = random.with_probability(1, 10), cancels = random.with_probability(1, 10);
   const std::uint64_t request = ++self->last_request_;
   if (cancels) {
     world.executor.at(world.clock.now() + random.between(1us, 3ms),
@@ -374,7 +374,7 @@ Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode
   sim::RandomStream& random = world.random_;
   clerk::Clerk& clerk = *self->clerk_;
   clerk::ProgramWish wish{clerk.program_lock({"t", absl::StrCat(number)}), mode};
-  if (random.chance(3, 4)) {
+  if (random.with_probability(3, 4)) {
     const std::uint64_t first = random.below(200'000);
     wish.range = lock::Range{first, first + random.below(50'000)};
   }
@@ -416,13 +416,13 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
   sim::RandomStream& random = self->world_.random_;
   std::vector<clerk::Pin> pins;
   std::vector<LockName> names{first};
-  if (second != first && random.chance(1, 3)) names.push_back(second);
+  if (second != first && random.with_probability(1, 3)) names.push_back(second);
   bool refused = false;
   for (LockName name : names) {
     auto& grants = self->world_.grants_used_[name];
     const std::uint64_t grants_before = grants.size();
-    const bool is_try = random.chance(1, 10);
-    const bool may_be_sent_back = random.chance(1, 10);
+    const bool is_try = random.with_probability(1, 10);
+    const bool may_be_sent_back = random.with_probability(1, 10);
     Task<Result<clerk::Pin>> taking = is_try ? self->clerk_->try_acquire(name, mode)
                                       : may_be_sent_back
                                           ? self->clerk_->acquire_unless_revoked(name, mode)
@@ -437,8 +437,8 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
     std::uint64_t& most = self->world_.most_overtaken_;
     most = std::max(most, grants.size() - grants_before);
     grants.insert(self->clerk_->fence(name));
-    auto leaving = self->giving_up_.find(name);
-    if (leaving != self->giving_up_.end() && !lock::covers(leaving->second, mode)) {
+    auto leaving = self->releasing_.find(name);
+    if (leaving != self->releasing_.end() && !lock::covers(leaving->second, mode)) {
       self->world_.simulation_.fail("a pin was given while the lock is given up");
     }
     self->pins_[name].insert(mode);
@@ -448,7 +448,7 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
   Task<void> holding = sleep_for(self->node_.world(), random.between(1us, 5ms));
   const std::uint64_t fence = self->clerk_->fence(first);
   if (!pins.empty()) co_await holding;
-  if (!pins.empty() && mode == Mode::exclusive && random.chance(1, 8)) {
+  if (!pins.empty() && mode == Mode::exclusive && random.with_probability(1, 8)) {
     Task<void> writing = write_fence(self, first, fence);
     co_await writing;
   }
@@ -465,17 +465,17 @@ void Machine::revoke_begins(LockName name, Mode keep) {
   if (!leaving_.emplace(name, keep).second) world_.simulation_.fail("a revoke began twice");
 }
 
-Task<void> Machine::give_up(LockName name, Mode keep) {
+Task<void> Machine::prepare_release(LockName name, Mode keep) {
   for (Mode mode : pins_[name]) {
     if (!lock::covers(keep, mode)) world_.simulation_.fail("given up while pinned");
   }
-  giving_up_[name] = keep;
+  releasing_[name] = keep;
   Task<void> writing = sleep_for(node_.world(), world_.random_.between(1us, 3ms));
   co_await writing;
   for (Mode mode : pins_[name]) {
     if (!lock::covers(keep, mode)) world_.simulation_.fail("pinned while it is given up");
   }
-  giving_up_.erase(name);
+  releasing_.erase(name);
   if (clerk_->held(name) <= keep && !lost_) world_.simulation_.fail("gone before it was given up");
 }
 

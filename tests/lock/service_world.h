@@ -30,7 +30,7 @@ using lock::Mode;
 struct ServiceOptions {
   std::uint64_t seed = 1;
   int clients = 3;
-  int members = 0;  // lock servers beside the lead
+  int members = 0;  // lock servers beside the coordinator
   int workers = 3;  // operations of each client that run side by side
   std::uint64_t locks = 5;
   Duration lease = 2s;
@@ -151,7 +151,7 @@ class Machine final : public clerk::RevokeHandler {
 
   void start();
   void crash();
-  void abandon();  // It tells the lead that its lease has ended, and crashes.
+  void abandon();  // It tells the coordinator that its lease has ended, and crashes.
   bool joined() const { return joined_; }
   clerk::Clerk& clerk() { return *clerk_; }
   sim::Node& node() { return node_; }
@@ -161,9 +161,9 @@ class Machine final : public clerk::RevokeHandler {
   bool is_lost() const { return lost_; }
 
   void revoke_begins(LockName name, Mode keep) override;
-  Task<void> give_up(LockName name, Mode keep) override;
+  Task<void> prepare_release(LockName name, Mode keep) override;
   void revoke_ended(LockName name, Mode keep) override;
-  bool may_take(LockName) override { return world_.random_.chance(1, 2); }
+  bool may_take(LockName) override { return world_.random_.with_probability(1, 2); }
   Task<void> suspended(TimePoint deadline) override;
   void resumed() override { ++resumptions_; }
   void lost(std::string_view reason) override;
@@ -185,13 +185,13 @@ class Machine final : public clerk::RevokeHandler {
   std::unique_ptr<disk::VirtualDisk> disk_;
   std::unique_ptr<TaskScope> scope_;
   std::list<ServiceWorld::ProgramPin> program_pins_;
-  net::PeerId lead_{};
+  net::PeerId coordinator_{};
   std::uint64_t last_request_ = 0;
   std::map<LockName, std::uint64_t> waiting_for_whole_;
   int operating_ = 0;
   std::map<LockName, std::multiset<Mode>> pins_;
   std::map<LockName, Mode> leaving_;    // revokes under way and what they keep
-  std::map<LockName, Mode> giving_up_;  // of these, those that write back
+  std::map<LockName, Mode> releasing_;  // of these, those that write back
   bool joined_ = false, lost_ = false;
   std::uint64_t operations_ = 0;
   int suspensions_ = 0, resumptions_ = 0;

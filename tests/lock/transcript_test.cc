@@ -71,7 +71,7 @@ class Player {
     } else if (verb == "weaken") {
       world_->weaken(number(1), number(2));
     } else if (verb == "given-up") {
-      world_->finish_give_up(number(1), number(2));
+      world_->finish_release(number(1), number(2));
     } else if (verb == "refuse-tries") {
       world_->refuse_tries(number(1), true);
     } else if (verb == "hold" || verb == "go") {

@@ -5,7 +5,7 @@
 
 Each model is searched wholly, without and with a fault planted in it: without one nothing may be
 found, with one something must be. Prints for each search what it found, how many states there
-are, and the memory and processor time that it took. PLUMERIA_LONG=1: with wider bounds as well.
+are, and the memory and CPU time that it took. PLUMERIA_LONG=1: with wider bounds as well.
 --trail shows the steps that lead to what was found. Exits 1 if a search did not end as it should.
 """
 import argparse
@@ -139,8 +139,8 @@ MODELS = {
 }
 
 
-def run(command, folder):
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+def run(command, directory):
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
 
 
 def cpu_seconds():
@@ -153,21 +153,21 @@ def number(pattern, text):
     return float(found.group(1)) if found else 0.0
 
 
-def search(model, one, folder, trail):
+def search(model, one, directory, trail):
     """Returns (what was found, or None if the search is not whole; figures)."""
     source = f"{model}.pml"
-    shutil.copy(pathlib.Path(__file__).with_name(source), folder)
+    shutil.copy(pathlib.Path(__file__).with_name(source), directory)
     spin = ["spin", *one.defines.split()]
-    made = run([*spin, "-a", source], folder)
+    made = run([*spin, "-a", source], directory)
     # What is found soon is not worth optimizing for.
     optimize = one.optimize or ("-O0" if one.found else "-O1")
     kind = ["-DNFAIR=5", "-DCOLLAPSE"] if one.progress else ["-DSAFETY", "-DNOCLAIM", "-DNOREDUCE"]
     compiled = run([*COMPILER, "-w", optimize, f"-DMEMLIM={MEMORY_MB}", *kind, "-c", "pan.c"],
-                   folder)
-    linked = run(["gcc", "-o", "pan", "pan.o"], folder)
+                   directory)
+    linked = run(["gcc", "-o", "pan", "pan.o"], directory)
     if made.returncode or compiled.returncode or linked.returncode:
         return None, made.stdout + made.stderr + compiled.stderr + linked.stderr
-    out = run(["./pan", "-n", "-m2000000", *(["-a", "-f"] if one.progress else [])], folder).stdout
+    out = run(["./pan", "-n", "-m2000000", *(["-a", "-f"] if one.progress else [])], directory).stdout
     figures = (number(r"([\d.e+]+) states, stored", out), number(r"([\d.e+]+) transitions", out),
                number(r"([\d.e+]+)\s+total actual memory", out))
     errors = re.search(r"errors: (\d+)", out)
@@ -176,7 +176,7 @@ def search(model, one, folder, trail):
         return None, out
     found = re.search(r"^pan:\d+: (.*?)(?: \(at depth|$)", out, re.M)
     if trail and found:
-        print(run([*spin, "-t", "-p", "-g", source], folder).stdout)
+        print(run([*spin, "-t", "-p", "-g", source], directory).stdout)
     return found.group(1) if found else "", figures
 
 
@@ -196,8 +196,8 @@ def main():
         if arguments.only not in one.name:
             continue
         began = cpu_seconds()
-        with tempfile.TemporaryDirectory() as folder:
-            found, figures = search(arguments.model, one, folder, arguments.trail)
+        with tempfile.TemporaryDirectory() as directory:
+            found, figures = search(arguments.model, one, directory, arguments.trail)
         took = cpu_seconds() - began
         if found is None:
             print(f"{one.name}: no search\n{figures}")

@@ -1,7 +1,7 @@
 /* A lock goes from one lock server to another while both live (docs/protocol.md, "Several lock
  * servers").
  *
- * Two clerks, two servers, one lock, exclusive only. The lead, which minds the clerks' leases and
+ * Two clerks, two servers, one lock, exclusive only. The coordinator, which minds the clerks' leases and
  * changes the layout, is not one of the two: it is what happens between them. A change gives the
  * lock to the other server or leaves it where it is, while other locks move. Clerks and servers hear
  * of each layout at any time or never, so that a server that was paused is one that has not heard yet.
@@ -104,7 +104,7 @@ inline hears_of_end(s) {
   fi
 }
 
-/* What the lead tells has one order: who knows a later epoch knows all that was before it. */
+/* What the coordinator tells has one order: who knows a later epoch knows all that was before it. */
 inline server_learns(s, e) {
   if
   :: owner[e] != (s) || since[e] > at[s] -> forget(s)
@@ -383,7 +383,7 @@ active proctype everything() {
 #endif
 end:
   do
-  /* The lead. */
+  /* The coordinator. */
   :: d_step { epoch < EPOCHS -> epoch++; owner[epoch] = 1 - owner[epoch - 1]; since[epoch] = epoch }
 #ifdef CRASHES
   :: d_step { epoch < EPOCHS -> next = owner[epoch]; restart(next); next = 0 }

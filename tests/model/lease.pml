@@ -28,7 +28,7 @@
 
 /* Of a lease: in the server's table, in the view, at the disk. */
 #define LIVE 0
-#define CONDEMNED 1 /* has not given up the lock in time: is not renewed any more */
+#define EVICTED 1 /* has not given up the lock in time: is not renewed any more */
 #define DYING 2     /* over; the view does not say so yet */
 #define EXPIRED 3   /* the view says so */
 #define FENCED 4
@@ -206,12 +206,12 @@ proctype grants(byte c) {
 
 /* The holder does not answer a revoke in time. */
 #ifdef FAULT_ENDED_BEFORE_IT_RAN_OUT
-#define CONDEMN(c) state[c] = DYING
+#define EVICT(c) state[c] = DYING
 #else
-#define CONDEMN(c) state[c] = CONDEMNED
+#define EVICT(c) state[c] = EVICTED
 #endif
-proctype loses_patience(byte c) {
-  d_step { state[c] == LIVE && holder == c && asked[OTHER(c)] -> CONDEMN(c) }
+proctype times_out(byte c) {
+  d_step { state[c] == LIVE && holder == c && asked[OTHER(c)] -> EVICT(c) }
 }
 
 inline give_to_others(c) {
@@ -313,7 +313,7 @@ init {
     run hears_of_its_end(0);
     run answers_renewals(0);
 #ifndef FAULT_NO_REVOKE_DEADLINE
-    run loses_patience(0);
+    run times_out(0);
 #endif
     run buries(0);
     c = 0

@@ -251,7 +251,7 @@ inline use(c) {
   fi
 }
 
-inline give_up_if_drained(c) {
+inline release_if_drained(c) {
   if
   :: stage[c] == DRAINING && pin[c] != EXCLUSIVE && !(keep[c] == NONE && pin[c]) ->
     stage[c] = GIVING_UP;
@@ -262,10 +262,10 @@ inline give_up_if_drained(c) {
   fi
 }
 
-inline begin_give_up(c, kept) {
+inline begin_release(c, kept) {
   stage[c] = DRAINING;
   keep[c] = kept;
-  give_up_if_drained(c)
+  release_if_drained(c)
 }
 
 inline start_revoke(c, kept) {
@@ -276,7 +276,7 @@ inline start_revoke(c, kept) {
     :: stage[c] == IDLE && held[c] == EXCLUSIVE ->
       stage[c] = LINGERING;
       keep[c] = kept
-    :: stage[c] == IDLE && held[c] == SHARED -> begin_give_up(c, kept)
+    :: stage[c] == IDLE && held[c] == SHARED -> begin_release(c, kept)
     :: stage[c] == LINGERING -> keep[c] = (keep[c] < (kept) -> keep[c] : kept)
     :: GOING(c) && (kept) < keep[c] ->
       remembered[c] = (remembered[c] < (kept) -> remembered[c] : kept)
@@ -304,7 +304,7 @@ inline serve_waiter(c) {
 
 inline advance(c) {
   serve_waiter(c);
-  give_up_if_drained(c);
+  release_if_drained(c);
   if
   :: stage[c] == IDLE && !asked[c] && want[c] ->
     if
@@ -313,7 +313,7 @@ inline advance(c) {
 #ifdef FAULT_UPGRADE_IN_PLACE
       request(c)
 #else
-      begin_give_up(c, NONE)
+      begin_release(c, NONE)
 #endif
     fi
   :: else
@@ -437,7 +437,7 @@ byte losses = 1, duplicates = 1;
        ops[c]++; want[c] = EXCLUSIVE; advance(c) }                     \
   :: d_step { pin[c] -> pin[c] = NONE; advance(c) }
 #define GIVE_UPS(c)                                                             \
-  :: d_step { stage[c] == LINGERING -> begin_give_up(c, keep[c]) }              \
+  :: d_step { stage[c] == LINGERING -> begin_release(c, keep[c]) }              \
   :: d_step { stage[c] == GIVING_UP -> given_up(c) }
 
 #ifdef FAULT_REQUEST_NOT_REPEATED

@@ -109,8 +109,8 @@ void append_reader(const std::string& path, Appended* appended, const char* who)
 // knows: where the other mount has just appended. In turns, because such a record can be torn.
 void append_in_turns(const std::string& name) {
   constexpr std::size_t records_max = 16;
-  const int fds[2] = {open_file(folders[0] + name, O_RDWR | O_CREAT),
-                      open_file(folders[1] + name, O_RDWR)};
+  const int fds[2] = {open_file(directories[0] + name, O_RDWR | O_CREAT),
+                      open_file(directories[1] + name, O_RDWR)};
   for (const int fd : fds) must(fcntl(fd, F_SETFL, O_APPEND) == 0, "fcntl");
   std::string expected;
   for (std::size_t count = 0; !stopping(); ++count) {
@@ -144,17 +144,17 @@ void add_append() {
   auto* appended = share<Appended>();
   appended->limit = 256u << 20;
   const std::string name = "/append";
-  close(open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC));
+  close(open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC));
   for (std::uint32_t i = 0; i < 4; ++i) {
-    add("append.writer", [=] { append_writer(folders[i % 2] + name, appended, i); });
+    add("append.writer", [=] { append_writer(directories[i % 2] + name, appended, i); });
   }
   for (int i = 0; i < 2; ++i) {
     add("append.reader",
-        [=] { append_reader(folders[i] + name, appended, i == 0 ? "mount A" : "mount B"); });
+        [=] { append_reader(directories[i] + name, appended, i == 0 ? "mount A" : "mount B"); });
   }
   final_checks.push_back([=] {
     for (int i = 0; i < 2; ++i) {
-      const int fd = open_file(folders[i] + name, O_RDONLY);
+      const int fd = open_file(directories[i] + name, O_RDONLY);
       struct stat status;
       fstat(fd, &status);
       std::uint32_t next[4] = {};

@@ -6,9 +6,9 @@
 // file system: whatever one of them was told is done must be seen by all that begin to look later.
 //
 // --only: the parts to run; else all but `late`, whose process would starve beside the others, and
-// `small`, which needs the processors for itself to find anything.
+// `small`, which needs the CPUs for itself to find anything.
 // --first: end at the first violation or stall, without waiting for anybody.
-// --disk: a folder on the disk below the file system. While that stands still, nothing is a stall
+// --disk: a directory on the disk below the file system. While that stands still, nothing is a stall
 // that ends within five seconds (watch.h).
 // --hangs-only: a call is a stall only after 20 seconds. For a machine that has other work.
 //
@@ -31,11 +31,11 @@
 namespace plumeria::stress {
 namespace {
 
-void add_folder() {
+void add_directory() {
   const std::string work = "/stress." + std::to_string(getpid());
   const Call call("mkdir");
-  must(mkdir((folders[0] + work).c_str(), 0755) == 0, "mkdir");
-  for (std::string& folder : folders) folder += work;
+  must(mkdir((directories[0] + work).c_str(), 0755) == 0, "mkdir");
+  for (std::string& directory : directories) directory += work;
 }
 
 }  // namespace
@@ -45,7 +45,7 @@ int main(int argc, char** argv) {
   using namespace plumeria::stress;
   Options options;
   std::string only = "pages,model,append,sizes,truncate,mixed,halves,names,locks";
-  int folder_count = 0;
+  int directory_count = 0;
   for (int i = 1; i < argc; ++i) {
     const std::string argument = argv[i];
     if (argument == "--seconds" && i + 1 < argc) {
@@ -60,13 +60,13 @@ int main(int argc, char** argv) {
       options.hangs_only = true;
     } else if (argument == "--disk" && i + 1 < argc) {
       options.disk = argv[++i];
-    } else if (folder_count < 2 && argument[0] != '-') {
-      folders[folder_count++] = argument;
+    } else if (directory_count < 2 && argument[0] != '-') {
+      directories[directory_count++] = argument;
     } else {
-      folder_count = 3;
+      directory_count = 3;
     }
   }
-  if (folder_count != 2) {
+  if (directory_count != 2) {
     std::fprintf(stderr,
                  "usage: plumeria-coherence-stress DIR_A DIR_B [--seconds N] [--seed S] "
                  "[--only pages,model,append,sizes,truncate,mixed,halves,names,locks,late,small] "
@@ -76,7 +76,7 @@ int main(int argc, char** argv) {
   shared = share<Shared>();
   heartbeat = &shared->heartbeats[workers_max - 1];
   seed_random(options.seed + 1);
-  std::vector<void (*)()> parts{add_folder};
+  std::vector<void (*)()> parts{add_directory};
   const std::pair<const char*, void (*)()> all[] = {
       {"pages", add_pages}, {"model", add_model},        {"append", add_append},
       {"sizes", add_sizes}, {"truncate", add_truncate},  {"names", add_names},

@@ -540,7 +540,7 @@ Task<Result<fs::FileSystemStatistics>> FakeFs::statfs() {
   co_return statistics;
 }
 
-// ---- file locks: a list of disjoint pieces
+// ---- file locks: a list of disjoint fragments
 
 const clerk::FileLock* FakeFs::conflict(const clerk::FileLock& lock) const {
   for (const Store::FileLock& other : store_.file_locks) {

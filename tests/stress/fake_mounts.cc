@@ -1,5 +1,5 @@
 // plumeria-fake-mounts DIR... [--latency-us N] [--fault NAME]: mounts one file system in memory at
-// each of the folders, for tests of the kernel protocol. Says "ready" when it is mounted, ends when
+// each of the directories, for tests of the kernel protocol. Says "ready" when it is mounted, ends when
 // all are unmounted or at SIGTERM.
 #include <signal.h>
 #include <sys/resource.h>
@@ -19,7 +19,7 @@ namespace plumeria {
 namespace {
 
 // Not a rule, but what the stress must not take for a machine that is away: the thread that decides
-// is busy, and one processor with it, for longer than a call may take.
+// is busy, and one CPU with it, for longer than a call may take.
 void be_busy(os::RealExecutor& executor) {
   const TimePoint end = executor.now() + 1500ms;
   while (executor.now() < end) {
@@ -44,7 +44,7 @@ void print(const fuse::Session& session) {
 }
 
 int run(int argc, char** argv) {
-  std::vector<std::string> folders;
+  std::vector<std::string> directories;
   long latency = 0;
   bool is_busy = false;
   for (int i = 1; i < argc; ++i) {
@@ -59,10 +59,10 @@ int run(int argc, char** argv) {
         return 2;
       }
     } else {
-      folders.push_back(argument);
+      directories.push_back(argument);
     }
   }
-  if (folders.empty()) {
+  if (directories.empty()) {
     std::fprintf(stderr, "usage: plumeria-fake-mounts DIR... [--latency-us N] [--fault NAME]\n");
     return 2;
   }
@@ -78,12 +78,12 @@ int run(int argc, char** argv) {
   os::RealRandom random;
   World world{executor, random, executor};
   fake::Store store(world, std::chrono::microseconds(latency));
-  std::vector<FakeMount> mounts(folders.size());
+  std::vector<FakeMount> mounts(directories.size());
   std::size_t left = mounts.size();
   for (std::size_t i = 0; i < mounts.size(); ++i) {
     fuse::SessionOptions options;
     options.mount_point.source = "fake";
-    options.mount_point.directory = folders[i];
+    options.mount_point.directory = directories[i];
     if (i == 0) options.name_cache = fuse::NameCache::always;  // Else few names are taken back.
     auto session = fuse::Session::open(executor, options);
     if (!session) {

@@ -83,14 +83,15 @@ void add_halves() {
   auto* versions = share<Versions>();
   const std::string name = "/halves", source = "/halves.source";
   for (const std::string& one : {name, source}) {
-    const int fd = open_file(folders[0] + one, O_RDWR | O_CREAT | O_TRUNC);
+    const int fd = open_file(directories[0] + one, O_RDWR | O_CREAT | O_TRUNC);
     must(ftruncate(fd, 2 * page) == 0, "ftruncate");
     close(fd);
   }
-  add("halves.writer", [=] { halves_writer(folders[0] + name, folders[0] + source, versions); });
-  add("halves.disturber", [=] { halves_disturber(folders[1] + source, versions); });
+  add("halves.writer",
+      [=] { halves_writer(directories[0] + name, directories[0] + source, versions); });
+  add("halves.disturber", [=] { halves_disturber(directories[1] + source, versions); });
   for (int i = 0; i < 4; ++i) {
-    add("halves.reader", [=] { halves_reader(folders[i % 2] + name, versions, i % 2); });
+    add("halves.reader", [=] { halves_reader(directories[i % 2] + name, versions, i % 2); });
   }
 }
 

@@ -39,7 +39,7 @@ int History::slot_at(std::size_t offset) {
 
 History::Change History::begin_write(int slot_number) {
   Change change;
-  change.reached = pieces_[slot(slot_number).end / piece - 1].reached;
+  change.reached = fragments_[slot(slot_number).end / fragment - 1].reached;
   change.began = now();
   change.word = word_of(1 + writer_of(slot_number), change.began);
   written_[slot_number].begun = change.word;
@@ -48,7 +48,7 @@ History::Change History::begin_write(int slot_number) {
 
 void History::end_write(int slot_number, const Change& change, bool may_extend) {
   const std::size_t end = slot(slot_number).end;
-  const bool is_loose = may_be_cut_since(end / piece - 1, change.reached);
+  const bool is_loose = may_be_cut_since(end / fragment - 1, change.reached);
   written_[slot_number].ended = now();
   written_[slot_number].done = change.word | (is_loose ? loose : 0);
   if (may_extend) reached(change.began, end);
@@ -58,17 +58,17 @@ History::Change History::begin_truncate(std::size_t size) {
   Change change;
   change.size = size;
   ++cutting_;
-  for (std::size_t i = size / piece; i < pieces; ++i) ++pieces_[i].being_cut;
+  for (std::size_t i = size / fragment; i < fragments; ++i) ++fragments_[i].being_cut;
   change.began = now();
   return change;
 }
 
 void History::end_truncate(const Change& change) {
   const Moment ended = now();
-  for (std::size_t i = change.size / piece; i < pieces; ++i) {
-    raise(pieces_[i].maybe_cut, ended);
-    if (i * piece >= change.size) raise(pieces_[i].surely_cut, change.began);
-    --pieces_[i].being_cut;
+  for (std::size_t i = change.size / fragment; i < fragments; ++i) {
+    raise(fragments_[i].maybe_cut, ended);
+    if (i * fragment >= change.size) raise(fragments_[i].surely_cut, change.began);
+    --fragments_[i].being_cut;
   }
   raise(last_cut_, ended);
   --cutting_;
@@ -92,15 +92,15 @@ void History::end_append(int appender, const Change& change) {
 
 // What a truncate may have undone since is not worth to be noted, nor what is known already.
 void History::reached(Moment began, std::size_t size) {
-  for (std::size_t i = 0; i < std::min(size / piece, pieces); ++i) {
-    if (pieces_[i].reached <= pieces_[i].maybe_cut) raise(pieces_[i].reached, began);
+  for (std::size_t i = 0; i < std::min(size / fragment, fragments); ++i) {
+    if (fragments_[i].reached <= fragments_[i].maybe_cut) raise(fragments_[i].reached, began);
   }
 }
 
 void History::look(Before& before) const {
-  for (std::size_t i = 0; i < pieces; ++i) {
-    before.reached[i] = pieces_[i].reached;
-    before.cut[i] = pieces_[i].surely_cut;
+  for (std::size_t i = 0; i < fragments; ++i) {
+    before.reached[i] = fragments_[i].reached;
+    before.cut[i] = fragments_[i].surely_cut;
   }
   for (std::size_t i = 0; i < slots; ++i) {
     before.written[i] = written_[i].done;
@@ -108,16 +108,16 @@ void History::look(Before& before) const {
   }
 }
 
-bool History::may_be_cut_since(std::size_t piece_number, Moment moment) const {
-  const Piece& of = pieces_[piece_number];
+bool History::may_be_cut_since(std::size_t fragment_number, Moment moment) const {
+  const Fragment& of = fragments_[fragment_number];
   return of.being_cut > 0 || of.maybe_cut >= moment;
 }
 
 bool History::was_cut_since(Moment began) const { return cutting_ > 0 || last_cut_ >= began; }
 
 bool History::may_end(const Before& before, std::size_t offset) const {
-  const std::size_t i = offset / piece;
-  return i >= pieces || may_be_cut_since(i, before.reached[i]);
+  const std::size_t i = offset / fragment;
+  return i >= fragments || may_be_cut_since(i, before.reached[i]);
 }
 
 const char* History::objection(const Before& before, std::size_t offset, Word word) const {
@@ -126,14 +126,14 @@ const char* History::objection(const Before& before, std::size_t offset, Word wo
   const Word last = at < 0 ? 0 : before.written[at];
   if (word == 0) {
     const bool may_be_zero =
-        last == 0 || (last & loose) != 0 || may_be_cut_since(offset / piece, number(last));
+        last == 0 || (last & loose) != 0 || may_be_cut_since(offset / fragment, number(last));
     return may_be_zero ? nullptr : "zeros, and nothing was cut off";
   }
   if (at < 0 || who(word) != 1 + writer_of(at)) return "what was written elsewhere";
   if (number(word) > number(written_[at].begun)) return "what nobody has written";
   if (number(word) < number(last)) return "what was written over";
   const bool is_last = word == last;  // and not a loose one
-  if (is_last && before.cut[offset / piece] > before.ended[at]) return "what was cut off";
+  if (is_last && before.cut[offset / fragment] > before.ended[at]) return "what was cut off";
   return nullptr;
 }
 
@@ -152,7 +152,7 @@ const char* History::objection_to_append(const Before& before, std::size_t offse
   const int at = slot_at(offset);
   const Word last = at < 0 ? 0 : before.written[at];
   if ((last & loose) == 0 && number(last) > ended) return "an append that was written over";
-  if (before.cut[offset / piece] > ended) return "an append that was cut off";
+  if (before.cut[offset / fragment] > ended) return "an append that was cut off";
   return nullptr;
 }
 

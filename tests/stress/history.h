@@ -73,10 +73,10 @@ class History {
   bool was_cut_since(Moment began) const;
 
  private:
-  static constexpr std::size_t piece = 512, pieces = longest / piece;
+  static constexpr std::size_t fragment = 512, fragments = longest / fragment;
   static constexpr std::uint64_t remembered = 4096;
   static constexpr Word loose = Word{1} << 63;
-  struct Piece {
+  struct Fragment {
     std::atomic<Moment> reached;     // the last beginning of what made the file reach beyond it
     std::atomic<Moment> maybe_cut;   // the last end of a truncate that cut some of it
     std::atomic<Moment> surely_cut;  // the last beginning of one, which has ended, that cut it all
@@ -91,11 +91,11 @@ class History {
     std::atomic<Moment> ended[remembered];  // 0: not yet
   };
   Moment now() { return ++moment_; }
-  bool may_be_cut_since(std::size_t piece_number, Moment moment) const;
+  bool may_be_cut_since(std::size_t fragment_number, Moment moment) const;
   const char* objection_to_append(const Before& before, std::size_t offset, Word word) const;
 
   std::atomic<Moment> moment_;
-  Piece pieces_[pieces];
+  Fragment fragments_[fragments];
   Written written_[slots];
   Appended appended_[appenders];
   std::atomic<Moment> last_cut_;

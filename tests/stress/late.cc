@@ -1,4 +1,4 @@
-// A process looks a new file up and gets no processor to take the answer, while the other mount
+// A process looks a new file up and gets no CPU to take the answer, while the other mount
 // changes the file: the kernel cannot be made to forget what it does not know yet.
 #include <fcntl.h>
 #include <sched.h>
@@ -22,7 +22,7 @@ struct Late {
 };
 
 std::string late_path(int mount, std::uint64_t number) {
-  return folders[mount] + "/late/" + std::to_string(number);
+  return directories[mount] + "/late/" + std::to_string(number);
 }
 
 // False: the stress ends.
@@ -36,8 +36,8 @@ void schedule_as(pid_t process, int policy) {
   must(sched_setscheduler(process, policy, &none) == 0 || stopping(), "sched_setscheduler");
 }
 
-void late_look(Late* late, int processor) {
-  must(stay_on(processor), "sched_setaffinity");
+void late_look(Late* late, int cpu) {
+  must(stay_on(cpu), "sched_setaffinity");
   late->looker = getpid();
   for (std::uint64_t number = 1; late_wait(late->made, number); ++number) {
     const std::string path = late_path(1, number);
@@ -58,8 +58,8 @@ void late_look(Late* late, int processor) {
   }
 }
 
-void late_occupy(Late* late, int processor) {
-  must(stay_on(processor), "sched_setaffinity");
+void late_occupy(Late* late, int cpu) {
+  must(stay_on(cpu), "sched_setaffinity");
   for (std::uint64_t number = 1; late_wait(late->asked_for, number); ++number) {
     for (const std::uint64_t end = now_ms() + kept_waiting_ms; now_ms() < end;) {
     }
@@ -87,10 +87,10 @@ void late_change(Late* late) {
 
 void add_late() {
   auto* late = share<Late>();
-  must(mkdir((folders[0] + "/late").c_str(), 0755) == 0, "mkdir");
-  const int processor = sched_getcpu();
-  add("late.look", [=] { late_look(late, processor); });
-  add("late.occupy", [=] { late_occupy(late, processor); });
+  must(mkdir((directories[0] + "/late").c_str(), 0755) == 0, "mkdir");
+  const int cpu = sched_getcpu();
+  add("late.look", [=] { late_look(late, cpu); });
+  add("late.occupy", [=] { late_occupy(late, cpu); });
   add("late.change", [=] { late_change(late); });
 }
 

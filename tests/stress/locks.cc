@@ -76,16 +76,16 @@ void add_locks() {
   auto* counters = share<Counters>();
   for (int kind = 0; kind < 2; ++kind) {
     const std::string name = kind == 0 ? "/fcntl" : "/flock";
-    const int fd = open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC);
+    const int fd = open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC);
     const std::uint64_t zero = 0;
     must(pwrite(fd, &zero, 8, 0) == 8, "pwrite");
     close(fd);
     for (int i = 0; i < 2; ++i) {
-      add("locks", [=] { locks_worker(folders[i] + name, counters, kind); });
+      add("locks", [=] { locks_worker(directories[i] + name, counters, kind); });
     }
     final_checks.push_back([=] {
       for (int i = 0; i < 2; ++i) {
-        const int file = open_file(folders[i] + name, O_RDONLY);
+        const int file = open_file(directories[i] + name, O_RDONLY);
         std::uint64_t value = 0;
         must(pread(file, &value, 8, 0) == 8, "pread");
         close(file);
@@ -95,8 +95,8 @@ void add_locks() {
       }
     });
   }
-  close(open_file(folders[0] + "/killed", O_RDWR | O_CREAT | O_TRUNC));
-  add("locks.killed", [] { locks_killed(folders[1] + "/killed"); });
+  close(open_file(directories[0] + "/killed", O_RDWR | O_CREAT | O_TRUNC));
+  add("locks.killed", [] { locks_killed(directories[1] + "/killed"); });
 }
 
 }  // namespace plumeria::stress

@@ -20,7 +20,7 @@ namespace {
 // Appends stop there until the file is cut; several may be on their way then.
 constexpr std::size_t mixed_long = History::longest - 4 * page;
 constexpr std::size_t record_max = 250;  // words
-constexpr std::uint64_t patience_ms = 1000;
+constexpr std::uint64_t timeout_ms = 1000;
 
 struct MixedFile {
   History* history;
@@ -141,9 +141,9 @@ void mixed_reader(const MixedFile& file) {
     const std::size_t offset = below(mixed_long) & ~(sizeof(Word) - 1);
     const std::size_t length = (sizeof(Word) + below(3 * page)) & ~(sizeof(Word) - 1);
     const bool by_mapping = below(2) == 0;
-    const std::uint64_t patience = now_ms() + patience_ms;
+    const std::uint64_t timeout = now_ms() + timeout_ms;
     while (look(file, offset, length, by_mapping).ended && !stopping()) {
-      if (now_ms() < patience) continue;
+      if (now_ms() < timeout) continue;
       violation("mixed: mount %c by %s: the file ends before %zu, and nothing was cut off",
                 file.mount, by_mapping ? "load" : "pread", offset + length);
       break;
@@ -155,7 +155,7 @@ void mixed_reader(const MixedFile& file) {
 // An append is there as a whole, unless the file was cut or it went where others write.
 void check_append(const MixedFile& file, const History::Change& change, std::size_t words) {
   static History::Before before;
-  const std::uint64_t patience = now_ms() + patience_ms;
+  const std::uint64_t timeout = now_ms() + timeout_ms;
   for (;;) {
     file.history->look(before);
     const Found found =
@@ -163,7 +163,7 @@ void check_append(const MixedFile& file, const History::Change& change, std::siz
     const bool may_be_elsewhere =
         file.history->may_end(before, History::body) || file.history->was_cut_since(change.began);
     if (found.words == words || may_be_elsewhere || stopping()) return;
-    if (now_ms() < patience) continue;
+    if (now_ms() < timeout) continue;
     violation("mixed: mount %c: %zu words of an append of %zu are there (%lx)", file.mount,
               found.words, words, change.word);
     return;
@@ -197,13 +197,13 @@ void mixed_appender(const MixedFile& file, const std::string& path, int appender
 void add_mixed() {
   auto* history = share<History>();
   const std::string name = "/mixed";
-  const int fd = open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC);
+  const int fd = open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC);
   const History::Change made = history->begin_truncate(History::body);
   must(ftruncate(fd, History::body) == 0, "ftruncate");
   history->end_truncate(made);
   close(fd);
   const auto add_one = [=](const char* what, int mount, int flags, auto work) {
-    const std::string path = folders[mount] + name;
+    const std::string path = directories[mount] + name;
     add(what, [=] {
       signal(SIGBUS, on_bus);
       work(MixedFile(history, path, mount, flags), path);

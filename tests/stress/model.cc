@@ -241,10 +241,10 @@ void add_model() {
   for (int group = 0; group < 2; ++group) {
     auto* model = share<Model>();
     const std::string name = "/model." + std::to_string(group);
-    close(open_file(folders[group] + name, O_RDWR | O_CREAT | O_TRUNC));
+    close(open_file(directories[group] + name, O_RDWR | O_CREAT | O_TRUNC));
     for (int i = 0; i < 4; ++i) {
       add("model",
-          [=] { model_worker(folders[i % 2] + name, model, static_cast<char>('A' + i % 2)); });
+          [=] { model_worker(directories[i % 2] + name, model, static_cast<char>('A' + i % 2)); });
     }
   }
 }

@@ -21,8 +21,8 @@ struct Named {
   std::atomic<std::uint64_t> size[16];
 };
 
-void names_check(Named* named, const std::string& folder, int i, char mount) {
-  const std::string path = folder + "/n" + std::to_string(i);
+void names_check(Named* named, const std::string& directory, int i, char mount) {
+  const std::string path = directory + "/n" + std::to_string(i);
   struct stat status;
   int result;
   {
@@ -43,9 +43,9 @@ void names_check(Named* named, const std::string& folder, int i, char mount) {
   }
 }
 
-void names_list(Named* named, const std::string& folder, char mount) {
+void names_list(Named* named, const std::string& directory, char mount) {
   Call call("names readdir");
-  DIR* listing = opendir(folder.c_str());
+  DIR* listing = opendir(directory.c_str());
   must(listing != nullptr, "opendir");
   std::uint32_t found = 0;
   while (const dirent* entry = readdir(listing)) {
@@ -59,8 +59,8 @@ void names_list(Named* named, const std::string& folder, char mount) {
   }
 }
 
-void names_change(Named* named, const std::string& folder, int i) {
-  const std::string path = folder + "/n" + std::to_string(i);
+void names_change(Named* named, const std::string& directory, int i) {
+  const std::string path = directory + "/n" + std::to_string(i);
   const std::uint64_t dice = below(4);
   if (named->mode[i] == 0) {
     const int fd = open_file(path, O_WRONLY | O_CREAT | O_EXCL);
@@ -78,7 +78,7 @@ void names_change(Named* named, const std::string& folder, int i) {
     named->mode[i] = 0;
   } else if (dice == 1) {
     const int to = static_cast<int>(below(16));
-    const std::string target = folder + "/n" + std::to_string(to);
+    const std::string target = directory + "/n" + std::to_string(to);
     Call call("names rename");
     must(rename(path.c_str(), target.c_str()) == 0, "rename");
     if (to != i) {
@@ -94,7 +94,7 @@ void names_change(Named* named, const std::string& folder, int i) {
   }
 }
 
-void names_worker(const std::string& folder, Named* named, char mount) {
+void names_worker(const std::string& directory, Named* named, char mount) {
   while (!stopping()) {
     int free = 0;
     if (!named->turn.compare_exchange_weak(free, 1)) {
@@ -104,11 +104,11 @@ void names_worker(const std::string& folder, Named* named, char mount) {
     const std::uint64_t dice = below(10);
     const int i = static_cast<int>(below(16));
     if (dice < 3) {
-      names_change(named, folder, i);
+      names_change(named, directory, i);
     } else if (dice < 9) {
-      names_check(named, folder, i, mount);
+      names_check(named, directory, i, mount);
     } else {
-      names_list(named, folder, mount);
+      names_list(named, directory, mount);
     }
     named->turn = 0;
     if (below(4) == 0) usleep(static_cast<useconds_t>(below(100)));
@@ -117,12 +117,12 @@ void names_worker(const std::string& folder, Named* named, char mount) {
 
 // So that new names are looked up while their inodes change. Not where others ask for their path:
 // that can fail for a moment then (docs/kernel.md, "What FUSE does not allow").
-void names_look(const std::string& folder) {
+void names_look(const std::string& directory) {
   while (!stopping()) {
     struct stat status;
     {
       Call call("names look");
-      lstat((folder + "/n" + std::to_string(below(16))).c_str(), &status);
+      lstat((directory + "/n" + std::to_string(below(16))).c_str(), &status);
     }
     if (below(4) == 0) usleep(static_cast<useconds_t>(below(200)));
   }
@@ -130,15 +130,15 @@ void names_look(const std::string& folder) {
 
 // Looks at names without taking turns, so that LOOKUPs wait while the directory's lock goes; its
 // own directory must keep its path.
-void names_noise(const std::string& folder) {
-  must(chdir((folder + "/here/inner").c_str()) == 0, "chdir");
+void names_noise(const std::string& directory) {
+  must(chdir((directory + "/here/inner").c_str()) == 0, "chdir");
   char path[4096];
   while (!stopping()) {
     struct stat status;
     {
       Call call("noise lstat");
-      lstat((folder + "/n" + std::to_string(below(16))).c_str(), &status);
-      lstat((folder + "/here").c_str(), &status);
+      lstat((directory + "/n" + std::to_string(below(16))).c_str(), &status);
+      lstat((directory + "/here").c_str(), &status);
     }
     Call call("noise getcwd");
     ++shared->checks;
@@ -155,15 +155,15 @@ void names_noise(const std::string& folder) {
 void add_names() {
   auto* named = share<Named>();
   const std::string name = "/names";
-  must(mkdir((folders[0] + name).c_str(), 0755) == 0, "mkdir");
-  must(mkdir((folders[0] + name + "/here").c_str(), 0755) == 0, "mkdir");
-  must(mkdir((folders[0] + name + "/here/inner").c_str(), 0755) == 0, "mkdir");
+  must(mkdir((directories[0] + name).c_str(), 0755) == 0, "mkdir");
+  must(mkdir((directories[0] + name + "/here").c_str(), 0755) == 0, "mkdir");
+  must(mkdir((directories[0] + name + "/here/inner").c_str(), 0755) == 0, "mkdir");
   for (int i = 0; i < 4; ++i) {
     add("names",
-        [=] { names_worker(folders[i % 2] + name, named, static_cast<char>('A' + i % 2)); });
+        [=] { names_worker(directories[i % 2] + name, named, static_cast<char>('A' + i % 2)); });
   }
-  for (int i = 0; i < 2; ++i) add("names.noise", [=] { names_noise(folders[i] + name); });
-  for (int i = 0; i < 4; ++i) add("names.look", [=] { names_look(folders[i % 2] + name); });
+  for (int i = 0; i < 2; ++i) add("names.noise", [=] { names_noise(directories[i] + name); });
+  for (int i = 0; i < 4; ++i) add("names.look", [=] { names_look(directories[i % 2] + name); });
 }
 
 }  // namespace plumeria::stress

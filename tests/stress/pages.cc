@@ -124,14 +124,14 @@ void pages_reader(const std::string& path, Slots* slots, int mount, bool writabl
 void add_pages() {
   auto* slots = share<Slots>();
   const std::string name = "/pages";
-  const int fd = open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC);
+  const int fd = open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC);
   must(ftruncate(fd, slot_pages * page) == 0, "ftruncate");
   close(fd);
   for (int i = 0; i < 4; ++i) {
-    add("pages.writer", [=] { pages_writer(folders[i % 2] + name, slots, i); });
+    add("pages.writer", [=] { pages_writer(directories[i % 2] + name, slots, i); });
   }
   for (int i = 0; i < 4; ++i) {
-    add("pages.reader", [=] { pages_reader(folders[i % 2] + name, slots, i % 2, i >= 2); });
+    add("pages.reader", [=] { pages_reader(directories[i % 2] + name, slots, i % 2, i >= 2); });
   }
 }
 

@@ -39,14 +39,14 @@ def run_stress(world, a, b, seconds, *options):
     """Returns its exit code, its session, and what it printed."""
     seed = harness.seeds()[0]
     print(f"PLUMERIA_SEED={seed}", flush=True)
-    output = world.folder / "stress.log"
+    output = world.directory / "stress.log"
     if "--hangs-only" not in options:
         # What others have left unwritten would get in the way of the store's syncs.
-        harness.run("sync", "-f", world.folder)
+        harness.run("sync", "-f", world.directory)
     with open(output, "wb") as log:
         stress = subprocess.Popen(
             [STRESS, a.path, b.path, "--seconds", str(seconds), "--seed", str(seed),
-             "--disk", world.folder, *options],
+             "--disk", world.directory, *options],
             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
     try:
         code = stress.wait(seconds + 60)

@@ -65,8 +65,8 @@ clean_up() {
     fi
   fi
   [ -n "${watchdog:-}" ] && kill "$watchdog" 2>/dev/null
-  for folder in "$work/a" "$work/b"; do
-    mountpoint -q "$folder" && umount -l "$folder"
+  for directory in "$work/a" "$work/b"; do
+    mountpoint -q "$directory" && umount -l "$directory"
   done
   rm -rf "$work/host.log"
   rmdir "$work/a" "$work/b" "$work" 2>/dev/null

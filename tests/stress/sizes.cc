@@ -109,9 +109,9 @@ void add_sizes() {
   for (int group = 0; group < 2; ++group) {
     auto* sizes = share<Sizes>();
     const std::string name = "/sizes." + std::to_string(group);
-    close(open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC));
-    add("sizes.writer", [=] { sizes_writer(folders[group] + name, sizes); });
-    add("sizes.reader", [=] { sizes_reader(folders[1 - group] + name, sizes); });
+    close(open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC));
+    add("sizes.writer", [=] { sizes_writer(directories[group] + name, sizes); });
+    add("sizes.reader", [=] { sizes_reader(directories[1 - group] + name, sizes); });
   }
 }
 

@@ -27,7 +27,8 @@ void count_up(const std::string& path, Count* finished) {
 }
 
 void read_count_on_both_mounts(const std::string& name, const Count* finished) {
-  const int fds[] = {open_file(folders[0] + name, O_RDWR), open_file(folders[1] + name, O_RDWR)};
+  const int fds[] = {open_file(directories[0] + name, O_RDWR),
+                     open_file(directories[1] + name, O_RDWR)};
   for (int turn = 0; !stopping(); turn = 1 - turn) {
     const std::uint64_t floor = *finished;
     std::uint64_t seen = 0;
@@ -51,24 +52,24 @@ void append_lines(const std::string& path, bool by_fcntl, Count* appended) {
 }
 
 void add_counter(const std::string& name) {
-  const int fd = open_file(folders[0] + name, O_RDWR | O_CREAT);
+  const int fd = open_file(directories[0] + name, O_RDWR | O_CREAT);
   must(ftruncate(fd, sizeof(std::uint64_t)) == 0, "ftruncate");
   close(fd);
   auto* finished = share<Count>();
-  add("small.writer", [=] { count_up(folders[0] + name, finished); });
+  add("small.writer", [=] { count_up(directories[0] + name, finished); });
   add("small.reader", [=] { read_count_on_both_mounts(name, finished); });
 }
 
 void add_log(const std::string& name) {
-  close(open_file(folders[0] + name, O_RDWR | O_CREAT));
+  close(open_file(directories[0] + name, O_RDWR | O_CREAT));
   auto* appended = share<Count>();
   for (int i = 0; i < 2; ++i) {
-    add("small.appender", [=] { append_lines(folders[i] + name, i == 0, appended); });
+    add("small.appender", [=] { append_lines(directories[i] + name, i == 0, appended); });
   }
   final_checks.push_back([=] {
-    for (const std::string& folder : folders) {
+    for (const std::string& directory : directories) {
       struct stat status;
-      must(stat((folder + name).c_str(), &status) == 0, "stat");
+      must(stat((directory + name).c_str(), &status) == 0, "stat");
       if (static_cast<std::uint64_t>(status.st_size) == *appended) continue;
       violation("small: size %ld after %lu bytes were appended", status.st_size, appended->load());
     }

@@ -70,10 +70,10 @@ void truncate_worker(const std::string& path, int role, int mount) {
 
 void add_truncate() {
   const std::string name = "/truncate";
-  close(open_file(folders[0] + name, O_RDWR | O_CREAT | O_TRUNC));
+  close(open_file(directories[0] + name, O_RDWR | O_CREAT | O_TRUNC));
   for (int role = 0; role < 4; ++role) {
     for (int mount = 0; mount < 2; ++mount) {
-      add("truncate", [=] { truncate_worker(folders[mount] + name, role, mount); });
+      add("truncate", [=] { truncate_worker(directories[mount] + name, role, mount); });
     }
   }
 }

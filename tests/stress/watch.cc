@@ -66,23 +66,23 @@ bool go_first() {
   return sched_setscheduler(0, SCHED_FIFO, &first) == 0 || setpriority(PRIO_PROCESS, 0, -20) == 0;
 }
 
-// On one processor: notices when it runs nobody.
-void watch_processor(int processor) {
+// On one CPU: notices when it runs nobody.
+void watch_cpu(int cpu) {
   if (!go_first()) _exit(0);
   constexpr std::uint64_t nap_ms = 5, usual_ms = 20;
-  stay_on(processor);
+  stay_on(cpu);
   for (;;) {
     const std::uint64_t before = now_ms();
     usleep(nap_ms * 1000);
     const std::uint64_t took = now_ms() - before;
-    if (took > nap_ms + usual_ms) shared->away_ms[processor] += took - nap_ms;
+    if (took > nap_ms + usual_ms) shared->away_ms[cpu] += took - nap_ms;
   }
 }
 
 // Notices when the disk takes far longer than usual for a page: no lock can change hands then.
-void watch_disk(const std::string& folder) {
+void watch_disk(const std::string& directory) {
   constexpr std::uint64_t nap_ms = 5, pause_ms = 20, usual_ms = 50;
-  const int fd = open(folder.c_str(), O_TMPFILE | O_WRONLY | O_DSYNC, 0600);
+  const int fd = open(directory.c_str(), O_TMPFILE | O_WRONLY | O_DSYNC, 0600);
   must(fd >= 0, "a file on the disk that is to be watched");
   if (!go_first()) _exit(0);
   static std::atomic<std::uint64_t> since;  // 0: no write is under way
@@ -123,7 +123,7 @@ bool find_stall(const std::vector<Running>& running, const Options& options) {
 // Files are made before anybody works, so nobody is late then but the file system. A process of its
 // own watches, as one whose call the kernel does not give back cannot even exit.
 int watched(const std::function<int()>& work) {
-  constexpr int patience_ms = 10 * stall_limit_ms;
+  constexpr int timeout_ms = 10 * stall_limit_ms;
   const pid_t parent = getpid();
   const pid_t worker = fork();
   if (worker == 0) {
@@ -137,7 +137,7 @@ int watched(const std::function<int()>& work) {
     std::perror("cannot watch the work");
     return 4;
   }
-  if (poll(&ended, 1, patience_ms) == 0 && !shared->prepared) {
+  if (poll(&ended, 1, timeout_ms) == 0 && !shared->prepared) {
     std::fprintf(stderr, "STALL before the start: %s\n",
                  shared->heartbeats[workers_max - 1].what.load());
     std::printf("seen after 0 s\n");
@@ -150,7 +150,7 @@ int watched(const std::function<int()>& work) {
 }
 
 bool end_all(std::vector<Running>& running, const Options& options) {
-  const std::uint64_t patience = now_ms() + (options.hangs_only ? hang_limit_ms : 10000);
+  const std::uint64_t timeout = now_ms() + (options.hangs_only ? hang_limit_ms : 10000);
   bool killed = false;
   while (!running.empty()) {
     std::erase_if(running, [](const Running& worker) {
@@ -161,7 +161,7 @@ bool end_all(std::vector<Running>& running, const Options& options) {
       }
       return true;
     });
-    if (now_ms() > patience) {
+    if (now_ms() > timeout) {
       for (const Running& worker : running) {
         std::fprintf(stderr, "STUCK %s (pid %d)\n", worker.name.c_str(), worker.pid);
         show_stack(worker);
@@ -195,9 +195,9 @@ pid_t start(const std::function<void()>& work) {
 
 Children start_all(const Options& options) {
   Children children;
-  shared->processors = std::min(static_cast<int>(sysconf(_SC_NPROCESSORS_ONLN)), processors_max);
-  for (int i = 0; i < shared->processors; ++i) {
-    children.watchers.push_back(start([i] { watch_processor(i); }));
+  shared->cpus = std::min(static_cast<int>(sysconf(_SC_NPROCESSORS_ONLN)), cpus_max);
+  for (int i = 0; i < shared->cpus; ++i) {
+    children.watchers.push_back(start([i] { watch_cpu(i); }));
   }
   if (!options.disk.empty()) children.watchers.push_back(start([&] { watch_disk(options.disk); }));
   for (std::size_t i = 0; i < workers.size(); ++i) {

@@ -17,7 +17,7 @@ namespace plumeria::stress {
 
 Shared* shared = nullptr;
 Heartbeat* heartbeat = nullptr;
-std::string folders[2];
+std::string directories[2];
 thread_local sigjmp_buf bus_jump;
 volatile sig_atomic_t bus_expected = 0;
 std::vector<Worker> workers;
@@ -34,10 +34,10 @@ std::uint64_t now_ms() {
          static_cast<std::uint64_t>(t.tv_nsec) / 1000000;
 }
 
-bool stay_on(int processor) {
+bool stay_on(int cpu) {
   cpu_set_t set;
   CPU_ZERO(&set);
-  CPU_SET(static_cast<unsigned>(processor), &set);
+  CPU_SET(static_cast<unsigned>(cpu), &set);
   return sched_setaffinity(0, sizeof set, &set) == 0;
 }
 
@@ -116,7 +116,7 @@ CallTime time_in_call(const Heartbeat& beat, std::uint64_t since, int schedstat)
   if (time.whole_ms < worth_a_look_ms) return {time.whole_ms, time.whole_ms};
   const std::uint64_t ready = ready_ms(schedstat), before = beat.ready_before;
   std::uint64_t away = ready > before ? ready - before : 0;
-  for (int i = 0; i < shared->processors; ++i) {
+  for (int i = 0; i < shared->cpus; ++i) {
     away = std::max(away, shared->away_ms[i] - beat.away_before[i]);
   }
   away = std::max(away, shared->disk_away_ms - beat.disk_away_before);
@@ -126,7 +126,7 @@ CallTime time_in_call(const Heartbeat& beat, std::uint64_t since, int schedstat)
 
 Call::Call(const char* what) {
   heartbeat->what = what;
-  for (int i = 0; i < shared->processors; ++i) {
+  for (int i = 0; i < shared->cpus; ++i) {
     heartbeat->away_before[i] = shared->away_ms[i].load();
   }
   heartbeat->disk_away_before = shared->disk_away_ms.load();

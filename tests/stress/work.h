@@ -16,7 +16,7 @@
 namespace plumeria::stress {
 
 constexpr std::size_t page = 4096;
-constexpr int workers_max = 128, processors_max = 256;
+constexpr int workers_max = 128, cpus_max = 256;
 
 // How long a call takes: by the clock, and without the time in which the machine was away, or the
 // caller ready to go on and not let to (watch.h).
@@ -27,7 +27,7 @@ struct CallTime {
 struct Heartbeat {
   std::atomic<std::uint64_t> since;  // when the running call began; 0: none runs
   std::atomic<const char*> what;
-  std::atomic<std::uint64_t> away_before[processors_max];  // see Shared::away_ms
+  std::atomic<std::uint64_t> away_before[cpus_max];  // see Shared::away_ms
   std::atomic<std::uint64_t> disk_away_before;
   std::atomic<std::uint64_t> ready_before;  // see ready_ms()
   std::atomic<std::uint64_t> calls;
@@ -42,20 +42,20 @@ struct Shared {
   std::atomic<int> violations;  // wrong answers
   std::atomic<int> failures;    // calls that failed, processes that ended: no answer at all
   std::atomic<std::uint64_t> checks;
-  std::atomic<int> processors;
-  // Of each processor: time in which it did not even run who goes before everybody else.
-  std::atomic<std::uint64_t> away_ms[processors_max];
+  std::atomic<int> cpus;
+  // Of each CPU: time in which it did not even run who goes before everybody else.
+  std::atomic<std::uint64_t> away_ms[cpus_max];
   // Time in which the disk below the file system kept somebody else waiting, too.
   std::atomic<std::uint64_t> disk_away_ms;
   Heartbeat heartbeats[workers_max];
 };
 
 extern Shared* shared;
-extern Heartbeat* heartbeat;    // of this process
-extern std::string folders[2];  // on the two mounts, the same one
+extern Heartbeat* heartbeat;        // of this process
+extern std::string directories[2];  // on the two mounts, the same one
 
 std::uint64_t now_ms();
-bool stay_on(int processor);  // False: this process may not run there.
+bool stay_on(int cpu);  // False: this process may not run there.
 
 // Memory that this process and its children share.
 void* share_bytes(std::size_t size);

@@ -18,17 +18,18 @@
 namespace plumeria::cli {
 namespace {
 
-constexpr Duration patience_at_end = 2s;
-constexpr std::size_t question_max = 1000;     // bytes; what is longer is none of ours
-constexpr std::size_t piece_size = 64u << 10;  // A message of this size is continued by the next.
+constexpr Duration shutdown_timeout = 2s;
+constexpr std::size_t question_max = 1000;  // bytes; what is longer is none of ours
+constexpr std::size_t fragment_size = 64u
+                                      << 10;  // A message of this size is continued by the next.
 constexpr std::size_t answer_max = 64u << 20;
 
 void send_json(net::Transport& transport, net::PeerId to, const nlohmann::json& value) {
   // A name may be no UTF-8.
   const std::string text = value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-  for (std::size_t at = 0; at <= text.size(); at += piece_size) {
-    const std::string_view piece = std::string_view(text).substr(at, piece_size);
-    transport.send(to, net::Channel::admin, to_bytes(as_bytes(piece)), {});
+  for (std::size_t at = 0; at <= text.size(); at += fragment_size) {
+    const std::string_view fragment = std::string_view(text).substr(at, fragment_size);
+    transport.send(to, net::Channel::admin, to_bytes(as_bytes(fragment)), {});
   }
 }
 
@@ -46,7 +47,7 @@ nlohmann::json parse(ByteView text) {
 }  // namespace
 
 std::string admin_address(std::string_view path) {
-  return absl::StrFormat("unix:%s/%016x.sock", os::socket_folder(), checksum(as_bytes(path)));
+  return absl::StrFormat("unix:%s/%016x.sock", os::socket_directory(), checksum(as_bytes(path)));
 }
 
 std::string admin_address_of_connection(std::uint32_t connection) {
@@ -73,7 +74,7 @@ AdminServer::~AdminServer() { transport_.on_message(net::Channel::admin, {}); }
 
 void AdminServer::listen_for(os::AsioTransport& transport, const std::string& path,
                              const std::string& address) {
-  os::make_socket_folder();
+  os::make_socket_directory();
   auto listening = transport.listen(address);
   if (!listening) {
     log_warning(
@@ -116,7 +117,7 @@ Task<void> AdminServer::ended(World world, Status status) {
     return std::any_of(waiting_for_end_.begin(), waiting_for_end_.end(),
                        [this](net::PeerId peer) { return transport_.queued(peer) > 0; });
   };
-  const TimePoint last = world.clock.now() + patience_at_end;
+  const TimePoint last = world.clock.now() + shutdown_timeout;
   do {
     co_await sleep_for(world, 1ms);
   } while (under_way() && world.clock.now() < last);
@@ -126,7 +127,7 @@ Task<void> AdminServer::ended(World world, Status status) {
 AdminClient::AdminClient(std::string address)
     : address_(std::move(address)), transport_(executor_, random_, secured({})) {
   transport_.on_message(net::Channel::admin,
-                        [this](net::PeerId, ByteView piece) { receive(piece); });
+                        [this](net::PeerId, ByteView fragment) { receive(fragment); });
   transport_.on_connection(net::Channel::admin, [this](net::PeerId, bool connected) {
     is_gone_ = was_connected_;
     was_connected_ = was_connected_ || connected;
@@ -134,9 +135,9 @@ AdminClient::AdminClient(std::string address)
   });
 }
 
-void AdminClient::receive(ByteView piece) {
-  begun_ += as_text(piece);
-  if (piece.size() == piece_size && begun_.size() < answer_max) return;
+void AdminClient::receive(ByteView fragment) {
+  begun_ += as_text(fragment);
+  if (fragment.size() == fragment_size && begun_.size() < answer_max) return;
   answers_.push_back(std::exchange(begun_, {}));
   executor_.stop();
 }
@@ -173,10 +174,10 @@ Result<nlohmann::json> AdminClient::next_answer(TimePoint until, bool is_first) 
 }
 
 Result<nlohmann::json> AdminClient::ask(
-    const nlohmann::json& question, Duration patience,
+    const nlohmann::json& question, Duration timeout,
     const std::function<bool(const nlohmann::json&)>& wants_more) {
   const Quiet quiet;  // What goes wrong is told once, in the result.
-  const TimePoint until = executor_.now() + patience;
+  const TimePoint until = executor_.now() + timeout;
   if (!was_connected_) {
     TRY_STATUS(connect(until));
   }
@@ -188,9 +189,9 @@ Result<nlohmann::json> AdminClient::ask(
 }
 
 Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& question,
-                           Duration patience,
+                           Duration timeout,
                            std::function<bool(const nlohmann::json&)> wants_more) {
-  return AdminClient(address).ask(question, patience, wants_more);
+  return AdminClient(address).ask(question, timeout, wants_more);
 }
 
 }  // namespace plumeria::cli

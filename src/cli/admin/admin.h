@@ -80,19 +80,19 @@ class AdminServer {
 class AdminClient {
  public:
   explicit AdminClient(std::string address);
-  Result<nlohmann::json> ask(const nlohmann::json& question, Duration patience,
+  Result<nlohmann::json> ask(const nlohmann::json& question, Duration timeout,
                              const std::function<bool(const nlohmann::json&)>& wants_more = {});
 
  private:
   Status connect(TimePoint until);
-  void receive(ByteView piece);
+  void receive(ByteView fragment);
   Result<nlohmann::json> next_answer(TimePoint until, bool is_first);
   void wait_for_news(TimePoint until);
 
   const std::string address_;
   net::PeerId peer_{};
   bool was_connected_ = false, is_gone_ = false;
-  std::string begun_;  // the pieces that have come of the next answer
+  std::string begun_;  // the fragments that have come of the next answer
   std::deque<std::string> answers_;
   os::RealExecutor executor_;
   os::RealRandom random_;
@@ -103,12 +103,12 @@ class AdminClient {
 // and tells whether to wait for another. Errc::unavailable when nobody is there, or it went away
 // without an answer.
 Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& question,
-                           Duration patience,
+                           Duration timeout,
                            std::function<bool(const nlohmann::json&)> wants_more = {});
 inline Result<nlohmann::json> ask(const std::string& address, const char* question,
-                                  Duration patience,
+                                  Duration timeout,
                                   std::function<bool(const nlohmann::json&)> wants_more = {}) {
-  return ask(address, nlohmann::json{{"ask", question}}, patience, std::move(wants_more));
+  return ask(address, nlohmann::json{{"ask", question}}, timeout, std::move(wants_more));
 }
 
 }  // namespace plumeria::cli

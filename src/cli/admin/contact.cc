@@ -32,7 +32,7 @@ Error unreachable(const std::string& address, std::string why) {
 }
 
 Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId server,
-                  Duration patience, const Tell& tell) {
+                  Duration timeout, const Tell& tell) {
   const std::string address = transport.describe(server);
   const TimePoint begun = world.clock.now();
   bool has_told = false;
@@ -41,22 +41,22 @@ Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId s
     if (contact == os::AsioTransport::Contact::standing) co_return Status{};
     const Duration waited = world.clock.now() - begun;
     const Error error = unreachable(address, transport.last_error(server));
-    if (contact == os::AsioTransport::Contact::foreign || waited >= patience) {
+    if (contact == os::AsioTransport::Contact::foreign || waited >= timeout) {
       co_return fail(error);
     }
     if (!has_told && waited >= worth_telling) {
       has_told = true;
-      tell(absl::StrCat(error.what, "; trying for ",
-                        std::chrono::duration<double>(patience).count(), " s"));
+      tell(absl::StrCat(error.what, "; trying for ", std::chrono::duration<double>(timeout).count(),
+                        " s"));
     }
     co_await sleep_for(world, look_again);
   }
 }
 
 Task<Status> meet(World world, const os::AsioTransport& transport, disk::RemoteDisk& disk,
-                  Duration patience, const Tell& tell) {
-  const TimePoint last = world.clock.now() + patience;
-  CO_TRY_STATUS(co_await meet(world, transport, disk.server(), patience, tell));
+                  Duration timeout, const Tell& tell) {
+  const TimePoint last = world.clock.now() + timeout;
+  CO_TRY_STATUS(co_await meet(world, transport, disk.server(), timeout, tell));
   co_return co_await disk.wait_until_connected(std::max(last - world.clock.now(), Duration(1ms)));
 }
 

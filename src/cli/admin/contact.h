@@ -22,12 +22,12 @@ Error unreachable(const std::string& address, std::string why);
 using Tell = std::function<void(std::string_view)>;
 inline const Tell tell_terminal = [](std::string_view text) { complain(text); };
 
-// Waits until the server greets that `transport` connects to. unreachable() after `patience`, or as
+// Waits until the server greets that `transport` connects to. unreachable() after `timeout`, or as
 // soon as trying again is of no use. All that it is given outlives it.
 Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId server,
-                  Duration patience, const Tell& tell);
+                  Duration timeout, const Tell& tell);
 // The same, until the disk can be used.
 Task<Status> meet(World world, const os::AsioTransport& transport, disk::RemoteDisk& disk,
-                  Duration patience, const Tell& tell);
+                  Duration timeout, const Tell& tell);
 
 }  // namespace plumeria::cli

@@ -13,7 +13,7 @@ namespace plumeria::cli {
 void add_lock_options(CLI::App& command, std::string& store, std::string& table) {
   command
       .add_option("--store", store,
-                  "its folder, or HOST:PORT of `plumeria serve` (default: the environment's "
+                  "its directory, or HOST:PORT of `plumeria serve` (default: the environment's "
                   "PLUMERIA_STORE)")
       ->type_name("STORE|HOST:PORT");
   command.add_option("--table", table, "which names these are")

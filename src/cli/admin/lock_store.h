@@ -12,7 +12,7 @@ constexpr std::string_view default_table = "default";
 
 // Adds --store and --table.
 void add_lock_options(CLI::App& command, std::string& store, std::string& table);
-// The address of the store named, or else of PLUMERIA_STORE: an address, the folder of a store that
+// The address of the store named, or else of PLUMERIA_STORE: an address, the directory of a store that
 // is served on this machine, or a mount of one that is served. Errc::invalid, unavailable.
 Result<std::string> lock_store(const std::string& named);
 

@@ -10,7 +10,7 @@ namespace plumeria::cli {
 
 namespace {
 
-constexpr Duration place_patience = 5s;
+constexpr Duration place_timeout = 5s;
 
 using Kind = SnapshotPlace::Kind;
 
@@ -20,7 +20,7 @@ SnapshotPlace server_at(const std::string& address) {
 
 // A mount names what it mounts.
 Result<SnapshotPlace> of_mount(const std::string& directory) {
-  auto status = ask(admin_address_of_mount(directory), "status", place_patience);
+  auto status = ask(admin_address_of_mount(directory), "status", place_timeout);
   if (!status) {
     const bool is_silent = status.error().code == Errc::unavailable;
     return fail(is_silent ? no_answer_of_mount(directory) : std::move(status).error());
@@ -42,7 +42,7 @@ Result<SnapshotPlace> find_snapshot_place(const std::string& text) {
   if (target.is_address) return server_at(target.text);
   if (fuse::is_mounted(target.text)) return of_mount(target.text);
   const std::string address = admin_address(target.text);
-  const auto status = ask(address, "status", place_patience);
+  const auto status = ask(address, "status", place_timeout);
   if (status && status->contains("mount")) {
     return SnapshotPlace{Kind::mount_of_store, target.text, address};
   }

@@ -88,7 +88,8 @@ void add_bench(CLI::App& app, Exit& exit) {
   CLI::App* command = app.add_subcommand(
       "bench", "Measure a directory of any file system, or the lock service (bench lock)");
   command->footer(
-      "Works in a folder of its own in DIR and removes it at the end, also after ^C. Caches are\n"
+      "Works in a directory of its own in DIR and removes it at the end, also after ^C. Caches "
+      "are\n"
       "left as they are: what was written is read back warm.\n"
       "  plumeria bench /mnt --quick\n"
       "  plumeria bench /mnt --threads 4 --json\n" +

@@ -26,7 +26,7 @@ namespace plumeria::cli {
 namespace {
 
 constexpr const char* table = "plumeria bench";
-constexpr Duration bench_join_patience = 10s;
+constexpr Duration bench_join_timeout = 10s;
 constexpr int together = 256;  // requests on their way in the pipelined part
 
 struct BenchLockArguments {
@@ -93,7 +93,7 @@ class Client final : public clerk::RevokeHandler {
   }
 
   Task<Status> join() {
-    Task<Result<clerk::Membership>> joining = clerk_.join(bench_join_patience);
+    Task<Result<clerk::Membership>> joining = clerk_.join(bench_join_timeout);
     const Result<clerk::Membership> joined = co_await joining;
     if (!joined) co_return fail(joined.error());
     co_return Status{};
@@ -110,7 +110,7 @@ class Client final : public clerk::RevokeHandler {
     return options;
   }
   void revoke_begins(lock::LockName, lock::Mode) override {}
-  Task<void> give_up(lock::LockName, lock::Mode) override { co_return; }
+  Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName, lock::Mode) override {}
   bool may_take(lock::LockName) override { return true; }
   Task<void> suspended(TimePoint) override { co_return; }

@@ -12,7 +12,7 @@ namespace plumeria::cli {
 namespace {
 
 struct CertArguments {
-  std::string authority, folder, machine;
+  std::string authority, directory, machine;
   std::vector<std::string> names;
   int days = 0;
 };
@@ -41,14 +41,14 @@ void add_cert(CLI::App& app, Exit& exit) {
       "  plumeria cert init ca                             # once; keep ca/ca.key to yourself\n"
       "  plumeria cert issue ca disk1.tls disk1 192.0.2.1  # for a server, with its addresses\n"
       "  plumeria cert issue ca node7.tls                  # for a machine that only connects\n"
-      "Copy each folder to its machine, as /etc/plumeria/tls for instance, and name it with "
+      "Copy each directory to its machine, as /etc/plumeria/tls for instance, and name it with "
       "--tls.\n" +
       exit_codes());
 
   auto init = std::make_shared<CertArguments>();
   CLI::App* make = command->add_subcommand("init", "Make an authority");
   make->footer("  plumeria cert init ca\n" + exit_codes());
-  make->add_option("FOLDER", init->authority, "to be made")->required()->type_name("");
+  make->add_option("DIRECTORY", init->authority, "to be made")->required()->type_name("");
   add_days(*make, init->days, 3650);
   make->callback([init, &exit] {
     exit = finish(os::make_authority(init->authority, init->days),
@@ -58,10 +58,10 @@ void add_cert(CLI::App& app, Exit& exit) {
   auto issue = std::make_shared<CertArguments>();
   CLI::App* sign = command->add_subcommand("issue", "Make the certificate of one machine");
   sign->footer("  plumeria cert issue ca disk1.tls disk1 192.0.2.1\n" + exit_codes());
-  sign->add_option("AUTHORITY", issue->authority, "the folder that init made")
+  sign->add_option("AUTHORITY", issue->authority, "the directory that init made")
       ->required()
       ->type_name("");
-  sign->add_option("FOLDER", issue->folder, "to be made, for that machine")
+  sign->add_option("DIRECTORY", issue->directory, "to be made, for that machine")
       ->required()
       ->type_name("");
   sign->add_option("NAMES", issue->names, "that others connect to it by: host names, addresses")
@@ -70,8 +70,9 @@ void add_cert(CLI::App& app, Exit& exit) {
   sign->callback([issue, &exit] {
     const std::string machine = issue->names.empty() ? "client" : issue->names[0];
     exit = finish(
-        os::issue_certificate(issue->authority, issue->folder, machine, issue->names, issue->days),
-        absl::StrCat("made ", issue->folder, " for ",
+        os::issue_certificate(issue->authority, issue->directory, machine, issue->names,
+                              issue->days),
+        absl::StrCat("made ", issue->directory, " for ",
                      issue->names.empty() ? "a machine that only connects to others" : machine));
   });
 }

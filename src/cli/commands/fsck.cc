@@ -29,7 +29,7 @@ struct FsckArguments {
 };
 
 constexpr Duration progress_interval = 250ms;
-constexpr Duration server_patience = 30s;  // with the server of a snapshot's store
+constexpr Duration server_timeout = 30s;  // with the server of a snapshot's store
 
 // Shows on a terminal how far it is, in one line that is written over and goes before any other.
 class Progress final : public fsck::Observer {
@@ -129,7 +129,7 @@ Exit run_check_of_snapshot(Runtime& runtime, const FsckArguments& arguments) {
   if (!below) return complain(below.error());
   if (below->remote != nullptr) {
     const Status connected = runtime.executor.run_until_done(
-        meet(runtime.world(), transport, *below->remote, server_patience, tell_terminal));
+        meet(runtime.world(), transport, *below->remote, server_timeout, tell_terminal));
     if (!connected) return complain(connected.error());
   }
   const auto snapshot =
@@ -167,7 +167,7 @@ Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::str
   // Each line is out before what it tells is written, whoever reads it, and whatever happens.
   std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
   std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
-  stores::HostStore::Options opening;
+  stores::DirectoryStore::Options opening;
   opening.salvage = [&](std::string_view line) {
     ++(line.starts_with("lost") ? snapshot_losses : snapshot_repairs);
     tell_of_repair(line);

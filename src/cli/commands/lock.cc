@@ -24,15 +24,15 @@
 namespace plumeria::cli {
 namespace {
 
-constexpr Duration join_patience = 10s;
-constexpr Duration end_patience = 5s;  // from SIGTERM to SIGKILL
+constexpr Duration join_timeout = 10s;
+constexpr Duration end_timeout = 5s;  // from SIGTERM to SIGKILL
 constexpr Duration end_look_again = 20ms, lease_look_again = 20ms;
-constexpr Duration try_patience = 10s;  // for any answer at all
-constexpr int exit_late = 8;            // of this command alone: --timeout has passed
+constexpr Duration try_timeout = 10s;  // for any answer at all
+constexpr int exit_late = 8;           // of this command alone: --timeout has passed
 
 struct LockArguments {
   std::string store, table{default_table}, name, mode, range;
-  std::optional<double> patience_seconds;
+  std::optional<double> timeout_seconds;
   bool is_try = false;
   std::vector<std::string> command;
 };
@@ -54,10 +54,10 @@ class Holder final : public clerk::RevokeHandler {
   }
 
   Task<int> run() {
-    Task<Status> meeting = meet(world_, transport_, server_, join_patience, tell_terminal);
+    Task<Status> meeting = meet(world_, transport_, server_, join_timeout, tell_terminal);
     const Status met = co_await meeting;
     if (!met) co_return static_cast<int>(complain(met.error()));
-    Result<clerk::Membership> joined = co_await clerk_.join(join_patience);
+    Result<clerk::Membership> joined = co_await clerk_.join(join_timeout);
     is_joined_ = joined.has_value();
     if (!joined) co_return static_cast<int>(complain(joined.error()));
     Task<Result<clerk::ProgramPin>> acquiring = acquire();
@@ -95,7 +95,7 @@ class Holder final : public clerk::RevokeHandler {
     if (error.code == Errc::unavailable) return static_cast<int>(Exit::unreachable);
     return is_try() ? static_cast<int>(Exit::in_use) : exit_late;
   }
-  bool is_try() const { return arguments_.is_try || arguments_.patience_seconds == 0.0; }
+  bool is_try() const { return arguments_.is_try || arguments_.timeout_seconds == 0.0; }
 
   Task<Result<clerk::ProgramPin>> acquire() {
     const lock::ProgramName called{arguments_.table, arguments_.name};
@@ -133,11 +133,11 @@ class Holder final : public clerk::RevokeHandler {
   }
 
   TimePoint deadline() const {
-    if (is_try()) return world_.clock.now() + try_patience;
-    if (!arguments_.patience_seconds) return TimePoint::max();
-    const auto patience =
-        std::chrono::milliseconds(static_cast<std::int64_t>(*arguments_.patience_seconds * 1000));
-    return world_.clock.now() + patience;
+    if (is_try()) return world_.clock.now() + try_timeout;
+    if (!arguments_.timeout_seconds) return TimePoint::max();
+    const auto timeout =
+        std::chrono::milliseconds(static_cast<std::int64_t>(*arguments_.timeout_seconds * 1000));
+    return world_.clock.now() + timeout;
   }
 
   Task<int> run_command() {
@@ -194,7 +194,7 @@ class Holder final : public clerk::RevokeHandler {
   // ---- Of the lock ----
 
   void revoke_begins(lock::LockName, lock::Mode) override {}
-  Task<void> give_up(lock::LockName, lock::Mode) override { co_return; }
+  Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName, lock::Mode) override {}
   bool may_take(lock::LockName) override { return true; }  // unless it is pinned: in use
   // The lease may be over soon, and others have the lock: nothing is done under it until we know.
@@ -213,7 +213,7 @@ class Holder final : public clerk::RevokeHandler {
                           std::string(reason), "; ", arguments_.command[0], " is ended"));
     os::signal_descendants(SIGTERM);
     os::signal_descendants(SIGCONT);
-    kill_timer_ = world_.executor.at(world_.clock.now() + end_patience, [this] {
+    kill_timer_ = world_.executor.at(world_.clock.now() + end_timeout, [this] {
       kill_timer_ = TimerId::none;
       os::signal_descendants(SIGKILL);
     });
@@ -295,7 +295,7 @@ void add_lock(CLI::App& app, Exit& exit, std::vector<std::string> words) {
       })
       ->type_name("FIRST-LAST");
   auto* timeout = command
-                      ->add_option("--timeout", arguments->patience_seconds,
+                      ->add_option("--timeout", arguments->timeout_seconds,
                                    "how long to wait for the lock (default: for ever)")
                       ->check(seconds_between(0, 1e9))
                       ->type_name("SECONDS");

@@ -60,18 +60,18 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArgu
                                                ": say with --address where they can"));
   }
   CO_TRY_STATUS(check_may_serve(address, /*is_reached_there=*/true));
-  const net::PeerId lead = transport.connect(arguments.store);
-  lockd::Member member(runtime.world(), transport, lead, {.address = address});
+  const net::PeerId coordinator = transport.connect(arguments.store);
+  lockd::Member member(runtime.world(), transport, coordinator, {.address = address});
   AdminServer admin(
       transport, [&] { return status(member, arguments, address); },
       [&](const nlohmann::json& asked) {
         return page_to_json(member.program_locks(list_question(asked)));
       });
   member.start();
-  const auto patience = std::chrono::milliseconds(static_cast<int>(arguments.timeout * 1000));
+  const auto timeout = std::chrono::milliseconds(static_cast<int>(arguments.timeout * 1000));
   const Tell tell = [&launch](std::string_view text) { launch.still_waits(text); };
-  CO_TRY_STATUS(co_await meet(runtime.world(), transport, lead, patience, tell));
-  CO_TRY_STATUS(co_await member.taken_in(patience));
+  CO_TRY_STATUS(co_await meet(runtime.world(), transport, coordinator, timeout, tell));
+  CO_TRY_STATUS(co_await member.taken_in(timeout));
   launch.ready(absl::StrCat("lock server at ", address, " for ", arguments.store));
   while (!stop_asked) co_await stop.next();
   log_info("leaving");
@@ -125,7 +125,7 @@ void add_lockd(CLI::App& app, Exit& exit) {
       exit_codes());
   command
       ->add_option("--store", arguments->store,
-                   "its folder, or HOST:PORT where plumeria serve shares it (or PLUMERIA_STORE)")
+                   "its directory, or HOST:PORT where plumeria serve shares it (or PLUMERIA_STORE)")
       ->check(not_empty())
       ->type_name("STORE|HOST:PORT");
   command

@@ -18,22 +18,23 @@
 namespace plumeria::cli {
 namespace {
 
-constexpr Duration list_patience = 5s;
+constexpr Duration list_timeout = 5s;
 // For a change of the lock servers to be over: a dead one is found out within three seconds.
-constexpr Duration change_patience = 4s, change_look_again = 100ms;
+constexpr Duration change_timeout = 4s, change_look_again = 100ms;
 
 Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
-  TRY(const std::string lead, lock_store(store));
+  TRY(const std::string coordinator, lock_store(store));
   os::RealExecutor executor;
-  for (const TimePoint last = executor.now() + change_patience;;) {
+  for (const TimePoint last = executor.now() + change_timeout;;) {
     std::map<std::string, AdminClient> servers;
     const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
-      const auto server = servers.try_emplace(address, address.empty() ? lead : address).first;
-      return server->second.ask(question, list_patience);
+      const auto server =
+          servers.try_emplace(address, address.empty() ? coordinator : address).first;
+      return server->second.ask(question, list_timeout);
     };
     Result<nlohmann::json> report = gather_locks(ask_server, choice);
-    const bool lead_has_answered = servers.size() > 1;
-    const bool may_get_better = report ? report->contains("incomplete") : lead_has_answered;
+    const bool coordinator_has_answered = servers.size() > 1;
+    const bool may_get_better = report ? report->contains("incomplete") : coordinator_has_answered;
     if (!may_get_better || executor.now() >= last) return report;
     executor.run_until_done(sleep_until(executor, executor.now() + change_look_again));
   }
@@ -81,7 +82,7 @@ void add_locks(CLI::App& app, Exit& exit) {
       exit_codes());
   command
       ->add_option("STORE,--store", arguments->store,
-                   "its folder, or HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
+                   "its directory, or HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
       ->type_name("");
   command->add_option("--table", arguments->table, "only of this table")->type_name("TABLE");
   command->add_flag("--json", arguments->json, "as JSON, for programs");

@@ -62,8 +62,9 @@ void add_logdump(CLI::App& app, Exit& exit) {
       ->type_name("");
   command->add_option("--slot", arguments->slot, "only the log of this slot")->type_name("NUMBER");
   command
-      ->add_option("--block", arguments->block,
-                   "only what changes this block: inode:N, piece:N, directory:N or orphans:SLOT")
+      ->add_option(
+          "--block", arguments->block,
+          "only what changes this block: inode:N, alloc-group:N, directory:N or orphans:SLOT")
       ->check([](const std::string& text) {
         const auto filter = parse_block_filter(text);
         return filter ? std::string() : filter.error().what;

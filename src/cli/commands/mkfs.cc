@@ -23,7 +23,7 @@ struct MkfsArguments {
 // A number that no clerk or server ever gets: they count up from 1.
 constexpr lock::LeaseNumber maker{~0ull};
 
-Task<Status> format(stores::HostStore& disk, mount::FormatOptions options) {
+Task<Status> format(stores::DirectoryStore& disk, mount::FormatOptions options) {
   CO_TRY_STATUS(co_await disk.admit(maker));
   CO_TRY_STATUS(co_await mount::format_store(disk, std::move(options)));
   CO_TRY_STATUS(co_await disk.flush());
@@ -33,7 +33,7 @@ Task<Status> format(stores::HostStore& disk, mount::FormatOptions options) {
 
 Exit run_mkfs(const MkfsArguments& arguments) {
   Runtime runtime;
-  auto disk = stores::HostStore::create(runtime.executor, runtime.pool, arguments.store, {});
+  auto disk = stores::DirectoryStore::create(runtime.executor, runtime.pool, arguments.store, {});
   if (!disk) return complain(disk.error());
   mount::FormatOptions options;
   options.label = arguments.label;
@@ -47,7 +47,7 @@ Exit run_mkfs(const MkfsArguments& arguments) {
   const Status made = runtime.executor.run_until_done(format(**disk, std::move(options)));
   if (!made) {
     disk->reset();
-    stores::HostStore::remove(arguments.store);
+    stores::DirectoryStore::remove(arguments.store);
     return complain(made.error());
   }
   const auto room = runtime.executor.run_until_done((*disk)->usage());

@@ -38,8 +38,8 @@ namespace {
 
 // A signal to end while files are open detaches the mount; this long they can still be used.
 constexpr Duration grace_for_open_files = 5s;
-constexpr Duration patience_for_status = 2s;
-constexpr Duration patience_for_sync = 24h;  // A server may be away.
+constexpr Duration status_timeout = 2s;
+constexpr Duration sync_timeout = 24h;  // A server may be away.
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
@@ -56,7 +56,7 @@ struct MountArguments {
   std::vector<std::string> options;
   std::uint64_t cache_size = 256u << 20;
   std::string name_cache = "auto";
-  double patience_seconds = 30;
+  double timeout_seconds = 30;
   LaunchOptions launch;
 };
 
@@ -100,10 +100,10 @@ std::string apply_options(const std::vector<std::string>& lists, Wanted& wanted)
 
 // Everything that runs while the file system is mounted, in the order in which it is built.
 struct Mounted {
-  Mounted(Runtime& r, fuse::Guardian& g, Target t, SnapshotPlace place, std::string name,
+  Mounted(Runtime& r, fuse::Watchdog& g, Target t, SnapshotPlace place, std::string name,
           fuse::MountPoint p)
       : runtime(r),
-        guardian(g),
+        watchdog(g),
         target(std::move(t)),
         snapshot_place(std::move(place)),
         snapshot(std::move(name)),
@@ -130,7 +130,7 @@ struct Mounted {
   }
 
   Runtime& runtime;
-  fuse::Guardian& guardian;
+  fuse::Watchdog& watchdog;
   const Target target;
   const SnapshotPlace snapshot_place;
   const std::string snapshot;  // its name; empty: the store itself
@@ -203,7 +203,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   session.poll_before_sleeping = true;
   session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
-  mounted.guardian.watch(mounted.session->connection());
+  mounted.watchdog.watch(mounted.session->connection());
   const std::string lacking = fuse::lacking_capabilities();
   if (!lacking.empty() && mounted.target.is_address && mounted.snapshot.empty()) {
     tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
@@ -305,7 +305,7 @@ Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, La
 Status check_mount_point(const std::string& directory, bool over_files) {
   if (fuse::is_mounted(directory)) {
     // First the daemon itself is asked: what touches the mount may wait for a server that is away.
-    if (ask(admin_address_of_mount(directory), "status", patience_for_status) ||
+    if (ask(admin_address_of_mount(directory), "status", status_timeout) ||
         !fuse::is_dead_mount(directory)) {
       return fail(Errc::busy, absl::StrCat(directory, ": something is mounted here already"));
     }
@@ -339,8 +339,7 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
 
 // The source of a snapshot ends with @NAME; but so may the path of a store.
 bool is_unchangeable(const fuse::MountEntry& mount) {
-  const auto status =
-      ask(admin_address_of_connection(mount.connection), "status", patience_for_status);
+  const auto status = ask(admin_address_of_connection(mount.connection), "status", status_timeout);
   return status ? status->contains("unchangeable") : absl::StrContains(mount.source, '@');
 }
 
@@ -357,7 +356,7 @@ Status remount_at(const MountArguments& arguments, const std::string& snapshot) 
   const auto now = fuse::find_mount(directory);
   if (is_past || !now || !now->options.starts_with("ro")) return {};
   // It is what one does before the power goes, and the kernel does not tell every daemon.
-  const auto synced = ask(admin_address_of_mount(directory), "sync", patience_for_sync);
+  const auto synced = ask(admin_address_of_mount(directory), "sync", sync_timeout);
   if (synced && !synced->contains("error")) return {};
   const std::string why = synced ? synced->value("error", "") : synced.error().message();
   return fail(Errc::io,
@@ -400,11 +399,11 @@ Exit run_mount(const MountArguments& arguments) {
   options.label = absl::StrCat(os::host_name(), ":", point.directory);
   options.cache_size = arguments.cache_size;
   options.join_timeout =
-      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
-  auto guardian = fuse::Guardian::start();
-  if (!guardian) return launch.failed(guardian.error());
+      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.timeout_seconds * 1000));
+  auto watchdog = fuse::Watchdog::start();
+  if (!watchdog) return launch.failed(watchdog.error());
   Runtime runtime;
-  Mounted mounted(runtime, *guardian, std::move(*target), *std::move(place),
+  Mounted mounted(runtime, *watchdog, std::move(*target), *std::move(place),
                   std::move(wanted.snapshot), std::move(point));
   mounted.name_cache = name_caches().at(arguments.name_cache);
   runtime.on_signal([&launch, &mounted](int signal) {
@@ -446,7 +445,7 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->type_name("auto|always|never")
       ->capture_default_str();
   command
-      ->add_option("--timeout", arguments->patience_seconds, "how long to try to reach the server")
+      ->add_option("--timeout", arguments->timeout_seconds, "how long to try to reach the server")
       ->check(seconds_between(0.1, 86400))
       ->type_name("SECONDS")
       ->capture_default_str();

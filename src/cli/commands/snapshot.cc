@@ -35,24 +35,25 @@ using Kind = SnapshotPlace::Kind;
 
 struct SnapshotArguments {
   std::string target, name;
-  double patience_seconds = 60;
+  double timeout_seconds = 60;
   bool json = false;
 
-  Duration patience() const {
-    return std::chrono::milliseconds(static_cast<std::int64_t>(patience_seconds * 1000));
+  Duration timeout() const {
+    return std::chrono::milliseconds(static_cast<std::int64_t>(timeout_seconds * 1000));
   }
 };
 
 // What is done under a lease of its own.
 using Deed = std::function<Task<Result<nlohmann::json>>(World, clerk::Clerk&, disk::VirtualDisk&)>;
 
-Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Duration patience,
+Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Duration timeout,
                                    const Deed& deed, bool& others_may_wait) {
-  CO_TRY_STATUS(co_await source.start(patience, tell_terminal));
-  CO_TRY_STATUS(co_await source.disk().usage());  // The disk tells a guest why he is refused.
+  CO_TRY_STATUS(co_await source.start(timeout, tell_terminal));
+  CO_TRY_STATUS(
+      co_await source.disk().usage());  // The disk tells an unprivileged client why he is refused.
   mount::Visit visit(runtime.world(), source.transport(), source.lock_server(),
                      absl::StrCat("snapshot command ", os::process_id()));
-  CO_TRY_STATUS(co_await visit.begin(patience));
+  CO_TRY_STATUS(co_await visit.begin(timeout));
   others_may_wait = true;
   Result<nlohmann::json> result = co_await deed(runtime.world(), visit.clerk(), source.disk());
   const Status left = co_await visit.end();
@@ -64,7 +65,7 @@ Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Durati
 }
 
 // A store that nobody holds is opened, and recovered if need be, as for a mount.
-Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration patience, const Deed& deed) {
+Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration timeout, const Deed& deed) {
   Runtime runtime;
   os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
   const Target target{place.kind == Kind::server,
@@ -76,17 +77,17 @@ Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration patience, cons
     if (!others_may_wait || was_asked) std::_Exit(static_cast<int>(Exit::failed));
     was_asked = true;
   });
-  return runtime.executor.run_until_done(visit(runtime, *source, patience, deed, others_may_wait));
+  return runtime.executor.run_until_done(visit(runtime, *source, timeout, deed, others_may_wait));
 }
 
 Task<Result<std::vector<disk::Snapshot>>> list_remote(World world,
                                                       const os::AsioTransport& transport,
-                                                      disk::RemoteDisk* disk, Duration patience) {
-  CO_TRY_STATUS(co_await meet(world, transport, *disk, patience, tell_terminal));
+                                                      disk::RemoteDisk* disk, Duration timeout) {
+  CO_TRY_STATUS(co_await meet(world, transport, *disk, timeout, tell_terminal));
   co_return co_await disk->list_snapshots();
 }
 
-Result<std::vector<disk::Snapshot>> list_at(const SnapshotPlace& place, Duration patience) {
+Result<std::vector<disk::Snapshot>> list_at(const SnapshotPlace& place, Duration timeout) {
   Runtime runtime;
   if (place.kind == Kind::unused_store) {
     TRY(const OpenStore store, open_store(runtime, place.text, /*read_only=*/true));
@@ -96,13 +97,13 @@ Result<std::vector<disk::Snapshot>> list_at(const SnapshotPlace& place, Duration
   os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
   disk::RemoteDisk::Options options;
   disk::RemoteDisk disk(runtime.world(), transport, place.address, options);
-  return runtime.executor.run_until_done(list_remote(runtime.world(), transport, &disk, patience));
+  return runtime.executor.run_until_done(list_remote(runtime.world(), transport, &disk, timeout));
 }
 
 Result<nlohmann::json> ask_mount(const SnapshotPlace& place, const char* question,
                                  const SnapshotArguments& arguments) {
   const nlohmann::json text{{"ask", question}, {"name", arguments.name}};
-  TRY(nlohmann::json answer, ask(place.address, text, arguments.patience()));
+  TRY(nlohmann::json answer, ask(place.address, text, arguments.timeout()));
   TRY_STATUS(error_in(answer));
   return answer;
 }
@@ -122,12 +123,12 @@ Result<nlohmann::json> create(const SnapshotArguments& arguments) {
   const Deed deed = [&](World world, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
     return Create::run(world, &clerk, &disk, arguments.name);
   };
-  return do_at(place, arguments.patience(), deed);
+  return do_at(place, arguments.timeout(), deed);
 }
 
 // There may be no space to replay logs before the snapshot is gone, so nothing is recovered: that
 // is left to whoever uses the store next.
-Task<Status> remove_unrecovered(lockd::LockServer* locks, stores::HostStore* disk,
+Task<Status> remove_unrecovered(lockd::LockServer* locks, stores::DirectoryStore* disk,
                                 std::string name) {
   CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*disk, std::move(name)));
   CO_TRY_STATUS(co_await locks->prepare());
@@ -166,7 +167,7 @@ Result<nlohmann::json> remove(const SnapshotArguments& arguments) {
   const Deed deed = [&](World, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
     return Remove::run(&clerk, &disk, arguments.name);
   };
-  return do_at(place, arguments.patience(), deed);
+  return do_at(place, arguments.timeout(), deed);
 }
 
 Exit run_create(const SnapshotArguments& arguments) {
@@ -189,7 +190,7 @@ Exit run_delete(const SnapshotArguments& arguments) {
 Exit run_list(const SnapshotArguments& arguments) {
   const auto place = find_snapshot_place(arguments.target);
   if (!place) return complain(place.error());
-  const auto all = list_at(*place, arguments.patience());
+  const auto all = list_at(*place, arguments.timeout());
   if (!all) return complain(all.error());
   nlohmann::json report = nlohmann::json::array();
   for (const disk::Snapshot& one : *all) {
@@ -216,7 +217,7 @@ void add_target(CLI::App& command, SnapshotArguments& arguments) {
       ->required()
       ->check(not_empty())
       ->type_name("");
-  command.add_option("--timeout", arguments.patience_seconds, "how long to wait for the answer")
+  command.add_option("--timeout", arguments.timeout_seconds, "how long to wait for the answer")
       ->check(seconds_between(0.1, 86400))
       ->type_name("SECONDS")
       ->capture_default_str();

@@ -19,7 +19,7 @@ struct StatusArguments {
   bool json = false;
 };
 
-constexpr Duration status_patience = 5s;
+constexpr Duration status_timeout = 5s;
 
 // A store that nobody serves or mounts on this machine: what it says itself.
 Result<nlohmann::json> look_at_store(const std::string& path) {
@@ -32,13 +32,13 @@ Result<nlohmann::json> look_at_store(const std::string& path) {
 Result<nlohmann::json> find_out(const std::string& text) {
   TRY(const Target target, resolve(text));
   if (target.is_address) {
-    auto answer = ask(target.text, "status", status_patience);
+    auto answer = ask(target.text, "status", status_timeout);
     if (!answer) return fail(with_hint(answer.error(), target));
     return answer;
   }
   const bool is_mount = fuse::is_mounted(target.text);
   auto answer = ask(is_mount ? admin_address_of_mount(target.text) : admin_address(target.text),
-                    "status", status_patience);
+                    "status", status_timeout);
   if (answer || answer.error().code != Errc::unavailable) return answer;
   if (!is_mount) {
     const std::string above = fuse::mount_point_above(target.text);

@@ -21,7 +21,7 @@ namespace {
 struct UmountArguments {
   std::string directory;
   bool lazy = false;
-  double patience_seconds = 60;
+  double timeout_seconds = 60;
 };
 
 // Where it is mounted; empty if none is.
@@ -49,26 +49,26 @@ Exit run_umount(const UmountArguments& arguments) {
     return Exit::in_use;
   }
   bool was_dead = false, had_losses = false;
-  const Duration patience =
-      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.patience_seconds * 1000));
+  const Duration timeout =
+      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.timeout_seconds * 1000));
   // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
   // if it does not answer there is nothing to wait for, unless it is of another version.
   int error = -1;  // errno of the unmount, 0 for success
-  const Duration unmount_timeout = arguments.lazy ? 1s : std::max<Duration>(patience, 1s);
+  const Duration unmount_timeout = arguments.lazy ? 1s : std::max<Duration>(timeout, 1s);
   const auto unmount = [&] {
     error = fuse::unmount_within(*path, arguments.lazy, unmount_timeout);
   };
   const std::string address = admin_address_of_connection(mount->connection);
   std::optional<nlohmann::json> synced;  // in place of the end, if it is mounted elsewhere, too
-  auto ended = ask(address, "end", patience, [&](const nlohmann::json& answer) {
+  auto ended = ask(address, "end", timeout, [&](const nlohmann::json& answer) {
     if (!answer.contains("waiting")) return false;
     AdminClient beside(address);
-    const auto status = beside.ask({{"ask", "status"}}, patience);
+    const auto status = beside.ask({{"ask", "status"}}, timeout);
     had_losses = status && status->contains("mount") && has_lost_changes((*status)["mount"]);
     unmount();
     if (error != 0 || arguments.lazy) return false;
     if (!status) return true;
-    const auto told = beside.ask({{"ask", "sync"}}, patience);
+    const auto told = beside.ask({{"ask", "sync"}}, timeout);
     if (told && !told->contains("ending")) synced = *told;
     return !synced;
   });
@@ -96,7 +96,7 @@ Exit run_umount(const UmountArguments& arguments) {
         *path, " is unmounted; its daemon had died, and with it what was not yet ", "written"));
     return Exit::ok;
   }
-  if (other_version && os::wait_for_end(other_version, patience)) {
+  if (other_version && os::wait_for_end(other_version, timeout)) {
     complain(absl::StrCat(*path, " is unmounted and its daemon has ended; it was of another ",
                           "version, so only its log tells whether all is written"));
     return Exit::failed;
@@ -142,7 +142,7 @@ void add_umount(CLI::App& app, Exit& exit) {
   command->add_flag("-l,--lazy", arguments->lazy,
                     "detach now, even if files are open; the daemon ends after the last is closed");
   command
-      ->add_option("--timeout", arguments->patience_seconds,
+      ->add_option("--timeout", arguments->timeout_seconds,
                    "how long to wait for the daemon to write everything back")
       ->check(seconds_between(0, 86400))
       ->type_name("SECONDS")

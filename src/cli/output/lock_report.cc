@@ -166,8 +166,8 @@ Status gather_pages(const AskServer& ask, const std::string& address, const Lock
   }
 }
 
-// The lead knows the other lock servers, and the labels of all leases.
-Result<Json> status_of_lead(const AskServer& ask) {
+// The coordinator knows the other lock servers, and the labels of all leases.
+Result<Json> status_of_coordinator(const AskServer& ask) {
   TRY(const Json status, ask("", Json{{"ask", "status"}}));
   if (status.contains("member")) {
     return fail(Errc::invalid, absl::StrCat("this is the ", visible(text_of(status, "what")),
@@ -221,7 +221,7 @@ Json page_to_json(const lockd::ListPage& page) {
 
 Result<Json> gather_locks(const AskServer& ask, const LockChoice& choice) {
   Gathered all;
-  TRY(const Json before, status_of_lead(ask));
+  TRY(const Json before, status_of_coordinator(ask));
   TRY_STATUS(gather_pages(ask, "", choice, all));
   bool is_complete = !rebuilds(before);
   for (const Json& server : list_of(before, "lock_servers")) {
@@ -230,7 +230,7 @@ Result<Json> gather_locks(const AskServer& ask, const LockChoice& choice) {
     TRY(const bool had_all, gather_of_member(ask, address, choice, all));
     is_complete = is_complete && had_all;
   }
-  TRY(const Json after, status_of_lead(ask));  // Leases have come and gone meanwhile.
+  TRY(const Json after, status_of_coordinator(ask));  // Leases have come and gone meanwhile.
   std::map<std::string, std::string> labels;
   for (const Json* status : {&before, &after}) {
     for (const Json& lease : list_of(*status, "leases")) {

@@ -21,7 +21,7 @@ nlohmann::json page_to_json(const lockd::ListPage& page);
 
 // At who asks: all pages of all lock servers as one report, {"locks": […]}, by table and name, and
 // with a label for each party. It has "incomplete": true if a server had not heard yet what its
-// clerks hold, or locks have moved meanwhile. `ask` gets an empty address for the lead.
+// clerks hold, or locks have moved meanwhile. `ask` gets an empty address for the coordinator.
 struct LockChoice {
   std::string table;                      // empty: all
   std::optional<std::uint64_t> chain_of;  // as in lockd::ListQuestion

@@ -19,8 +19,8 @@ ProgramParty party(std::uint64_t lease, lock::Mode mode, std::uint64_t fence = 0
   return one;
 }
 
-// Of a lead and one more lock server; each lock is on a page of its own.
-nlohmann::json gathered(const std::vector<ProgramLock>& of_lead,
+// Of a coordinator and one more lock server; each lock is on a page of its own.
+nlohmann::json gathered(const std::vector<ProgramLock>& of_coordinator,
                         const std::vector<ProgramLock>& of_other = {},
                         const std::string& table = "") {
   const auto ask = [&](const std::string& address, const nlohmann::json& question) {
@@ -30,7 +30,7 @@ nlohmann::json gathered(const std::vector<ProgramLock>& of_lead,
           "leases": [{"lease": 1, "label": "host:1"}, {"lease": 2, "label": "host:2"},
                      {"lease": 3, "label": "host:3"}]}})");
     }
-    const std::vector<ProgramLock>& locks = address.empty() ? of_lead : of_other;
+    const std::vector<ProgramLock>& locks = address.empty() ? of_coordinator : of_other;
     const std::uint64_t at = list_question(question).from.number;
     if (at == locks.size()) return page_to_json({});
     return page_to_json({{locks[at]}, lockd::ListPlace{at + 1}});

@@ -362,14 +362,15 @@ Result<BlockFilter> parse_block_filter(const std::string& text) {
   std::uint64_t number = 0;
   const bool has_number = colon != text.npos && absl::SimpleAtoi(text.substr(colon + 1), &number);
   if (has_number && kind == "inode") return BlockFilter{format::inode_segment, number};
-  if (has_number && kind == "piece") return BlockFilter{format::piece_segment, number};
+  if (has_number && kind == "alloc-group") return BlockFilter{format::alloc_group_segment, number};
   if (has_number && kind == "directory") return BlockFilter{format::directory_segment, number};
   if (has_number && kind == "orphans" && number < format::slot_limit) {
     return BlockFilter{format::orphan_segment(static_cast<std::uint32_t>(number)), std::nullopt};
   }
-  return fail(Errc::invalid, absl::StrCat("\"", text,
-                                          "\" is not inode:NUMBER, piece:NUMBER, directory:NUMBER "
-                                          "or orphans:SLOT"));
+  return fail(Errc::invalid,
+              absl::StrCat("\"", text,
+                           "\" is not inode:NUMBER, alloc-group:NUMBER, directory:NUMBER "
+                           "or orphans:SLOT"));
 }
 
 Task<Result<LogDumpReport>> dump_logs(World world, disk::VirtualDisk& disk,

@@ -29,7 +29,7 @@ struct BlockFilter {
     return id.segment == segment && (!number || *number == id.number);
   }
 };
-// "inode:17", "piece:3", "directory:5" or "orphans:2" (the orphan list of a slot). Errc::invalid.
+// "inode:17", "alloc-group:3", "directory:5" or "orphans:2" (the orphan list of a slot). Errc::invalid.
 Result<BlockFilter> parse_block_filter(const std::string& text);
 
 struct LogDumpOptions {
@@ -45,7 +45,7 @@ struct LogDumpReport {
   std::uint64_t damaged = 0;  // logs with damage, of whatever kind
 };
 
-// Gives the text to `print`, piece by piece.
+// Gives the text to `print`, allocation group by allocation group.
 Task<Result<LogDumpReport>> dump_logs(World world, disk::VirtualDisk& disk,
                                       format::Superblock superblock, LogDumpOptions options,
                                       std::function<void(std::string_view)> print);

@@ -23,15 +23,17 @@ using testing::Not;
 
 constexpr std::uint32_t slot = 3;
 constexpr lock::LeaseNumber lease{7};
-constexpr format::BlockId inode_17{format::inode_segment, 17}, piece_2{format::piece_segment, 2};
+constexpr format::BlockId inode_17{format::inode_segment, 17},
+    alloc_group_2{format::alloc_group_segment, 2};
 const disk::Segment segment{format::log_segment(slot)};
 
 class LogDumpTest : public testing::Test {
  protected:
   LogDumpTest() {
     std::string pattern = testing::TempDir() + "plumeria-logdump-XXXXXX";
-    folder = ::mkdtemp(pattern.data());
-    store = *stores::HostStore::create(runtime.executor, runtime.pool, folder + "/store", {});
+    directory = ::mkdtemp(pattern.data());
+    store =
+        *stores::DirectoryStore::create(runtime.executor, runtime.pool, directory + "/store", {});
     mount::FormatOptions options;
     options.log_size = wal::log_size_min;
     options.lease = lease;
@@ -41,7 +43,7 @@ class LogDumpTest : public testing::Test {
   }
   ~LogDumpTest() override {
     store.reset();
-    std::filesystem::remove_all(folder);
+    std::filesystem::remove_all(directory);
   }
 
   template <class T>
@@ -49,7 +51,7 @@ class LogDumpTest : public testing::Test {
     return runtime.executor.run_until_done(std::move(task));
   }
 
-  // Three chunks: an image of an inode; a delta of it; a delta with an image of a piece.
+  // Three chunks: an image of an inode; a delta of it; a delta with an image of an allocation group.
   void write_log() {
     wal::Log log(runtime.world(), *store, slot, wal::log_size_min, lease);
     ASSERT_TRUE(run(log.start()));
@@ -60,7 +62,7 @@ class LogDumpTest : public testing::Test {
     change(record, inode, 1000, 0xab);
     append(log, record);
     change(record, inode, 2000, 0xcd);
-    record.add_image(piece_2, block(format::BlockType::piece, 2, 9));
+    record.add_image(alloc_group_2, block(format::BlockType::alloc_group, 2, 9));
     append(log, record);
     run(log.settled());
   }
@@ -84,9 +86,9 @@ class LogDumpTest : public testing::Test {
                                  disk::Durability::retain)));
   }
 
-  std::string folder;
+  std::string directory;
   Runtime runtime;
-  std::unique_ptr<stores::HostStore> store;
+  std::unique_ptr<stores::DirectoryStore> store;
   format::Superblock superblock;
   LogDumpReport report;
 
@@ -131,7 +133,7 @@ TEST_F(LogDumpTest, EveryRecordAndChangeIsPrinted) {
   EXPECT_THAT(text, HasSubstr(R"(
     record 3: 93 bytes
       inode 17                 version 7        delta of 5 bytes
-      piece 2                  version 9        image of 32 bytes
+      allocation group 2                  version 9        image of 32 bytes
   end at position 1536 after 3 records in 3 chunks
 )"));
 }
@@ -149,18 +151,19 @@ TEST_F(LogDumpTest, JsonHoldsTheSame) {
   EXPECT_EQ(record["number"], 3);
   EXPECT_EQ(record["changes"][0]["ranges"],
             nlohmann::json::parse(R"([{"offset": 2000, "length": 1, "bytes": "cd"}])"));
-  EXPECT_EQ(record["changes"][1]["block"], "piece 2");
+  EXPECT_EQ(record["changes"][1]["block"], "allocation group 2");
   EXPECT_FALSE(record["changes"][1].contains("ranges"));
 }
 
 TEST_F(LogDumpTest, OnlyWhatChangesOneBlock) {
   write_log();
-  const std::string text = dump({.block = BlockFilter{format::piece_segment, 2}});
-  EXPECT_THAT(text, HasSubstr("piece 2"));
+  const std::string text = dump({.block = BlockFilter{format::alloc_group_segment, 2}});
+  EXPECT_THAT(text, HasSubstr("allocation group 2"));
   EXPECT_THAT(text, Not(HasSubstr("inode 17")));
   EXPECT_THAT(text, Not(HasSubstr("record 1:")));
   EXPECT_THAT(text, HasSubstr("after 3 records in 3 chunks")) << "the log itself is as it is";
-  EXPECT_THAT(dump({.block = BlockFilter{format::piece_segment, 3}}), Not(HasSubstr("chunk at")));
+  EXPECT_THAT(dump({.block = BlockFilter{format::alloc_group_segment, 3}}),
+              Not(HasSubstr("chunk at")));
 }
 
 TEST_F(LogDumpTest, ATornEndIsToldFromAnOrdinaryOne) {
@@ -202,7 +205,7 @@ TEST(BlockFilter, Names) {
     const char* text;
     format::BlockId block;
   };
-  for (const Row& row : {Row{"inode:17", inode_17}, Row{"piece:2", piece_2},
+  for (const Row& row : {Row{"inode:17", inode_17}, Row{"alloc-group:2", alloc_group_2},
                          Row{"directory:1", {format::directory_segment, 1}},
                          Row{"orphans:4", {format::orphan_segment(4), 9}}}) {
     const auto filter = parse_block_filter(row.text);

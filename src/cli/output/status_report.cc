@@ -102,7 +102,7 @@ void server_text(std::string& text, const json& server) {
   }
   for (const json& one : server["lock_servers"]) {
     const std::string address = one["address"];
-    line(text, address.empty() ? "lead" : "lock server",
+    line(text, address.empty() ? "coordinator" : "lock server",
          absl::StrCat(address.empty() ? "this server" : address, ": ", number(one["groups"]),
                       " of ", lock::group_count, " groups, ", locks_text(one)));
   }
@@ -236,7 +236,7 @@ json report(const disk::RemoteDisk::Counters& counters) {
           {"retained", counters.retained_bytes}};
 }
 
-json report(const stores::HostStore& store, const format::Superblock& superblock) {
+json report(const stores::DirectoryStore& store, const format::Superblock& superblock) {
   json late = json::array();
   for (const auto& [lease, changes] : store.late_changes()) {
     late.push_back({{"lease", raw(lease)}, {"tried", changes.tried}, {"refused", changes.refused}});

@@ -20,7 +20,7 @@ nlohmann::json report(const mount::MountStatus& status);
 nlohmann::json report(const serve::ServerStatus& status);
 nlohmann::json report(const lockd::MemberStatus& status);
 nlohmann::json report(const disk::RemoteDisk::Counters& counters);
-nlohmann::json report(const stores::HostStore& store, const format::Superblock& superblock);
+nlohmann::json report(const stores::DirectoryStore& store, const format::Superblock& superblock);
 
 // Of the report of a mount; false if its daemon is too old to tell.
 bool has_lost_changes(const nlohmann::json& mount);

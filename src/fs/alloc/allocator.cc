@@ -21,19 +21,20 @@ constexpr std::uint32_t operations_side_by_side = 32;
 // Free small blocks that the log holds data of: more of them are not looked at for one file.
 constexpr std::size_t held_blocks_passed_over = 256;
 
-constexpr Duration give_back_pause = 5s;  // before a piece is tried again
+constexpr Duration give_back_pause = 5s;  // before an allocation group is tried again
 constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
-constexpr Duration sweep_pause_per_piece = 100ms;
+constexpr Duration sweep_pause_per_alloc_group = 100ms;
 constexpr std::size_t discards_together = 64;
-constexpr Duration placed_search_pause = 1s;  // after one in vain: it takes the others' pieces
-constexpr Duration piece_idle_max = 5s;
-// A search begins at the first piece again only so often that it costs this many looks for each
-// piece that is found. So of as many pieces one may be begun although others have room.
-constexpr std::uint64_t looks_per_piece_found = 64, pieces_read_max = 256;
+constexpr Duration placed_search_pause =
+    1s;  // after one in vain: it takes the others' allocation groups
+constexpr Duration alloc_group_idle_max = 5s;
+// A search begins at the first allocation group again only so often that it costs this many looks for each
+// allocation group that is found. So of as many allocation groups one may be begun although others have room.
+constexpr std::uint64_t looks_per_alloc_group_found = 64, alloc_groups_read_max = 256;
 
-// What one piece takes of the longest region.
-constexpr std::uint64_t piece_bytes_max =
-    format::units_per_piece(Unit::small_block) * format::block_size;
+// What one allocation group takes of the longest region.
+constexpr std::uint64_t alloc_group_bytes_max =
+    format::units_per_alloc_group(Unit::small_block) * format::block_size;
 
 constexpr Unit all_units[] = {Unit::inode, Unit::directory_block, Unit::small_block};
 static_assert(std::size(all_units) == format::unit_kinds);
@@ -50,146 +51,152 @@ std::uint64_t wanted_of(const Needs& needs, Unit unit) {
   CHECK(false);
 }
 
-Error never_written(std::uint64_t piece) {
-  return {Errc::corrupt, absl::StrCat(format::to_string(format::piece_block(piece)),
+Error never_written(std::uint64_t alloc_group) {
+  return {Errc::corrupt, absl::StrCat(format::to_string(format::alloc_group_block(alloc_group)),
                                       " (never written, but in use)")};
 }
 
 }  // namespace
 
-bool Allocator::has_room(const format::PieceView& piece, const Needs& needs, Unit unit) const {
+bool Allocator::has_room(const format::AllocGroupView& alloc_group, const Needs& needs,
+                         Unit unit) const {
   const std::uint64_t wanted = wanted_of(needs, unit);
   if (wanted == 0) return true;
   const bool small = unit == Unit::small_block;
-  const std::uint64_t busy = small ? busy_small_blocks(piece.number()) : 0;
+  const std::uint64_t busy = small ? busy_small_blocks(alloc_group.number()) : 0;
   // One number may be the one that is never handed out.
-  return piece.used(unit) + busy + wanted + 1 <= format::units_per_piece(unit);
+  return alloc_group.used(unit) + busy + wanted + 1 <= format::units_per_alloc_group(unit);
 }
 
-bool Allocator::has_room(const format::PieceView& piece, const Needs& needs) const {
+bool Allocator::has_room(const format::AllocGroupView& alloc_group, const Needs& needs) const {
   for (const Unit unit : all_units) {
-    if (!has_room(piece, needs, unit)) return false;
+    if (!has_room(alloc_group, needs, unit)) return false;
   }
-  return piece.next_segment() + 1 < format::segments_per_piece;
+  return alloc_group.next_segment() + 1 < format::segments_per_alloc_group;
 }
 
-Task<Result<PinnedPiece>> Allocator::load(std::uint64_t number, Pin pin) {
-  PinnedPiece piece;
-  piece.number = number;
-  piece.pin = std::move(pin);
+Task<Result<PinnedAllocGroup>> Allocator::load(std::uint64_t number, Pin pin) {
+  PinnedAllocGroup alloc_group;
+  alloc_group.number = number;
+  alloc_group.pin = std::move(pin);
   if (current_ != number) last_used_[number] = core_.world.clock.now();
-  auto block = co_await core_.cache.get(format::piece_block(number), piece_lock(number));
+  auto block =
+      co_await core_.cache.get(format::alloc_group_block(number), alloc_group_lock(number));
   if (!block) co_return fail(std::move(block).error());
-  piece.block = std::move(*block);
-  if (!piece.block->never_written()) {
+  alloc_group.block = std::move(*block);
+  if (!alloc_group.block->never_written()) {
     written_.insert(number);
   } else if (written_.contains(number)) {
     co_return fail(never_written(number));
   }
-  co_return piece;
+  co_return alloc_group;
 }
 
-Task<Result<PinnedPiece>> Allocator::pin_number(std::uint64_t number) {
-  auto pin = co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive);
+Task<Result<PinnedAllocGroup>> Allocator::pin_number(std::uint64_t number) {
+  auto pin = co_await core_.clerk.acquire(alloc_group_lock(number), Mode::exclusive);
   if (!pin) co_return fail(std::move(pin).error());
-  auto piece = co_await load(number, std::move(*pin));
-  if (piece && piece->block->never_written()) co_return fail(never_written(number));
-  co_return piece;
+  auto alloc_group = co_await load(number, std::move(*pin));
+  if (alloc_group && alloc_group->block->never_written()) co_return fail(never_written(number));
+  co_return alloc_group;
 }
 
-// Whether anything of the piece was ever written. Blocks of zeros are what an unused piece has, but
+// Whether anything of the allocation group was ever written. Blocks of zeros are what an unused allocation group has, but
 // also what a disk may make of a used one.
-Task<Result<bool>> Allocator::was_touched(std::uint64_t piece) {
+Task<Result<bool>> Allocator::was_touched(std::uint64_t alloc_group) {
   const std::pair<Unit, std::uint64_t> regions[] = {
       {Unit::inode, format::inode_segment},
       {Unit::directory_block, format::directory_segment},
       {Unit::small_block, format::small_segment}};
   for (const auto& [unit, segment] : regions) {
     const std::uint64_t bytes =
-        format::units_per_piece(unit) * core_.superblock.geometry.stride(segment);
-    auto extent = co_await core_.disk.next_extent(disk::Segment{segment}, piece * bytes);
+        format::units_per_alloc_group(unit) * core_.superblock.geometry.stride(segment);
+    auto extent = co_await core_.disk.next_extent(disk::Segment{segment}, alloc_group * bytes);
     if (!extent) co_return fail(std::move(extent).error());
-    if (*extent && (*extent)->offset < (piece + 1) * bytes) co_return true;
+    if (*extent && (*extent)->offset < (alloc_group + 1) * bytes) co_return true;
   }
-  const disk::Segment first{format::data_segment_bit | piece * format::segments_per_piece};
+  const disk::Segment first{format::data_segment_bit |
+                            alloc_group * format::segments_per_alloc_group};
   auto segments = co_await core_.disk.list_segments(first, 1);
   if (!segments) co_return fail(std::move(segments).error());
-  co_return !segments->empty() && raw(segments->front()) < raw(first) + format::segments_per_piece;
+  co_return !segments->empty() &&
+      raw(segments->front()) < raw(first) + format::segments_per_alloc_group;
 }
 
-Task<Result<std::vector<PinnedPiece>>> Allocator::pin_numbers(std::vector<std::uint64_t> pieces) {
-  std::sort(pieces.begin(), pieces.end());
-  pieces.erase(std::unique(pieces.begin(), pieces.end()), pieces.end());
-  std::vector<PinnedPiece> pinned;
-  for (std::uint64_t number : pieces) {
-    auto piece = co_await pin_number(number);
-    if (!piece) co_return fail(std::move(piece).error());
-    pinned.push_back(std::move(*piece));
+Task<Result<std::vector<PinnedAllocGroup>>> Allocator::pin_numbers(
+    std::vector<std::uint64_t> alloc_groups) {
+  std::sort(alloc_groups.begin(), alloc_groups.end());
+  alloc_groups.erase(std::unique(alloc_groups.begin(), alloc_groups.end()), alloc_groups.end());
+  std::vector<PinnedAllocGroup> pinned;
+  for (std::uint64_t number : alloc_groups) {
+    auto alloc_group = co_await pin_number(number);
+    if (!alloc_group) co_return fail(std::move(alloc_group).error());
+    pinned.push_back(std::move(*alloc_group));
   }
   co_return pinned;
 }
 
-std::optional<PinnedPiece> Allocator::try_pin(std::uint64_t number) {
-  auto pin = core_.clerk.try_local(piece_lock(number), Mode::exclusive);
+std::optional<PinnedAllocGroup> Allocator::try_pin(std::uint64_t number) {
+  auto pin = core_.clerk.try_local(alloc_group_lock(number), Mode::exclusive);
   if (!pin) return std::nullopt;
-  BlockRef block = core_.cache.find(format::piece_block(number));
+  BlockRef block = core_.cache.find(format::alloc_group_block(number));
   if (!block || block->never_written()) return std::nullopt;
   if (current_ != number) last_used_[number] = core_.world.clock.now();
-  return PinnedPiece{std::move(*pin), std::move(block), number};
+  return PinnedAllocGroup{std::move(*pin), std::move(block), number};
 }
 
-Task<Result<PinnedPiece>> Allocator::pin(Needs needs) {
+Task<Result<PinnedAllocGroup>> Allocator::pin(Needs needs) {
   forget_durably_freed();
   const std::optional<std::uint64_t> before = current_;
-  CO_TRY(std::optional<PinnedPiece> current, co_await pin_current(needs));
+  CO_TRY(std::optional<PinnedAllocGroup> current, co_await pin_current(needs));
   if (current) co_return std::move(*current);
-  // One operation looks for a piece, and those that came to the same end take it, too: each would
+  // One operation looks for an allocation group, and those that came to the same end take it, too: each would
   // pass over what another is about to lock.
   const Mutex::Guard alone = co_await search_.lock();
   if (current_ != before) {
     CO_TRY(current, co_await pin_current(needs));
     if (current) co_return std::move(*current);
   }
-  co_return co_await find_piece(needs);
+  co_return co_await find_alloc_group(needs);
 }
 
-bool Allocator::is_piece_away() const {
-  return current_ && (core_.clerk.held(piece_lock(*current_)) != Mode::exclusive ||
-                      core_.clerk.revoking(piece_lock(*current_)));
+bool Allocator::is_alloc_group_away() const {
+  return current_ && (core_.clerk.held(alloc_group_lock(*current_)) != Mode::exclusive ||
+                      core_.clerk.revoking(alloc_group_lock(*current_)));
 }
 
 // Nothing: there is none, or it lacks room or is damaged.
-Task<Result<std::optional<PinnedPiece>>> Allocator::pin_current(Needs needs) {
+Task<Result<std::optional<PinnedAllocGroup>>> Allocator::pin_current(Needs needs) {
   if (!current_) co_return std::nullopt;
   const std::uint64_t number = *current_;
-  CO_TRY(Pin pin, co_await core_.clerk.acquire(piece_lock(number), Mode::exclusive));
-  auto piece = co_await load(number, std::move(pin));
-  if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
-  if (!piece || !has_room(piece->view(), needs)) co_return std::nullopt;
-  const auto before = current_ == number ? std::exchange(inodes_when_given_up_, {}) : std::nullopt;
-  if (!before || needs.stays || piece->view().used(Unit::inode) <= *before)
-    co_return std::move(*piece);
-  piece->pin.drop();
+  CO_TRY(Pin pin, co_await core_.clerk.acquire(alloc_group_lock(number), Mode::exclusive));
+  auto alloc_group = co_await load(number, std::move(pin));
+  if (!alloc_group && alloc_group.error().code != Errc::corrupt)
+    co_return fail(std::move(alloc_group).error());
+  if (!alloc_group || !has_room(alloc_group->view(), needs)) co_return std::nullopt;
+  const auto before = current_ == number ? std::exchange(inodes_at_release_, {}) : std::nullopt;
+  if (!before || needs.stays || alloc_group->view().used(Unit::inode) <= *before)
+    co_return std::move(*alloc_group);
+  alloc_group->pin.drop();
   leave(number);
   co_return std::nullopt;
 }
 
-void Allocator::make_current(std::uint64_t piece) {
-  current_ = piece;
-  ++pieces_found_;
-  inodes_when_given_up_.reset();
+void Allocator::make_current(std::uint64_t alloc_group) {
+  current_ = alloc_group;
+  ++alloc_groups_found_;
+  inodes_at_release_.reset();
   revoked_in_vain_ = false;
   batches_refused_ = known_to_take_ = 0;
-  inode_hint_ = piece * format::units_per_piece(Unit::inode);
+  inode_hint_ = alloc_group * format::units_per_alloc_group(Unit::inode);
 }
 
 // To another mount that takes inodes from it.
-void Allocator::leave(std::uint64_t piece) {
-  rarely<"fs: a piece is left to another mount that takes from it">();
-  if (current_ == piece) current_.reset();
-  pieces_found_ = 0;
-  for (std::uint64_t& from : search_from_) from = std::max(from, piece + 1);
-  core_.clerk.give_back(piece_lock(piece));
+void Allocator::leave(std::uint64_t alloc_group) {
+  rarely<"fs: an allocation group is left to another mount that takes from it">();
+  if (current_ == alloc_group) current_.reset();
+  alloc_groups_found_ = 0;
+  for (std::uint64_t& from : search_from_) from = std::max(from, alloc_group + 1);
+  core_.clerk.give_back(alloc_group_lock(alloc_group));
 }
 
 std::uint64_t Allocator::first_to_search(const Needs& needs) {
@@ -202,72 +209,74 @@ std::uint64_t Allocator::first_to_search(const Needs& needs) {
 
 // It lacks room for some units, or cannot be had (nullptr).
 void Allocator::passed_over(std::uint64_t number, const Needs& needs,
-                            const format::PieceView* piece) {
+                            const format::AllocGroupView* alloc_group) {
   for (const Unit unit : all_units) {
     if (wanted_of(needs, unit) == 0 || search_from(unit) != number) continue;
-    if (piece == nullptr || !has_room(*piece, needs, unit)) ++search_from(unit);
+    if (alloc_group == nullptr || !has_room(*alloc_group, needs, unit)) ++search_from(unit);
   }
 }
 
 // The first from there on that may have room. They are read many at once and without their locks,
 // which will do for a hint; what cannot be read so is looked at under its lock.
-Task<std::uint64_t> Allocator::skip_full_pieces(std::uint64_t first, Needs needs) {
+Task<std::uint64_t> Allocator::skip_full_alloc_groups(std::uint64_t first, Needs needs) {
   for (std::uint64_t number = first;;) {
-    const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, pieces_read_max);
-    const disk::Address from{disk::Segment{format::piece_segment},
-                             format::piece_block(number).offset()};
+    const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, alloc_groups_read_max);
+    const disk::Address from{disk::Segment{format::alloc_group_segment},
+                             format::alloc_group_block(number).offset()};
     const Result<Bytes> blocks = co_await core_.disk.read(from, count * format::block_size);
     if (!blocks) co_return number;
     for (std::uint64_t i = 0; i < count; ++i, ++number) {
-      const format::BlockId id = format::piece_block(number);
+      const format::BlockId id = format::alloc_group_block(number);
       const ByteView stored = ByteView(*blocks).subspan(i * format::block_size, format::block_size);
       const BlockRef here = core_.cache.find(id);
       if (!here && !format::verify(stored, id)) co_return number;
-      const format::PieceView piece(here ? here.bytes() : stored, number);
-      if (has_room(piece, needs)) co_return number;
-      passed_over(number, needs, &piece);
+      const format::AllocGroupView alloc_group(here ? here.bytes() : stored, number);
+      if (has_room(alloc_group, needs)) co_return number;
+      passed_over(number, needs, &alloc_group);
     }
   }
 }
 
 // Requires: search_.
-Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
-  if (!piece_limit_) {  // A host's file may not reach as far as the last piece.
+Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
+  if (!alloc_group_limit_) {  // A host's file may not reach as far as the last allocation group.
     CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
-    piece_limit_ = std::min(format::piece_limit, usage.segment_max / piece_bytes_max);
+    alloc_group_limit_ =
+        std::min(format::alloc_group_limit, usage.segment_max / alloc_group_bytes_max);
   }
-  const std::uint64_t limit = *piece_limit_;
+  const std::uint64_t limit = *alloc_group_limit_;
   std::uint64_t next = first_to_search(needs);
   for (std::uint64_t tried = 0; tried < limit; ++tried) {
-    if (tried > 1) next = co_await skip_full_pieces(next, needs);
+    if (tried > 1) next = co_await skip_full_alloc_groups(next, needs);
     const std::uint64_t number = next % limit;
     next = number + 1;
     if (unusable_.contains(number)) {
       passed_over(number, needs, nullptr);
       continue;
     }
-    auto pin = co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive);
+    auto pin = co_await core_.clerk.try_acquire(alloc_group_lock(number), Mode::exclusive);
     if (!pin) {
       if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
       passed_over(number, needs, nullptr);
       continue;
     }
-    auto piece = co_await load(number, std::move(*pin));
-    if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
-    std::string damage = piece ? "" : piece.error().message();
-    // Data go to new small blocks before the record that takes the blocks, and the piece, into use.
+    auto alloc_group = co_await load(number, std::move(*pin));
+    if (!alloc_group && alloc_group.error().code != Errc::corrupt)
+      co_return fail(std::move(alloc_group).error());
+    std::string damage = alloc_group ? "" : alloc_group.error().message();
+    // Data go to new small blocks before the record that takes the blocks, and the allocation group, into use.
     const auto is_ours = [&] {
-      return !piece->block->never_written() || busy_small_blocks(number) > 0;
+      return !alloc_group->block->never_written() || busy_small_blocks(number) > 0;
     };
-    if (piece && !is_ours() && pieces_found_ > number / looks_per_piece_found) {
-      pieces_found_ = next = 0;
+    if (alloc_group && !is_ours() && alloc_groups_found_ > number / looks_per_alloc_group_found) {
+      alloc_groups_found_ = next = 0;
       search_from_ = {};
       continue;
     }
-    if (piece && !is_ours()) {
+    if (alloc_group && !is_ours()) {
       CO_TRY(const bool touched, co_await was_touched(number));
       if (touched && !is_ours()) {
-        damage = absl::StrCat(format::to_string(format::piece_block(number)),
+        damage = absl::StrCat(format::to_string(format::alloc_group_block(number)),
                               " (never written, but something of it was)");
       }
     }
@@ -277,15 +286,15 @@ Task<Result<PinnedPiece>> Allocator::find_piece(Needs needs) {
       passed_over(number, needs, nullptr);
       continue;
     }
-    if (!has_room(piece->view(), needs)) {
-      const format::PieceView view = piece->view();
+    if (!has_room(alloc_group->view(), needs)) {
+      const format::AllocGroupView view = alloc_group->view();
       passed_over(number, needs, &view);
       continue;
     }
     make_current(number);
-    co_return std::move(*piece);
+    co_return std::move(*alloc_group);
   }
-  co_return fail(Errc::no_space, "no allocation piece has room");
+  co_return fail(Errc::no_space, "no allocation group has room");
 }
 
 bool Allocator::inode_usable(InodeNumber inode) const {
@@ -298,11 +307,11 @@ bool Allocator::inode_usable(InodeNumber inode) const {
   return known_to_take_ > 0 || !is_known_(inode);
 }
 
-std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piece) {
-  const std::uint64_t count = format::units_per_piece(Unit::inode);
-  const std::uint64_t first = piece.number * count;
+std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup& alloc_group) {
+  const std::uint64_t count = format::units_per_alloc_group(Unit::inode);
+  const std::uint64_t first = alloc_group.number * count;
   if (inode_hint_ < first || inode_hint_ >= first + count) inode_hint_ = first;
-  const format::PieceView view = piece.view();
+  const format::AllocGroupView view = alloc_group.view();
   std::uint64_t from = inode_hint_;
   for (int pass = 0; pass < 2; ++pass, from = first) {
     for (int tries = 0; tries < 64; ++tries) {
@@ -332,11 +341,11 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedPiece& piec
 // keep.
 Task<void> Allocator::refill(bool stays) {
   const Mutex::Guard alone = co_await refilling_.lock();  // One batch serves all who wait.
-  auto piece = co_await pin({.inodes = 1, .stays = stays});
-  if (!piece) co_return;
-  const std::uint64_t count = format::units_per_piece(Unit::inode);
-  const std::uint64_t first = piece->number * count;
-  const format::PieceView view = piece->view();
+  auto alloc_group = co_await pin({.inodes = 1, .stays = stays});
+  if (!alloc_group) co_return;
+  const std::uint64_t count = format::units_per_alloc_group(Unit::inode);
+  const std::uint64_t first = alloc_group->number * count;
+  const format::AllocGroupView view = alloc_group->view();
   std::vector<LockName> names;
   std::optional<LockName> busy;  // is here, but pinned, or on its way to another mount
   std::uint64_t from = std::max(inode_hint_, first);
@@ -364,9 +373,9 @@ Task<void> Allocator::refill(bool stays) {
     const std::uint64_t some = 1 + (count - view.used(Unit::inode)) / looks_per_known_inode;
     if (std::exchange(known_to_take_, some) == 0) co_return;
     // What is free are files whose creation was lost, and that are open here all the same.
-    known_to_take_ = pieces_found_ = 0;
+    known_to_take_ = alloc_groups_found_ = 0;
     current_.reset();
-    search_from(Unit::inode) = piece->number + 1;
+    search_from(Unit::inode) = alloc_group->number + 1;
     co_return;
   }
   if (!names.empty()) {
@@ -378,14 +387,14 @@ Task<void> Allocator::refill(bool stays) {
     batches_refused_ = granted > 0 ? 0 : batches_refused_ + 1;
     if (granted > 0) co_return;
   }
-  piece->pin.drop();  // Who waits holds nothing.
+  alloc_group->pin.drop();  // Who waits holds nothing.
   if (!busy) {
     if (batches_refused_ < batches_passed_over) {
       inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
       co_return;
     }
     if (std::exchange(revoked_in_vain_, true) && !stays) {  // They were taken back.
-      leave(piece->number);
+      leave(alloc_group->number);
       co_return;
     }
     rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
@@ -397,16 +406,16 @@ Task<void> Allocator::refill(bool stays) {
   inode_hint_ = wanted.number;
 }
 
-MutableByteView Allocator::edit(Transaction& transaction, const PinnedPiece& piece) {
-  MutableByteView block = transaction.edit(piece.block);
+MutableByteView Allocator::edit(Transaction& transaction, const PinnedAllocGroup& alloc_group) {
+  MutableByteView block = transaction.edit(alloc_group.block);
   if (format::type_of(block) == format::BlockType::none) {
-    format::format_piece(block, piece.number, 1);
+    format::format_alloc_group(block, alloc_group.number, 1);
   }
   return block;
 }
 
-std::size_t Allocator::busy_small_blocks(std::uint64_t piece) const {
-  const auto busy = busy_small_.find(piece);
+std::size_t Allocator::busy_small_blocks(std::uint64_t alloc_group) const {
+  const auto busy = busy_small_.find(alloc_group);
   return busy == busy_small_.end() ? 0 : busy->second.reserved.size() + busy->second.freed.size();
 }
 
@@ -414,70 +423,73 @@ void Allocator::forget_durably_freed() {
   for (; !freed_small_.empty(); freed_small_.pop_front()) {
     const auto [record, number] = freed_small_.front();
     if (record > core_.log.durable()) return;
-    const std::uint64_t piece = format::piece_of(Unit::small_block, number);
-    busy_small_[piece].freed.erase(number);
-    if (busy_small_blocks(piece) == 0) busy_small_.erase(piece);
+    const std::uint64_t alloc_group = format::alloc_group_of(Unit::small_block, number);
+    busy_small_[alloc_group].freed.erase(number);
+    if (busy_small_blocks(alloc_group) == 0) busy_small_.erase(alloc_group);
     // It may have been passed over as full meanwhile.
-    search_from(Unit::small_block) = std::min(search_from(Unit::small_block), piece);
+    search_from(Unit::small_block) = std::min(search_from(Unit::small_block), alloc_group);
   }
 }
 
 bool Allocator::small_block_usable(std::uint64_t number) const {
-  const auto busy = busy_small_.find(format::piece_of(Unit::small_block, number));
+  const auto busy = busy_small_.find(format::alloc_group_of(Unit::small_block, number));
   return busy == busy_small_.end() ||
          (!busy->second.reserved.contains(number) && !busy->second.freed.contains(number));
 }
 
-std::optional<std::uint64_t> Allocator::take(Transaction& transaction, const PinnedPiece& piece,
-                                             Unit unit) {
+std::optional<std::uint64_t> Allocator::take(Transaction& transaction,
+                                             const PinnedAllocGroup& alloc_group, Unit unit) {
   CHECK(unit == Unit::directory_block);
-  MutableByteView block = edit(transaction, piece);
-  const auto number = format::PieceView(block).find_free(unit, 0);
-  if (number) format::PieceEditor(block).set_used(unit, *number, true);
+  MutableByteView block = edit(transaction, alloc_group);
+  const auto number = format::AllocGroupView(block).find_free(unit, 0);
+  if (number) format::AllocGroupEditor(block).set_used(unit, *number, true);
   return number;
 }
 
-void Allocator::use(Transaction& transaction, const PinnedPiece& piece, Unit unit,
+void Allocator::use(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
                     std::uint64_t number) {
-  format::PieceEditor(edit(transaction, piece)).set_used(unit, number, true);
+  format::AllocGroupEditor(edit(transaction, alloc_group)).set_used(unit, number, true);
   if (unit == Unit::small_block) idle_bytes_ -= std::min(idle_bytes_, format::block_size);
 }
 
-void Allocator::free(Transaction& transaction, const PinnedPiece& piece, Unit unit,
+void Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
                      std::uint64_t number, std::uint64_t version) {
-  format::PieceEditor editor(edit(transaction, piece));
+  format::AllocGroupEditor editor(edit(transaction, alloc_group));
   editor.set_used(unit, number, false);
   editor.raise_floor(version);
   if (unit == Unit::inode) {
     seeks_placed_at_ = {};
     ++inodes_freed_;
   }
-  search_from(unit) = std::min(search_from(unit), piece.number);
+  search_from(unit) = std::min(search_from(unit), alloc_group.number);
 }
 
 void Allocator::block_freed(const BlockRef& block) {
-  core_.cache.freed(block, piece_lock(format::piece_of(Unit::directory_block, block->id().number)));
+  core_.cache.freed(
+      block, alloc_group_lock(format::alloc_group_of(Unit::directory_block, block->id().number)));
 }
 
-std::uint64_t Allocator::take_segment(Transaction& transaction, const PinnedPiece& piece) {
-  return format::PieceEditor(edit(transaction, piece)).take_segment();
+std::uint64_t Allocator::take_segment(Transaction& transaction,
+                                      const PinnedAllocGroup& alloc_group) {
+  return format::AllocGroupEditor(edit(transaction, alloc_group)).take_segment();
 }
 
 // Hundreds of files are written back side by side: none goes through what the others have chosen.
-std::vector<std::uint64_t> Allocator::reserve_small(const PinnedPiece& piece, std::size_t count) {
-  BusyBlocks& busy = busy_small_[piece.number];
-  discarded_at_.erase(piece.number);  // They may be written, and no record follow.
+std::vector<std::uint64_t> Allocator::reserve_small(const PinnedAllocGroup& alloc_group,
+                                                    std::size_t count) {
+  BusyBlocks& busy = busy_small_[alloc_group.number];
+  discarded_at_.erase(alloc_group.number);  // They may be written, and no record follow.
   std::vector<std::uint64_t> numbers;
-  if (!busy.reserved.empty()) numbers = find_small(piece, count, busy.after_reserved);
-  if (numbers.empty()) numbers = find_small(piece, count, 0);
+  if (!busy.reserved.empty()) numbers = find_small(alloc_group, count, busy.after_reserved);
+  if (numbers.empty()) numbers = find_small(alloc_group, count, 0);
   busy.reserved.insert(numbers.begin(), numbers.end());
   if (!numbers.empty()) busy.after_reserved = numbers.back() + 1;
   return numbers;
 }
 
-std::vector<std::uint64_t> Allocator::find_small(const PinnedPiece& piece, std::size_t count,
-                                                 std::uint64_t from) {
-  const format::PieceView view = piece.view();
+std::vector<std::uint64_t> Allocator::find_small(const PinnedAllocGroup& alloc_group,
+                                                 std::size_t count, std::uint64_t from) {
+  const format::AllocGroupView view = alloc_group.view();
   std::vector<std::uint64_t> numbers;
   std::size_t held = 0;
   while (numbers.size() < count) {
@@ -496,7 +508,7 @@ std::vector<std::uint64_t> Allocator::find_small(const PinnedPiece& piece, std::
 
 void Allocator::unreserve_small(const std::vector<std::uint64_t>& numbers) {
   for (std::uint64_t number : numbers) {
-    busy_small_[format::piece_of(Unit::small_block, number)].reserved.erase(number);
+    busy_small_[format::alloc_group_of(Unit::small_block, number)].reserved.erase(number);
   }
 }
 
@@ -504,8 +516,8 @@ void Allocator::small_blocks_freed(const std::vector<std::uint64_t>& numbers, Lo
   forget_durably_freed();
   idle_bytes_ += numbers.size() * format::block_size;
   for (std::uint64_t number : numbers) {
-    to_give_back_.insert(format::piece_of(Unit::small_block, number));
-    busy_small_[format::piece_of(Unit::small_block, number)].freed.insert(number);
+    to_give_back_.insert(format::alloc_group_of(Unit::small_block, number));
+    busy_small_[format::alloc_group_of(Unit::small_block, number)].freed.insert(number);
     freed_small_.emplace_back(record, number);
   }
 }
@@ -520,19 +532,20 @@ void Allocator::give_back_later() {
   gives_back_at_ = core_.world.clock.now() + give_back_pause;
 }
 
-// Goes on through the pieces that have small blocks, for what other mounts have freed.
+// Goes on through the allocation groups that have small blocks, for what other mounts have freed.
 Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) {
   const disk::Segment segment{format::small_segment};
   const TimePoint until = core_.world.clock.now() + sweep_time_max;
   for (; !*ends && core_.world.clock.now() < until; ++sweep_from_) {
     CO_TRY(const auto extent,
-           co_await core_.disk.next_extent(segment, sweep_from_ * piece_bytes_max));
+           co_await core_.disk.next_extent(segment, sweep_from_ * alloc_group_bytes_max));
     if (!extent) {
-      const auto pieces = static_cast<std::int64_t>(std::exchange(sweep_from_, 0));
-      sweeps_at_ = core_.world.clock.now() + give_back_pause + pieces * sweep_pause_per_piece;
+      const auto alloc_groups = static_cast<std::int64_t>(std::exchange(sweep_from_, 0));
+      sweeps_at_ =
+          core_.world.clock.now() + give_back_pause + alloc_groups * sweep_pause_per_alloc_group;
       co_return Status();
     }
-    sweep_from_ = std::max(sweep_from_, extent->offset / piece_bytes_max);
+    sweep_from_ = std::max(sweep_from_, extent->offset / alloc_group_bytes_max);
     if (!except.contains(sweep_from_)) co_await give_back_in(sweep_from_);
   }
   gives_back_at_ = core_.world.clock.now();
@@ -546,40 +559,40 @@ Task<Status> Allocator::give_back(const bool* ends) {
   // So that what has been freed until now may be used.
   if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
   CO_TRY_STATUS(co_await core_.logged_data->settle());
-  const std::set<std::uint64_t> pieces = std::exchange(to_give_back_, {});
-  for (const std::uint64_t piece : pieces) {
+  const std::set<std::uint64_t> alloc_groups = std::exchange(to_give_back_, {});
+  for (const std::uint64_t alloc_group : alloc_groups) {
     if (*ends) break;
-    co_await give_back_in(piece);
+    co_await give_back_in(alloc_group);
   }
-  if (core_.world.clock.now() >= sweeps_at_) CO_TRY_STATUS(co_await sweep(pieces, ends));
+  if (core_.world.clock.now() >= sweeps_at_) CO_TRY_STATUS(co_await sweep(alloc_groups, ends));
   co_return Status();
 }
 
-Task<void> Allocator::give_back_in(std::uint64_t piece) {
-  const bool was_held = core_.clerk.held(piece_lock(piece)) != Mode::none;
-  const Status done = co_await discard_free_small_blocks(piece);
-  if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(piece);
+Task<void> Allocator::give_back_in(std::uint64_t alloc_group) {
+  const bool was_held = core_.clerk.held(alloc_group_lock(alloc_group)) != Mode::none;
+  const Status done = co_await discard_free_small_blocks(alloc_group);
+  if (!done && done.error().code != Errc::corrupt) to_give_back_.insert(alloc_group);
   if (!done && done.error().code == Errc::io) {
     log_warning(absl::StrCat("cannot give free blocks back: ", done.error().message()));
   }
-  // Others allocate only from pieces that nobody keeps.
-  if (!was_held && !takes_from(piece)) core_.clerk.give_back(piece_lock(piece));
+  // Others allocate only from allocation groups that nobody keeps.
+  if (!was_held && !takes_from(alloc_group)) core_.clerk.give_back(alloc_group_lock(alloc_group));
 }
 
 // A block that may be written for a new file may as well be discarded, and is reserved in the same
 // way until the flush, before which a remote disk may send the discard again. (A flush that fails
 // ends the lease.)
 Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
-  CO_TRY(Pin pin, co_await core_.clerk.try_acquire(piece_lock(number), Mode::exclusive));
-  CO_TRY(const PinnedPiece piece, co_await load(number, std::move(pin)));
-  if (piece.block->never_written()) co_return Status();  // It may be damaged.
-  const std::uint64_t version = piece.block->version();
+  CO_TRY(Pin pin, co_await core_.clerk.try_acquire(alloc_group_lock(number), Mode::exclusive));
+  CO_TRY(const PinnedAllocGroup alloc_group, co_await load(number, std::move(pin)));
+  if (alloc_group.block->never_written()) co_return Status();  // It may be damaged.
+  const std::uint64_t version = alloc_group.block->version();
   if (discarded_at_[number] == version) co_return Status();
   forget_durably_freed();
   std::vector<std::uint64_t> blocks;
   std::size_t free_blocks = 0;
-  for (auto free = piece.view().find_free(Unit::small_block, 0); free;
-       free = piece.view().find_free(Unit::small_block, *free + 1)) {
+  for (auto free = alloc_group.view().find_free(Unit::small_block, 0); free;
+       free = alloc_group.view().find_free(Unit::small_block, *free + 1)) {
     ++free_blocks;
     if (small_block_usable(*free) && !core_.logged_data->holds(*free)) blocks.push_back(*free);
   }
@@ -614,12 +627,14 @@ Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
 }
 
 // The locks of one batch. Of inodes that the kernel knows only if there are no others.
-Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(const PinnedPiece* piece) {
+Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
+    const PinnedAllocGroup* alloc_group) {
   const disk::Segment segment{format::inode_segment};
   std::vector<LockName> unknown, known;
   std::optional<disk::Extent> extent;
-  for (auto free = piece->view().find_free(Unit::inode, 0); free && unknown.size() < prefetch_batch;
-       free = piece->view().find_free(Unit::inode, *free + 1)) {
+  for (auto free = alloc_group->view().find_free(Unit::inode, 0);
+       free && unknown.size() < prefetch_batch;
+       free = alloc_group->view().find_free(Unit::inode, *free + 1)) {
     const std::uint64_t offset = core_.superblock.geometry.offset(format::inode_block(*free));
     if (!extent || offset >= extent->offset + extent->length) {
       CO_TRY(extent, co_await core_.disk.next_extent(segment, offset));
@@ -639,10 +654,10 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
   if (core_.world.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
-      format::units_per_piece(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
+      format::units_per_alloc_group(Unit::inode) * core_.superblock.geometry.stride(raw(segment));
   const std::uint64_t freed_before = inodes_freed_;
   for (std::uint64_t number = 0;; ++number) {
-    number = co_await skip_full_pieces(number, needs);
+    number = co_await skip_full_alloc_groups(number, needs);
     CO_TRY(const auto extent, co_await core_.disk.next_extent(segment, number * bytes));
     if (!extent) {
       // What was freed meanwhile may lie where the search had been.
@@ -652,12 +667,13 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
       co_return fail(Errc::no_space);
     }
     number = std::max(number, extent->offset / bytes);
-    auto piece = co_await pin_number(number);
-    if (!piece && piece.error().code != Errc::corrupt) co_return fail(std::move(piece).error());
-    if (!piece || !has_room(piece->view(), needs)) continue;
-    CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*piece));
+    auto alloc_group = co_await pin_number(number);
+    if (!alloc_group && alloc_group.error().code != Errc::corrupt)
+      co_return fail(std::move(alloc_group).error());
+    if (!alloc_group || !has_room(alloc_group->view(), needs)) continue;
+    CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*alloc_group));
     if (names.empty()) continue;
-    piece->pin.drop();  // Who waits holds nothing.
+    alloc_group->pin.drop();  // Who waits holds nothing.
     co_await core_.clerk.prefetch(names, Mode::exclusive, /*is_try=*/false);
     CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
     make_current(number);
@@ -672,20 +688,21 @@ void Allocator::give_idle_locks_back() {
   const TimePoint now = core_.world.clock.now();
   if (current_) last_used_[*current_] = now;
   std::vector<std::uint64_t> idle;
-  for (const auto& [piece, used] : last_used_) {
-    if (now - used > piece_idle_max) idle.push_back(piece);
+  for (const auto& [alloc_group, used] : last_used_) {
+    if (now - used > alloc_group_idle_max) idle.push_back(alloc_group);
   }
-  for (const std::uint64_t piece : idle) {
-    if (core_.clerk.held(piece_lock(piece)) == Mode::none) last_used_.erase(piece);
-    core_.clerk.give_back(piece_lock(piece));
+  for (const std::uint64_t alloc_group : idle) {
+    if (core_.clerk.held(alloc_group_lock(alloc_group)) == Mode::none)
+      last_used_.erase(alloc_group);
+    core_.clerk.give_back(alloc_group_lock(alloc_group));
   }
 }
 
-void Allocator::given_up(std::uint64_t piece) {
-  const BlockRef block = core_.cache.find(format::piece_block(piece));
-  if (block && !block->never_written()) written_.insert(piece);
-  if (block && current_ == piece)
-    inodes_when_given_up_ = format::PieceView(block.bytes(), piece).used(Unit::inode);
+void Allocator::released(std::uint64_t alloc_group) {
+  const BlockRef block = core_.cache.find(format::alloc_group_block(alloc_group));
+  if (block && !block->never_written()) written_.insert(alloc_group);
+  if (block && current_ == alloc_group)
+    inodes_at_release_ = format::AllocGroupView(block.bytes(), alloc_group).used(Unit::inode);
 }
 
 }  // namespace plumeria::fs

@@ -13,7 +13,7 @@ constexpr std::uint64_t space_reserve = 16u << 20;
 constexpr std::uint64_t space_shares = 16;
 
 // So long who lacks space has find_space() called again, while others take what that has found.
-constexpr Duration search_patience = 4s;
+constexpr Duration search_timeout = 4s;
 
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
 
@@ -65,14 +65,14 @@ Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve)
     if (fits == Fit::surely) co_return Status();
     if (!begun) begun = core_.world.clock.now();
     const Duration waited = core_.world.clock.now() - *begun;
-    if (stopping_ || waited > search_patience) co_return fail(Errc::no_space);
+    if (stopping_ || waited > search_timeout) co_return fail(Errc::no_space);
     if (space_searches_ != searches_before) continue;  // The disk was asked before that ended.
     rarely<"fs: space is waited for">();
     if (!finding_space_ && (fits == Fit::perhaps || allocator_.may_give_back())) {
       CO_TRY_STATUS(co_await find_space(/*ends_doubts=*/fits == Fit::perhaps));
     } else if (finding_space_) {
       co_await space_search_ended_.next();
-    } else if (was_freeing && waited < Orphans::patience) {
+    } else if (was_freeing && waited < Orphans::timeout) {
       co_await sleep_for(core_.world, 2ms);
     } else {
       co_return fail(Errc::no_space);

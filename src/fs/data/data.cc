@@ -105,7 +105,7 @@ Result<LogPosition> log_inline(Core& core, FileState& file, const BlockRef& bloc
 
 // New small blocks for the pages that need them, chosen but not in use before commit.
 struct SmallPlan {
-  std::optional<PinnedPiece> piece;
+  std::optional<PinnedAllocGroup> alloc_group;
   std::vector<std::size_t> pages;
   std::vector<std::uint64_t> numbers;
   std::vector<SharedBytes> bytes;  // a whole block each
@@ -117,9 +117,9 @@ Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
   Needs needs;
   needs.small_blocks = small_count;
   while (plan.numbers.empty()) {
-    plan.piece.reset();
-    CO_TRY(plan.piece, co_await core.allocator->pin(needs));
-    plan.numbers = core.allocator->reserve_small(*plan.piece, plan.pages.size());
+    plan.alloc_group.reset();
+    CO_TRY(plan.alloc_group, co_await core.allocator->pin(needs));
+    plan.numbers = core.allocator->reserve_small(*plan.alloc_group, plan.pages.size());
     // Too many of the free ones are such that a recovery would write what they held.
     if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->settle());
   }
@@ -163,7 +163,7 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
   const InodeView view(bytes);
   InodeEditor editor(bytes);
   for (std::size_t i = 0; i < plan.pages.size(); ++i) {
-    core.allocator->use(transaction, *plan.piece, Unit::small_block, plan.numbers[i]);
+    core.allocator->use(transaction, *plan.alloc_group, Unit::small_block, plan.numbers[i]);
     editor.small(plan.pages[i], plan.numbers[i]);
     if (with_data) transaction.log_data(plan.numbers[i], plan.bytes[i].view());
   }
@@ -307,13 +307,14 @@ Task<Status> write_all(Core& core, FileState& file, BlockRef block) {
 }
 
 Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& block,
-                               const FreedPages& freed, const std::vector<PinnedPiece>& pieces,
+                               const FreedPages& freed,
+                               const std::vector<PinnedAllocGroup>& alloc_groups,
                                std::uint64_t size, wal::Reservation& reservation) {
   Transaction transaction(core.cache);
   MutableByteView bytes = transaction.edit(block);
   const InodeView view(bytes);
   InodeEditor editor(bytes);
-  free_pages(core, transaction, editor, freed, pieces);
+  free_pages(core, transaction, editor, freed, alloc_groups);
   if (size == 0) {
     for (std::uint64_t segment : {view.data_segment(), file.segment}) {
       if (segment != 0) core.orphans->let_go(transaction, segment);
@@ -335,12 +336,12 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
   CO_TRY_STATUS(co_await core.orphans->make_room(2));
   const FreedPages freed =
       plan_freed_pages(InodeView(block.bytes()), (size + block_size - 1) / block_size, small_count);
-  auto pieces = co_await core.allocator->pin_numbers(freed.pieces);
-  if (!pieces) co_return fail(std::move(pieces).error());
+  auto alloc_groups = co_await core.allocator->pin_numbers(freed.alloc_groups);
+  if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
   CO_TRY_STATUS(co_await core.orphans->make_room(2));
   const std::uint64_t segments[] = {InodeView(block.bytes()).data_segment(), file.segment};
   file.has_holes |= is_sparse(InodeView(block.bytes()));
-  auto position = log_shrink(core, file, block, freed, *pieces, size, *reservation);
+  auto position = log_shrink(core, file, block, freed, *alloc_groups, size, *reservation);
   if (!position) co_return fail(std::move(position).error());
   core.allocator->small_blocks_freed(freed.numbers, *position);
   file.last = *position;
@@ -413,10 +414,10 @@ Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offse
     result.resize(length);
     std::vector<Task<Result<Bytes>>> reads;
     for (const ReadPart& part : parts) reads.push_back(core.disk.read(part.from, part.length));
-    auto pieces = co_await gather(core.world.executor, std::move(reads));
-    for (std::size_t i = 0; i < pieces.size(); ++i) {
-      if (!pieces[i]) co_return fail(std::move(pieces[i]).error());
-      std::memcpy(result.data() + parts[i].at, pieces[i]->data(), parts[i].length);
+    auto alloc_groups = co_await gather(core.world.executor, std::move(reads));
+    for (std::size_t i = 0; i < alloc_groups.size(); ++i) {
+      if (!alloc_groups[i]) co_return fail(std::move(alloc_groups[i]).error());
+      std::memcpy(result.data() + parts[i].at, alloc_groups[i]->data(), parts[i].length);
     }
   }
   if (!parts.empty()) CO_TRY_STATUS(co_await core.cache.confirm_lease());
@@ -513,7 +514,7 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
   co_return true;
 }
 
-bool commit_needs_piece(Core& core, const FileState& file) {
+bool commit_needs_alloc_group(Core& core, const FileState& file) {
   const BlockRef block = core.find_inode(file.inode);
   if (!block) return false;
   const InodeView view(block.bytes());

@@ -43,8 +43,8 @@ enum class SmallData : std::uint8_t {
 // clean, but the record is durable only after a sync of the log, which the caller asks for if it
 // needs it.
 Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small);
-// Whether that will pin an allocation piece, as far as the cache tells. Needs no pin itself.
-bool commit_needs_piece(Core& core, const FileState& file);
+// Whether that will pin an allocation group, as far as the cache tells. Needs no pin itself.
+bool commit_needs_alloc_group(Core& core, const FileState& file);
 
 // Writes out what is dirty if that needs no record, because it goes where the file has bytes
 // already; false: it was not, and commit_data() is needed. The times stay dirty. `may_flush`: a

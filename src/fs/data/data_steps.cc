@@ -10,8 +10,9 @@ using format::block_size;
 using format::InodeView;
 
 bool fits_inline(const InodeView& view, const FileState& file) {
-  return (file.size ? *file.size : view.size()) <= view.inline_room() && !view.has_small_blocks() &&
-         view.data_segment() == 0 && file.segment == 0 && !file.left_inline;
+  return (file.size ? *file.size : view.size()) <= view.inline_capacity() &&
+         !view.has_small_blocks() && view.data_segment() == 0 && file.segment == 0 &&
+         !file.left_inline;
 }
 
 void will_be_dirty(Core& core, FileState& file) {
@@ -42,11 +43,11 @@ Task<Status> take_segment(Core& core, FileState& file) {
   auto reservation = co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true);
   if (!reservation) co_return fail(std::move(reservation).error());
   const Needs needs{};
-  auto piece = co_await core.allocator->pin(needs);
-  if (!piece) co_return fail(std::move(piece).error());
+  auto alloc_group = co_await core.allocator->pin(needs);
+  if (!alloc_group) co_return fail(std::move(alloc_group).error());
   CO_TRY_STATUS(co_await core.orphans->make_room(1));
   Transaction transaction(core.cache);
-  const std::uint64_t segment = core.allocator->take_segment(transaction, *piece);
+  const std::uint64_t segment = core.allocator->take_segment(transaction, *alloc_group);
   core.orphans->add(transaction, Orphan{OrphanKind::pending_segment, segment});
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
@@ -112,18 +113,18 @@ FreedPages plan_freed_pages(const InodeView& view, std::uint64_t first, std::uin
     if (number == 0) continue;
     freed.pages.push_back(page);
     freed.numbers.push_back(number);
-    freed.pieces.push_back(format::piece_of(Unit::small_block, number));
+    freed.alloc_groups.push_back(format::alloc_group_of(Unit::small_block, number));
   }
   return freed;
 }
 
 void free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
-                const FreedPages& freed, const std::vector<PinnedPiece>& pieces) {
+                const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups) {
   for (std::size_t i = 0; i < freed.pages.size(); ++i) {
-    const auto piece = std::find_if(pieces.begin(), pieces.end(), [&](const PinnedPiece& p) {
-      return p.number == freed.pieces[i];
-    });
-    core.allocator->free(transaction, *piece, Unit::small_block, freed.numbers[i], 0);
+    const auto alloc_group =
+        std::find_if(alloc_groups.begin(), alloc_groups.end(),
+                     [&](const PinnedAllocGroup& p) { return p.number == freed.alloc_groups[i]; });
+    core.allocator->free(transaction, *alloc_group, Unit::small_block, freed.numbers[i], 0);
     editor.small(freed.pages[i], 0);
   }
 }

@@ -84,13 +84,13 @@ Task<void> ask_for_space(Core& core, FileState& file, std::uint64_t segment);
 // The small blocks of some pages, which are to be given back.
 struct FreedPages {
   std::vector<std::size_t> pages;
-  std::vector<std::uint64_t> numbers;  // of the blocks
-  std::vector<std::uint64_t> pieces;   // that they belong to
+  std::vector<std::uint64_t> numbers;       // of the blocks
+  std::vector<std::uint64_t> alloc_groups;  // that they belong to
 };
 // Of the pages [first, last), as far as they are among the first small_count.
 FreedPages plan_freed_pages(const format::InodeView& view, std::uint64_t first, std::uint64_t last);
 // In a transaction that edits the inode. After its commit: Allocator::small_blocks_freed().
 void free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
-                const FreedPages& freed, const std::vector<PinnedPiece>& pieces);
+                const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups);
 
 }  // namespace plumeria::fs

@@ -24,9 +24,10 @@ Task<Status> free_small(Core& core, FileState& file, BlockRef block, std::uint64
   if (plan.pages.empty()) co_return Status();
   CO_TRY(wal::Reservation reservation,
          co_await core.log.reserve(freeing_log_bytes, /*for_revoke=*/true));
-  CO_TRY(const std::vector<PinnedPiece> pieces, co_await core.allocator->pin_numbers(plan.pieces));
+  CO_TRY(const std::vector<PinnedAllocGroup> alloc_groups,
+         co_await core.allocator->pin_numbers(plan.alloc_groups));
   Transaction transaction(core.cache);
-  free_pages(core, transaction, InodeEditor(transaction.edit(block)), plan, pieces);
+  free_pages(core, transaction, InodeEditor(transaction.edit(block)), plan, alloc_groups);
   CO_TRY(file.last, transaction.commit(reservation));
   core.allocator->small_blocks_freed(plan.numbers, file.last);
   rarely<"fs: a hole is made of small blocks">();
@@ -94,7 +95,7 @@ bool is_known_to_have_places(const InodeView& view, const FileState* file, std::
   if (file != nullptr && file->dirty.covers(begin, end)) return true;
   std::uint64_t space = file != nullptr && file->space ? *file->space : view.segment_bytes();
   if (!view.has_small_blocks() && view.data_segment() == 0 && space == 0) {
-    return std::max(end, size) <= view.inline_room();
+    return std::max(end, size) <= view.inline_capacity();
   }
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (view.small(page) != 0) space += format::block_size;
@@ -201,7 +202,7 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
   FileState& file = core.file(inode);
   const std::uint64_t size = size_of(block.bytes(), &file);
   touch(core, file, InodeView(block.bytes()));
-  if (size > InodeView(block.bytes()).inline_room()) leave_inline(core, file, block.bytes());
+  if (size > InodeView(block.bytes()).inline_capacity()) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
   const auto zero = [&](std::uint64_t from, std::uint64_t to) {
     to = std::min(to, size);
@@ -242,14 +243,14 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState& file = core.file(inode);
   const std::uint64_t before = size_of(block.bytes(), &file);
-  const std::uint64_t inline_room = InodeView(block.bytes()).inline_room();
+  const std::uint64_t inline_capacity = InodeView(block.bytes()).inline_capacity();
   const std::uint64_t after = keep_size ? before : std::max(before, end);
   touch(core, file, InodeView(block.bytes()));
   if (end > before) CO_TRY_STATUS(co_await clear_tail(core, file, block));
-  if (std::max(end, before) > inline_room) leave_inline(core, file, block.bytes());
+  if (std::max(end, before) > inline_capacity) leave_inline(core, file, block.bytes());
   const Map map(block.bytes(), &file);
   // No small block lies behind the end of its file.
-  const bool behind_end = end > std::max(page_up(after), inline_room);
+  const bool behind_end = end > std::max(page_up(after), inline_capacity);
   if (map.segment() != 0 || std::max(end, before) > small_limit || behind_end) {
     if (map.segment() == 0) {
       CO_TRY_STATUS(co_await take_segment(core, file));
@@ -266,7 +267,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
       at += length;
     }
     co_await ask_for_space(core, file, map.segment());
-  } else if (after > inline_room || !map.is_inline()) {
+  } else if (after > inline_capacity || !map.is_inline()) {
     const std::uint64_t last = std::min(end, after);
     const std::uint64_t first = offset < last ? page_down(offset) : last;
     for (std::uint64_t page = first; page < last; page += block_size) {

@@ -96,7 +96,7 @@ Task<Result<FileSystem::DataHold>> FileSystem::hold_data(InodeNumber inode, Mode
   DataHold hold;
   while (access == Access::under_revoke) {
     CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
-    if (core_.clerk.giving_up(lock)) {
+    if (core_.clerk.releasing(lock)) {
       // It was let through because the kernel forgets everything, and this revoke has begun since.
       if (!lock::covers(core_.clerk.held(lock), mode)) co_return fail(Errc::again);
       if (may_run_unpinned(inode, mode)) {
@@ -161,7 +161,7 @@ Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, st
   CO_TRY_STATUS(check_lost(inode));
   for (;;) {
     // With a writer here pages need the exclusive lock. Readers can share one that is given up.
-    const bool goes = access == Access::under_revoke && core_.clerk.giving_up(inode_lock(inode)) &&
+    const bool goes = access == Access::under_revoke && core_.clerk.releasing(inode_lock(inode)) &&
                       core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
     const bool exclusive = has_writer(inode) && !goes;
     Task<Result<DataHold>> holding =
@@ -219,7 +219,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   const bool under_revoke = access == Access::under_revoke;
   const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
   if (under_revoke && (!core_.clerk.usable() ||
-                       (kind == WriteKind::mapped && core_.clerk.giving_up(inode_lock(inode))))) {
+                       (kind == WriteKind::mapped && core_.clerk.releasing(inode_lock(inode))))) {
     space_ -= std::min(space_, pages);
   } else {
     Task<Status> taking = under_revoke ? take_space(pages) : wait_for_space(pages);
@@ -230,7 +230,7 @@ Task<Result<WriteReply>> FileSystem::write_as(WriteKind kind, InodeNumber inode,
   space_under_way_ += promised;
   const absl::Cleanup ended = [this, promised] { space_under_way_ -= promised; };
   if (is_half_dirty()) CO_TRY_STATUS(co_await wait_while_too_dirty(inode, access));
-  CO_TRY(const Pin barrier, co_await hold_barrier(inode, access));
+  CO_TRY(const Pin barrier, co_await hold_freeze_lock(inode, access));
   const std::uint64_t furthest = kind == WriteKind::append ? file_size_max : offset;
   const bool joins =
       !under_revoke && has_space && !durable && may_join_write_behind(inode, furthest, data.size());
@@ -326,7 +326,7 @@ bool FileSystem::may_join_write_behind(InodeNumber inode, std::uint64_t offset,
 // does not go before the write is answered. Requires: the inode is held exclusively.
 Task<Status> FileSystem::commit_written(InodeNumber inode) {
   // A lock that goes may be past the point where the log is made to say that its data are in place.
-  const bool goes = core_.clerk.giving_up(inode_lock(inode));
+  const bool goes = core_.clerk.releasing(inode_lock(inode));
   const SmallData small = goes ? SmallData::flushed : SmallData::logged;
   Status done = co_await commit_data(core_, inode, small);
   clean_.notify_all();
@@ -356,7 +356,7 @@ Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std:
     if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
   }
   CO_TRY_STATUS(co_await wait_while_too_dirty(inode, access));
-  CO_TRY(const Pin barrier, co_await hold_barrier(inode, access));
+  CO_TRY(const Pin barrier, co_await hold_freeze_lock(inode, access));
   auto hold = co_await hold_data(inode, Mode::exclusive, access);
   if (!hold) co_return fail(std::move(hold).error());
   CO_TRY_STATUS(check_lost(inode));
@@ -410,7 +410,7 @@ Task<Status> FileSystem::fsync(InodeNumber inode, bool data_only) {
     }
     if (!written) {
       // Its room comes from the reserve, but it queues with the others, whom it would keep out.
-      CO_TRY(wal::Reservation turn, co_await wait_for_log_room());
+      CO_TRY(wal::Reservation turn, co_await wait_for_log_space());
       CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
       turn = {};
       CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));

@@ -17,10 +17,10 @@ bool LoggedData::is_worth_it() {
 }
 
 void LoggedData::logged(const std::vector<std::uint64_t>& blocks, LogPosition record,
-                        wal::Reservation room) {
+                        wal::Reservation reservation) {
   last_ = record;
   credit_ = std::min(credit_ + 1, credit_max);
-  room_ = std::move(room);
+  room_ = std::move(reservation);
   for (const std::uint64_t block : blocks) records_[block] = record;
   if (records_.size() <= forget_above_) return;
   absl::erase_if(records_, [this](const auto& entry) { return !counts(entry.second); });
@@ -48,18 +48,19 @@ Task<Status> LoggedData::settle() {
   rarely<"fs: the log says that data are in place">();
   credit_ -= std::min<std::uint32_t>(credit_, 2);
   const LogPosition last = last_;
-  wal::Reservation room = std::move(room_);
-  if (room.left() < settle_bytes) {  // It went with one that failed.
-    CO_TRY(room, co_await core_.log.reserve(settle_bytes, /*for_revoke=*/true));
+  wal::Reservation reservation = std::move(room_);
+  if (reservation.left() < settle_bytes) {  // It went with one that failed.
+    CO_TRY(reservation, co_await core_.log.reserve(settle_bytes, /*for_revoke=*/true));
   }
   std::vector<disk::Segment> flushed(1, disk::Segment{format::small_segment});
   if (const Status done = co_await core_.disk.flush_segments(std::move(flushed)); !done) {
-    if (room_.left() < settle_bytes) room_ = std::move(room);  // A full log waits for the next try.
+    if (room_.left() < settle_bytes)
+      room_ = std::move(reservation);  // A full log waits for the next try.
     co_return done;
   }
   format::RecordBuilder record;
   record.add_data_in_place(raw(last));
-  CO_TRY(const LogPosition position, core_.log.append(record.view(), room));
+  CO_TRY(const LogPosition position, core_.log.append(record.view(), reservation));
   CO_TRY_STATUS(co_await core_.log.sync(position));
   in_place_ = last;
   co_return Status();

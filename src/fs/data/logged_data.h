@@ -33,9 +33,10 @@ class LoggedData {
   // takes two, was needed too often of late: some programs write over what they have just synced.
   bool is_worth_it();
 
-  // `record` holds the data of these small blocks. `room` is for a record of settle_bytes: who
+  // `record` holds the data of these small blocks. `reservation` is for a record of settle_bytes: who
   // gives up a lock must not have to wait for room in the log.
-  void logged(const std::vector<std::uint64_t>& blocks, LogPosition record, wal::Reservation room);
+  void logged(const std::vector<std::uint64_t>& blocks, LogPosition record,
+              wal::Reservation reservation);
   // Whether a recovery may write the block; any block; any that the inode has.
   bool holds(std::uint64_t block) const;
   bool holds_any() const { return counts(last_); }

@@ -58,8 +58,9 @@ void count_entries(Transaction& transaction, const DirectoryPath& path, std::int
 // Grows the index of one directory inside a transaction.
 class Inserter {
  public:
-  Inserter(Core& core, Transaction& transaction, DirectoryPath& path, const PinnedPiece& piece)
-      : core_(core), transaction_(transaction), path_(path), piece_(piece) {}
+  Inserter(Core& core, Transaction& transaction, DirectoryPath& path,
+           const PinnedAllocGroup& alloc_group)
+      : core_(core), transaction_(transaction), path_(path), alloc_group_(alloc_group) {}
 
   Status insert(const std::string& name, InodeNumber inode, std::uint8_t type) {
     const std::uint64_t base = format::cookie_base(name, core_.superblock.hash_seed);
@@ -81,7 +82,7 @@ class Inserter {
   std::uint64_t directory() const { return format::owner_of(path_.inode.bytes()); }
 
   Result<BlockRef> new_block() {
-    const auto number = core_.allocator->take(transaction_, piece_, Unit::directory_block);
+    const auto number = core_.allocator->take(transaction_, alloc_group_, Unit::directory_block);
     if (!number) return fail(Errc::no_space, "no directory block left");
     const MutableByteView inode = transaction_.edit(path_.inode);
     const std::uint64_t space = format::InodeView(inode).segment_bytes();
@@ -94,7 +95,7 @@ class Inserter {
   Status leave_inline() {
     TRY(BlockRef leaf, new_block());
     MutableByteView to = transaction_.edit(leaf);
-    format::format_leaf(to, directory(), piece_.next_version(), 0);
+    format::format_leaf(to, directory(), alloc_group_.next_version(), 0);
     MutableByteView inode = transaction_.edit(path_.inode);
     MutableByteView area = format::InodeEditor(inode).inline_area();
     for (const format::EntryView& entry : format::sorted_entries(area)) {
@@ -119,7 +120,7 @@ class Inserter {
     MutableByteView left_area = format::leaf_area(transaction_.edit(left));
     std::fill(left_area.begin(), left_area.end(), std::byte{0});
     MutableByteView right_block = transaction_.edit(right);
-    format::format_leaf(right_block, directory(), piece_.next_version(), low);
+    format::format_leaf(right_block, directory(), alloc_group_.next_version(), low);
     for (std::size_t i = 0; i < entries.size(); ++i) {
       MutableByteView area = i < middle ? left_area : format::leaf_area(right_block);
       CHECK(format::insert_entry(area, entries[i]));
@@ -166,7 +167,8 @@ class Inserter {
     MutableByteView to = transaction_.edit(right);
     const std::size_t middle = format::inner_size(from) / 2;
     const std::uint64_t low = format::inner_child(from, middle).low;
-    format::format_inner(to, directory(), piece_.next_version(), low, format::inner_level(from));
+    format::format_inner(to, directory(), alloc_group_.next_version(), low,
+                         format::inner_level(from));
     format::inner_split(from, to, middle);
     if (index <= middle) {
       format::inner_insert(from, index, child);
@@ -183,7 +185,7 @@ class Inserter {
     if (levels >= format::directory_levels_max) return fail(Errc::no_space, "directory too large");
     TRY(BlockRef root, new_block());
     MutableByteView block = transaction_.edit(root);
-    format::format_inner(block, directory(), piece_.next_version(), 0, levels);
+    format::format_inner(block, directory(), alloc_group_.next_version(), 0, levels);
     format::inner_insert(block, 0, Child{0, view.directory_root()});
     format::inner_insert(block, 1, right);
     format::InodeEditor editor(inode);
@@ -195,7 +197,7 @@ class Inserter {
   Core& core_;
   Transaction& transaction_;
   DirectoryPath& path_;
-  const PinnedPiece& piece_;
+  const PinnedAllocGroup& alloc_group_;
 };
 
 }  // namespace
@@ -248,9 +250,9 @@ Task<Result<NamePath>> find_name(Core& core, BlockRef inode, const std::string& 
 }
 
 Status insert_name(Core& core, Transaction& transaction, DirectoryPath& path,
-                   const PinnedPiece& piece, const std::string& name, InodeNumber inode,
+                   const PinnedAllocGroup& alloc_group, const std::string& name, InodeNumber inode,
                    std::uint8_t type) {
-  return Inserter(core, transaction, path, piece).insert(name, inode, type);
+  return Inserter(core, transaction, path, alloc_group).insert(name, inode, type);
 }
 
 void remove_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie) {
@@ -293,25 +295,26 @@ Task<Result<DirectoryPath>> rightmost_path(Core& core, BlockRef inode) {
   return directory_path(core, std::move(inode), ~std::uint64_t{0});
 }
 
-std::vector<std::uint64_t> pieces_of_path(const DirectoryPath& path) {
-  std::vector<std::uint64_t> pieces;
+std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path) {
+  std::vector<std::uint64_t> alloc_groups;
   for (const BlockRef& block : path.blocks) {
-    pieces.push_back(format::piece_of(Unit::directory_block, block->id().number));
+    alloc_groups.push_back(format::alloc_group_of(Unit::directory_block, block->id().number));
   }
-  return pieces;
+  return alloc_groups;
 }
 
 std::vector<BlockRef> free_rightmost(Core& core, Transaction& transaction,
                                      const DirectoryPath& path,
-                                     const std::vector<PinnedPiece>& pieces) {
+                                     const std::vector<PinnedAllocGroup>& alloc_groups) {
   std::vector<BlockRef> freed;
   for (std::size_t depth = path.blocks.size(); depth-- > 0;) {
     const BlockRef& block = path.blocks[depth];
     const std::uint64_t number = block->id().number;
-    const std::uint64_t piece = format::piece_of(Unit::directory_block, number);
-    const auto owner = std::find_if(pieces.begin(), pieces.end(),
-                                    [piece](const PinnedPiece& p) { return p.number == piece; });
-    CHECK(owner != pieces.end());
+    const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, number);
+    const auto owner =
+        std::find_if(alloc_groups.begin(), alloc_groups.end(),
+                     [alloc_group](const PinnedAllocGroup& p) { return p.number == alloc_group; });
+    CHECK(owner != alloc_groups.end());
     core.allocator->free(transaction, *owner, Unit::directory_block, number, block->version() + 1);
     freed.push_back(block);
     if (depth == 0) {

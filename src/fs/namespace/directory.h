@@ -43,10 +43,10 @@ struct NamePath {
 };
 Task<Result<NamePath>> find_name(Core& core, BlockRef inode, const std::string& name);
 
-// In a transaction. Splits blocks as needed, from `piece`; Errc::no_space undoes nothing: abandon
+// In a transaction. Splits blocks as needed, from `alloc_group`; Errc::no_space undoes nothing: abandon
 // the transaction.
 Status insert_name(Core& core, Transaction& transaction, DirectoryPath& path,
-                   const PinnedPiece& piece, const std::string& name, InodeNumber inode,
+                   const PinnedAllocGroup& alloc_group, const std::string& name, InodeNumber inode,
                    std::uint8_t type);
 void remove_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie);
 void change_name(Transaction& transaction, const DirectoryPath& path, std::uint64_t cookie,
@@ -65,11 +65,11 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
 // Taking an empty directory apart: the path to its rightmost leaf.
 Task<Result<DirectoryPath>> rightmost_path(Core& core, BlockRef inode);
 // In a transaction: frees the last block of the path, and those above it that become empty; all
-// must be in one of `pieces`. Returns them, for Allocator::block_freed() after the commit.
+// must be in one of `alloc_groups`. Returns them, for Allocator::block_freed() after the commit.
 std::vector<BlockRef> free_rightmost(Core& core, Transaction& transaction,
                                      const DirectoryPath& path,
-                                     const std::vector<PinnedPiece>& pieces);
-// The pieces that free_rightmost() may need.
-std::vector<std::uint64_t> pieces_of_path(const DirectoryPath& path);
+                                     const std::vector<PinnedAllocGroup>& alloc_groups);
+// The allocation groups that free_rightmost() may need.
+std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path);
 
 }  // namespace plumeria::fs

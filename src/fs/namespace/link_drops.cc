@@ -41,21 +41,21 @@ FileSystem::LinkDrop FileSystem::plan_link_drop(const BlockRef& child, std::uint
   if (may_outlive_names(options_, view)) return drop;
   const FileState* file = core_.find_file(inode);
   if ((file != nullptr && file->handles > 0) || !core_.sole.contains(inode)) return drop;
-  std::vector<std::uint64_t> pieces = pieces_to_free(child.bytes());
-  for (std::uint64_t piece : pieces) {
-    if (piece != pieces.front()) return drop;
+  std::vector<std::uint64_t> alloc_groups = alloc_groups_to_free(child.bytes());
+  for (std::uint64_t alloc_group : alloc_groups) {
+    if (alloc_group != alloc_groups.front()) return drop;
   }
-  drop.piece = allocator_.try_pin(pieces.front());
+  drop.alloc_group = allocator_.try_pin(alloc_groups.front());
   return drop;
 }
 
 void FileSystem::drop_link(Transaction& transaction, LinkDrop& drop, std::uint32_t links,
                            std::int64_t now) {
-  if (drop.piece) {
-    std::vector<PinnedPiece> pieces;
-    pieces.push_back(std::move(*drop.piece));
-    drop.freed = free_inode_in(core_, transaction, drop.child, BlockRef(), pieces);
-    drop.piece = std::move(pieces.front());
+  if (drop.alloc_group) {
+    std::vector<PinnedAllocGroup> alloc_groups;
+    alloc_groups.push_back(std::move(*drop.alloc_group));
+    drop.freed = free_inode_in(core_, transaction, drop.child, BlockRef(), alloc_groups);
+    drop.alloc_group = std::move(alloc_groups.front());
     return;
   }
   MutableByteView bytes = transaction.edit(drop.child);
@@ -68,7 +68,7 @@ void FileSystem::drop_link(Transaction& transaction, LinkDrop& drop, std::uint32
 
 void FileSystem::after_link_drop(LinkDrop& drop, LogPosition position) {
   const InodeNumber inode{format::owner_of(drop.child.bytes())};
-  if (drop.piece) {
+  if (drop.alloc_group) {
     after_free(core_, inode, drop.freed, position);
     return;
   }

@@ -13,7 +13,7 @@ constexpr std::size_t walks_max = 16;     // directories that are remembered
 constexpr std::size_t window_first = 16;  // names
 constexpr std::size_t window_max = 256;
 constexpr std::size_t passed_max = 1024;  // names whose locks are here already, in one fetch
-constexpr Duration patience = 1s;         // between two lookups of one walk
+constexpr Duration timeout = 1s;          // between two lookups of one walk
 constexpr std::uint64_t nearby = 2048, neighbours = 16;  // inode numbers
 
 }  // namespace
@@ -38,7 +38,7 @@ bool LookAhead::missed(InodeNumber directory) {
     begin_walk(directory, /*removes=*/false);
     return false;
   }
-  const bool goes_on = now - std::exchange(walk->missed, now) < patience;
+  const bool goes_on = now - std::exchange(walk->missed, now) < timeout;
   if (walk->fetching) return false;
   if (!goes_on) {
     walk->window = 0;
@@ -67,8 +67,8 @@ Task<void> LookAhead::follow_removal(InodeNumber directory, std::uint64_t cookie
   const std::vector<ListedName> names = co_await names_after(directory, before, window);
   const bool is_in_order = !names.empty() && names.front().found.cookie > cookie;
   const TimePoint now = core_.world.clock.now();
-  const bool goes_on = is_in_order && now - removed_in_order_ < patience;
-  if (!names.empty()) removed_in_order_ = is_in_order ? now : now - patience;
+  const bool goes_on = is_in_order && now - removed_in_order_ < timeout;
+  if (!names.empty()) removed_in_order_ = is_in_order ? now : now - timeout;
   if (goes_on && !stopped_) {
     std::vector<InodeNumber> inodes;
     std::vector<Task<bool>> takes;

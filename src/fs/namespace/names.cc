@@ -81,7 +81,8 @@ void FileSystem::cover_owners(std::vector<Pin>& pins) {
 
 // For file handles (name_to_handle_at(2)): the kernel knows a number, and no name.
 Task<Result<Operations::LookupReply>> FileSystem::lookup_by_number(InodeNumber inode, bool parent) {
-  constexpr std::uint64_t inodes_max = format::piece_limit * format::units_per_piece(Unit::inode);
+  constexpr std::uint64_t inodes_max =
+      format::alloc_group_limit * format::units_per_alloc_group(Unit::inode);
   if (raw(inode) >= inodes_max) co_return fail(Errc::stale);  // A handle that we did not make.
   if (parent) {
     CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
@@ -243,7 +244,7 @@ Attributes FileSystem::format_new(Transaction& transaction, const BlockRef& bloc
   editor.btime(now);
   if (directory) editor.parent(parent.number());
   if (S_ISLNK(kind.mode)) {
-    const std::size_t length = std::min(kind.target.size(), parent.inline_room());
+    const std::size_t length = std::min(kind.target.size(), parent.inline_capacity());
     std::memcpy(editor.inline_area().data(), kind.target.data(), length);
     editor.inline_length(static_cast<std::uint32_t>(length));
     editor.size(kind.target.size());
@@ -278,20 +279,21 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
     CO_TRY(Inheritance inherited, co_await inheritance(*directory, kind));
     // A directory inherits a long list twice.
     if (!may_have(core_, inherited.xattrs)) co_return fail(Errc::no_space);
-    if (kind.target.size() > parent_view.inline_room()) {
-      inherited.xattrs.emplace(format::target_end_name,
-                               to_bytes(as_bytes(kind.target).subspan(parent_view.inline_room())));
+    if (kind.target.size() > parent_view.inline_capacity()) {
+      inherited.xattrs.emplace(
+          format::target_end_name,
+          to_bytes(as_bytes(kind.target).subspan(parent_view.inline_capacity())));
     }
     const XattrBlocks xattrs{{}, std::move(inherited.xattrs)};
     Needs needs;
     needs.inodes = 1;
     needs.stays = !has_space;
     needs.directory_blocks = insert_blocks_max + xattrs.blocks_missing();
-    auto piece = co_await allocator_.pin(needs);
-    if (!piece) co_return fail(std::move(piece).error());
-    auto fresh = allocator_.pick_inode(*piece);
+    auto alloc_group = co_await allocator_.pin(needs);
+    if (!alloc_group) co_return fail(std::move(alloc_group).error());
+    auto fresh = allocator_.pick_inode(*alloc_group);
     if (!fresh) {
-      piece->pin.drop();
+      alloc_group->pin.drop();
       directory_pin->drop();
       co_await allocator_.refill(needs.stays);
       continue;
@@ -301,7 +303,7 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
       if (!has_place) {
         if (++searches > inode_searches_max) co_return fail(Errc::no_space);
         fresh->pin.drop();
-        piece->pin.drop();
+        alloc_group->pin.drop();
         directory_pin->drop();
         CO_TRY_STATUS(co_await allocator_.refill_with_placed(needs));
         continue;
@@ -312,14 +314,14 @@ Task<Result<Covered<Attributes>>> FileSystem::make(InodeNumber parent, std::stri
         core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
     Transaction transaction(core_.cache);
     Covered<Attributes> reply;
-    const std::uint64_t version = piece->next_version();
+    const std::uint64_t version = alloc_group->next_version();
     NewInode as_inherited = kind;
     as_inherited.mode = inherited.mode;
     reply.value = format_new(transaction, block, version, fresh->number, parent_view, as_inherited);
-    allocator_.use(transaction, *piece, Unit::inode, raw(fresh->number));
-    CO_TRY_STATUS(save_xattrs(core_, transaction, block, xattrs, &*piece));
+    allocator_.use(transaction, *alloc_group, Unit::inode, raw(fresh->number));
+    CO_TRY_STATUS(save_xattrs(core_, transaction, block, xattrs, &*alloc_group));
     if (kind.has_name) {
-      CO_TRY_STATUS(insert_name(core_, transaction, place->path, *piece, name, fresh->number,
+      CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, fresh->number,
                                 entry_type(kind.mode)));
       const MutableByteView bytes = transaction.edit(*directory);
       core_.touch_directory(bytes, core_.now());
@@ -407,7 +409,7 @@ Task<Result<Operations::CreateReply>> FileSystem::create(InodeNumber parent, std
     // Another mount was faster: open what is there.
     Pin barrier;
     if ((flags & O_TRUNC) != 0) {
-      CO_TRY(barrier, co_await core_.clerk.acquire(barrier_lock, Mode::shared));
+      CO_TRY(barrier, co_await core_.clerk.acquire(freeze_lock, Mode::shared));
     }
     auto existing = co_await pin_child(parent, name, Mode::exclusive);
     if (!existing) co_return fail(std::move(existing).error());
@@ -466,12 +468,12 @@ Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumbe
   if (core_.check_handles(*target)) CO_TRY_STATUS(tell_of_loss(inode));
   Needs needs;
   needs.directory_blocks = insert_blocks_max;
-  auto piece = co_await allocator_.pin(needs);
-  if (!piece) co_return fail(std::move(piece).error());
+  auto alloc_group = co_await allocator_.pin(needs);
+  if (!alloc_group) co_return fail(std::move(alloc_group).error());
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
-  CO_TRY_STATUS(
-      insert_name(core_, transaction, place->path, *piece, name, inode, entry_type(view.mode())));
+  CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, inode,
+                            entry_type(view.mode())));
   core_.touch_directory(transaction.edit(*directory), now);
   const MutableByteView bytes = transaction.edit(*target);
   InodeEditor(bytes).links(view.links() + 1);

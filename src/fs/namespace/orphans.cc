@@ -276,10 +276,10 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
     if (!path) co_return fail(std::move(path).error());
     auto reservation = co_await core_.log.reserve(operation_log_bytes, true);
     if (!reservation) co_return fail(std::move(reservation).error());
-    auto pieces = co_await core_.allocator->pin_numbers(pieces_of_path(*path));
-    if (!pieces) co_return fail(std::move(pieces).error());
+    auto alloc_groups = co_await core_.allocator->pin_numbers(alloc_groups_of_path(*path));
+    if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
     Transaction transaction(core_.cache);
-    const std::vector<BlockRef> freed = free_rightmost(core_, transaction, *path, *pieces);
+    const std::vector<BlockRef> freed = free_rightmost(core_, transaction, *path, *alloc_groups);
     auto position = transaction.commit(*reservation);
     if (!position) co_return fail(std::move(position).error());
     for (const BlockRef& part : freed) core_.allocator->block_freed(part);
@@ -304,12 +304,12 @@ Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   CO_TRY(const BlockRef xattrs, co_await take_xattrs_apart(block));
   auto reservation = co_await core_.log.reserve(freeing_log_bytes, true);
   if (!reservation) co_return fail(std::move(reservation).error());
-  std::vector<std::uint64_t> numbers = pieces_to_free(block.bytes());
-  auto pieces = co_await core_.allocator->pin_numbers(std::move(numbers));
-  if (!pieces) co_return fail(std::move(pieces).error());
+  std::vector<std::uint64_t> numbers = alloc_groups_to_free(block.bytes());
+  auto alloc_groups = co_await core_.allocator->pin_numbers(std::move(numbers));
+  if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
   CO_TRY_STATUS(co_await make_room(2));
   Transaction transaction(core_.cache);
-  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *pieces);
+  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *alloc_groups);
   remove(transaction, orphan);
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
@@ -318,26 +318,28 @@ Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   co_return Status();
 }
 
-std::vector<std::uint64_t> pieces_to_free(ByteView inode_block) {
+std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block) {
   const format::InodeView view(inode_block);
-  std::vector<std::uint64_t> pieces{format::piece_of(Unit::inode, view.number())};
+  std::vector<std::uint64_t> alloc_groups{format::alloc_group_of(Unit::inode, view.number())};
   if (view.xattr_block() != 0) {
-    pieces.push_back(format::piece_of(Unit::directory_block, view.xattr_block()));
+    alloc_groups.push_back(format::alloc_group_of(Unit::directory_block, view.xattr_block()));
   }
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (view.small(page) != 0) {
-      pieces.push_back(format::piece_of(Unit::small_block, view.small(page)));
+      alloc_groups.push_back(format::alloc_group_of(Unit::small_block, view.small(page)));
     }
   }
-  return pieces;
+  return alloc_groups;
 }
 
 FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs, const std::vector<PinnedPiece>& pieces) {
-  const auto piece_with = [&pieces](std::uint64_t number) -> const PinnedPiece& {
-    const auto found = std::find_if(pieces.begin(), pieces.end(),
-                                    [number](const PinnedPiece& p) { return p.number == number; });
-    CHECK(found != pieces.end());
+                         const BlockRef& xattrs,
+                         const std::vector<PinnedAllocGroup>& alloc_groups) {
+  const auto alloc_group_with = [&alloc_groups](std::uint64_t number) -> const PinnedAllocGroup& {
+    const auto found =
+        std::find_if(alloc_groups.begin(), alloc_groups.end(),
+                     [number](const PinnedAllocGroup& p) { return p.number == number; });
+    CHECK(found != alloc_groups.end());
     return *found;
   };
   FreedInode freed;
@@ -349,14 +351,15 @@ FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& b
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (view.small(page) == 0) continue;
     freed.small_blocks.push_back(view.small(page));
-    core.allocator->free(transaction,
-                         piece_with(format::piece_of(Unit::small_block, view.small(page))),
-                         Unit::small_block, view.small(page), 0);
+    core.allocator->free(
+        transaction, alloc_group_with(format::alloc_group_of(Unit::small_block, view.small(page))),
+        Unit::small_block, view.small(page), 0);
   }
   if (xattrs) {
-    core.allocator->free(transaction,
-                         piece_with(format::piece_of(Unit::directory_block, view.xattr_block())),
-                         Unit::directory_block, view.xattr_block(), xattrs->version() + 1);
+    core.allocator->free(
+        transaction,
+        alloc_group_with(format::alloc_group_of(Unit::directory_block, view.xattr_block())),
+        Unit::directory_block, view.xattr_block(), xattrs->version() + 1);
   }
   if (view.data_segment() != 0) freed.segments.push_back(view.data_segment());
   if (const FileState* file = core.find_file(InodeNumber{number});
@@ -366,8 +369,8 @@ FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& b
   for (std::uint64_t segment : freed.segments) core.orphans->let_go(transaction, segment);
   format::format_block(bytes, format::BlockType::inode, number, version);
   format::InodeEditor(bytes).generation(generation);
-  core.allocator->free(transaction, piece_with(format::piece_of(Unit::inode, number)), Unit::inode,
-                       number, version);
+  core.allocator->free(transaction, alloc_group_with(format::alloc_group_of(Unit::inode, number)),
+                       Unit::inode, number, version);
   return freed;
 }
 

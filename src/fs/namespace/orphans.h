@@ -30,21 +30,21 @@ struct FreedInode {
   std::vector<std::uint64_t> small_blocks;
   std::vector<std::uint64_t> segments;
 };
-// The pieces that must be pinned for free_inode_in().
-std::vector<std::uint64_t> pieces_to_free(ByteView inode_block);
+// The allocation groups that must be pinned for free_inode_in().
+std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block);
 // In a transaction: the inode, its small blocks, and its segments, which go to the orphan list (two
 // places are needed), and the one block of its extended attributes, if it has a good one: `xattrs`,
 // for Allocator::block_freed(). Requires: links 0, not open anywhere, a directory without index
 // blocks.
 FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs, const std::vector<PinnedPiece>& pieces);
+                         const BlockRef& xattrs, const std::vector<PinnedAllocGroup>& alloc_groups);
 // After the commit at `position`.
 void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosition position);
 
 class Orphans {
  public:
   // So long it is worth waiting for the space of an orphan.
-  static constexpr Duration patience = 2s;
+  static constexpr Duration timeout = 2s;
 
   explicit Orphans(Core& core);
 
@@ -68,10 +68,10 @@ class Orphans {
   Task<void> run();
   void stop();
   // Whether the background task has work that it has not tried yet, and has not been at one orphan
-  // for longer than `patience`.
+  // for longer than `timeout`.
   bool is_busy() const {
     if (!reclaiming_since_) return !queue_.empty();
-    return core_.world.clock.now() - *reclaiming_since_ < patience;
+    return core_.world.clock.now() - *reclaiming_since_ < timeout;
   }
   std::size_t size() const { return places_.size(); }
 

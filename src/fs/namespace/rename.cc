@@ -140,20 +140,20 @@ Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ances
 }
 
 // What tells a union of file systems that there is nothing: a device of number 0.
-void FileSystem::make_whiteout(Transaction& transaction, const PinnedPiece& piece,
+void FileSystem::make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
                                InodeNumber number, ByteView parent) {
   NewInode kind;
   kind.mode = S_IFCHR;
   const BlockRef block = core_.cache.create(format::inode_block(raw(number)), inode_lock(number));
-  format_new(transaction, block, piece.next_version(), number, InodeView(parent), kind);
-  allocator_.use(transaction, piece, Unit::inode, raw(number));
+  format_new(transaction, block, alloc_group.next_version(), number, InodeView(parent), kind);
+  allocator_.use(transaction, alloc_group, Unit::inode, raw(number));
   core_.sole.insert(number);
   lost_unsaid_.erase(number);
 }
 
 // False: something changed since the peek.
 Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                          wal::Reservation& room) {
+                                          wal::Reservation& reservation) {
   const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
   if (exchange && !peek.target) co_return fail(Errc::no_entry);
   if ((request.flags & RENAME_NOREPLACE) != 0 && peek.target) co_return fail(Errc::exist);
@@ -224,20 +224,20 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     co_return fail(Errc::stale);
   }
   const bool leaves_whiteout = (request.flags & RENAME_WHITEOUT) != 0;
-  std::optional<PinnedPiece> piece;
+  std::optional<PinnedAllocGroup> alloc_group;
   if (!peek.target || leaves_whiteout) {
     Needs needs;
     needs.inodes = leaves_whiteout ? 1 : 0;
     needs.directory_blocks = peek.target ? 0 : insert_blocks_max;
     auto pinned = co_await allocator_.pin(needs);
     if (!pinned) co_return fail(std::move(pinned).error());
-    piece = std::move(*pinned);
+    alloc_group = std::move(*pinned);
   }
   CO_TRY_STATUS(co_await orphans_.make_room(3));
   std::optional<Allocator::NewInode> whiteout;
-  if (leaves_whiteout) whiteout = allocator_.pick_inode(*piece);
+  if (leaves_whiteout) whiteout = allocator_.pick_inode(*alloc_group);
   if (leaves_whiteout && !whiteout) {
-    piece.reset();
+    alloc_group.reset();
     pins.clear();
     co_await allocator_.refill(/*stays=*/false);
     co_return false;
@@ -253,7 +253,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     change_name(transaction, new_place->path, new_place->found->cookie, source_number, source_type);
   } else {
     if (whiteout) {
-      make_whiteout(transaction, *piece, whiteout->number, from->bytes());
+      make_whiteout(transaction, *alloc_group, whiteout->number, from->bytes());
       change_name(transaction, old_place->path, old_place->found->cookie, whiteout->number,
                   S_IFCHR >> 12);
     } else {
@@ -263,7 +263,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
       change_name(transaction, new_place->path, new_place->found->cookie, source_number,
                   source_type);
     } else {
-      CO_TRY_STATUS(insert_name(core_, transaction, new_place->path, *piece, request.new_name,
+      CO_TRY_STATUS(insert_name(core_, transaction, new_place->path, *alloc_group, request.new_name,
                                 source_number, source_type));
     }
   }
@@ -294,7 +294,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     if (target_is_directory) editor.parent(raw(request.parent));
   }
   if (target && !exchange) drop_link(transaction, drop, 1, now);
-  auto position = transaction.commit(room);
+  auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
   if (target && !exchange) after_link_drop(drop, *position);
   if (options_.renamed) options_.renamed(source_number, old_name, new_name);

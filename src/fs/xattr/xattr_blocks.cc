@@ -9,7 +9,7 @@
 namespace plumeria::fs {
 namespace {
 
-// So many blocks of attributes an operation's room in the log pays for, beside inode and piece.
+// So many blocks of attributes an operation's room in the log pays for, beside inode and allocation group.
 constexpr std::size_t xattr_blocks_usual = 8;
 constexpr std::uint64_t xattr_log_bytes =
     operation_log_bytes + (format::xattr_blocks_max - xattr_blocks_usual) * format::block_size;
@@ -36,13 +36,13 @@ Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std
 }
 
 Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint64_t inode,
-                                 const PinnedPiece& piece) {
-  const auto number = core.allocator->take(transaction, piece, Unit::directory_block);
+                                 const PinnedAllocGroup& alloc_group) {
+  const auto number = core.allocator->take(transaction, alloc_group, Unit::directory_block);
   if (!number) return fail(Errc::no_space, "no block left for extended attributes");
   BlockRef fresh =
       transaction.create(format::directory_block(*number), inode_lock(InodeNumber{inode}));
   format::format_block(transaction.edit(fresh), format::BlockType::xattrs, inode,
-                       piece.next_version());
+                       alloc_group.next_version());
   return fresh;
 }
 
@@ -91,22 +91,23 @@ bool may_have(const Core& core, const format::Xattrs& xattrs) {
 }
 
 // Out of what is kept for revokes, as a lock is pinned, for which others may wait with their room.
-Task<Status> make_room_to_save(Core& core, const XattrBlocks* all, wal::Reservation* room) {
+Task<Status> reserve_log_to_save(Core& core, const XattrBlocks* all,
+                                 wal::Reservation* reservation) {
   if (format::blocks_for(all->xattrs) <= xattr_blocks_usual) co_return Status();
   rarely<"fs: extended attributes need a long record">();
-  *room = {};  // Those who wait for room must not have any.
-  CO_TRY(*room, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
+  *reservation = {};  // Those who wait for room must not have any.
+  CO_TRY(*reservation, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
   co_return Status();
 }
 
 Status save_xattrs(Core& core, Transaction& transaction, const BlockRef& inode_block,
-                   const XattrBlocks& all, const PinnedPiece* piece) {
+                   const XattrBlocks& all, const PinnedAllocGroup* alloc_group) {
   CHECK(may_have(core, all.xattrs));
   const std::uint64_t inode = format::InodeView(inode_block.bytes()).number();
   std::vector<BlockRef> blocks = all.blocks;
   for (std::uint32_t missing = all.blocks_missing(); missing > 0; --missing) {
-    CHECK(piece != nullptr);
-    TRY(BlockRef fresh, add_xattr_block(core, transaction, inode, *piece));
+    CHECK(alloc_group != nullptr);
+    TRY(BlockRef fresh, add_xattr_block(core, transaction, inode, *alloc_group));
     if (!blocks.empty()) {
       format::set_next_xattr_block(transaction.edit(blocks.back()), fresh->id().number);
     }
@@ -123,16 +124,18 @@ Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBloc
   while (blocks.size() > needed) {
     const BlockRef spare = blocks.back();
     const std::uint64_t number = spare->id().number;
-    CO_TRY(wal::Reservation room, co_await core.log.reserve(operation_log_bytes, true));
-    CO_TRY(const PinnedPiece piece,
-           co_await core.allocator->pin_number(format::piece_of(Unit::directory_block, number)));
+    CO_TRY(wal::Reservation reservation, co_await core.log.reserve(operation_log_bytes, true));
+    CO_TRY(
+        const PinnedAllocGroup alloc_group,
+        co_await core.allocator->pin_number(format::alloc_group_of(Unit::directory_block, number)));
     Transaction transaction(core.cache);
     blocks.pop_back();
     format::set_next_xattr_block(transaction.edit(blocks.back()), 0);
     note_chain(transaction, inode_block, blocks);
     put_row(transaction, blocks, all->xattrs);
-    core.allocator->free(transaction, piece, Unit::directory_block, number, spare->version() + 1);
-    CO_TRY_STATUS(transaction.commit(room));
+    core.allocator->free(transaction, alloc_group, Unit::directory_block, number,
+                         spare->version() + 1);
+    CO_TRY_STATUS(transaction.commit(reservation));
     core.allocator->block_freed(spare);
   }
   co_return Status();

@@ -113,13 +113,13 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
   if (!may_have(core_, all.xattrs)) co_return fail(Errc::no_space);
   const Needs needs{.directory_blocks = all.blocks_missing()};
   if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
-  CO_TRY_STATUS(co_await make_room_to_save(core_, &all, &reservation));
-  std::optional<PinnedPiece> piece;
+  CO_TRY_STATUS(co_await reserve_log_to_save(core_, &all, &reservation));
+  std::optional<PinnedAllocGroup> alloc_group;
   if (needs.directory_blocks > 0) {
-    CO_TRY(piece, co_await allocator_.pin(needs));
+    CO_TRY(alloc_group, co_await allocator_.pin(needs));
   }
   Transaction transaction(core_.cache);
-  CO_TRY_STATUS(save_xattrs(core_, transaction, block, all, piece ? &*piece : nullptr));
+  CO_TRY_STATUS(save_xattrs(core_, transaction, block, all, alloc_group ? &*alloc_group : nullptr));
   MutableByteView bytes = transaction.edit(block);
   InodeEditor editor(bytes);
   editor.mode(mode);

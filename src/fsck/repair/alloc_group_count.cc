@@ -10,8 +10,8 @@
 namespace plumeria::fsck {
 namespace {
 
+using format::AllocGroupView;
 using format::BlockId;
-using format::PieceView;
 using format::Unit;
 
 constexpr std::pair<Unit, const char*> units[] = {{Unit::inode, "inodes"},
@@ -21,7 +21,7 @@ constexpr std::pair<Unit, const char*> units[] = {{Unit::inode, "inodes"},
 // How many bits are set in `a` and not in `b`.
 std::uint64_t bits_without(ByteView a, ByteView b, Unit unit) {
   std::uint64_t set = 0;
-  for (std::size_t at = 0; at < format::units_per_piece(unit) / 8; at += 8) {
+  for (std::size_t at = 0; at < format::units_per_alloc_group(unit) / 8; at += 8) {
     const std::size_t word = format::bitmap_at(unit) + at;
     set +=
         std::popcount(load<std::uint64_t>(a.data() + word) & ~load<std::uint64_t>(b.data() + word));
@@ -37,7 +37,7 @@ std::string difference(ByteView before, ByteView after) {
     if (used > 0) absl::StrAppend(&text, ", ", used, " ", name, " are in use");
     if (freed > 0) absl::StrAppend(&text, ", ", freed, " ", name, " are free");
   }
-  const PieceView old(before), now(after);
+  const AllocGroupView old(before), now(after);
   if (now.version_floor() != old.version_floor()) {
     absl::StrAppend(&text, ", versions begin above ", now.version_floor());
   }
@@ -49,30 +49,30 @@ std::string difference(ByteView before, ByteView after) {
 
 }  // namespace
 
-PieceCount::Count& PieceCount::count_of(std::uint64_t piece) {
-  Count& count = counts_[piece];
+AllocGroupCount::Count& AllocGroupCount::count_of(std::uint64_t alloc_group) {
+  Count& count = counts_[alloc_group];
   if (count.block.empty()) {
     count.block.resize(format::block_size);
-    format::format_piece(count.block, piece, 0);
+    format::format_alloc_group(count.block, alloc_group, 0);
   }
   return count;
 }
 
-void PieceCount::use(Unit unit, std::uint64_t number) {
-  Bytes& block = count_of(format::piece_of(unit, number)).block;
-  if (!PieceView(block).is_used(unit, number)) {
-    format::PieceEditor(block).set_used(unit, number, true);
+void AllocGroupCount::use(Unit unit, std::uint64_t number) {
+  Bytes& block = count_of(format::alloc_group_of(unit, number)).block;
+  if (!AllocGroupView(block).is_used(unit, number)) {
+    format::AllocGroupEditor(block).set_used(unit, number, true);
   }
 }
 
-void PieceCount::use_directory_block(std::uint64_t number) {
+void AllocGroupCount::use_directory_block(std::uint64_t number) {
   if (directory_blocks_.insert(number).second) use(Unit::directory_block, number);
 }
 
-void PieceCount::see_inode(BlockId id, ByteView block) {
+void AllocGroupCount::see_inode(BlockId id, ByteView block) {
   const format::InodeView inode(block);
   if (inode.is_free()) {
-    Count& count = count_of(format::piece_of(Unit::inode, id.number));
+    Count& count = count_of(format::alloc_group_of(Unit::inode, id.number));
     count.floor = std::max(count.floor, format::version_of(block));
     return;
   }
@@ -88,33 +88,33 @@ void PieceCount::see_inode(BlockId id, ByteView block) {
   }
 }
 
-void PieceCount::see_free_directory_block(BlockId id, std::uint64_t version) {
-  Count& count = count_of(format::piece_of(Unit::directory_block, id.number));
+void AllocGroupCount::see_free_directory_block(BlockId id, std::uint64_t version) {
+  Count& count = count_of(format::alloc_group_of(Unit::directory_block, id.number));
   count.floor = std::max(count.floor, version);
 }
 
-void PieceCount::see_segment(std::uint64_t segment) {
-  Count& count = count_of(format::piece_of_segment(segment));
-  count.next_segment = std::max(count.next_segment, segment % format::segments_per_piece + 1);
+void AllocGroupCount::see_segment(std::uint64_t segment) {
+  Count& count = count_of(format::alloc_group_of_segment(segment));
+  count.next_segment = std::max(count.next_segment, segment % format::segments_per_alloc_group + 1);
 }
 
-std::vector<PieceCount::Correction> PieceCount::corrections(
+std::vector<AllocGroupCount::Correction> AllocGroupCount::corrections(
     const std::map<std::uint64_t, Bytes>& before,
     const std::map<std::uint64_t, std::uint64_t>& damaged) const {
   std::map<std::uint64_t, Count> all = counts_;
-  PieceCount empty;
+  AllocGroupCount empty;
   for (const auto& [number, block] : before) all.emplace(number, empty.count_of(number));
   for (const auto& [number, version] : damaged) all.emplace(number, empty.count_of(number));
   std::vector<Correction> corrections;
   for (const auto& [number, count] : all) {
     Correction correction{.number = number, .block = count.block};
-    format::PieceEditor editor(correction.block);
+    format::AllocGroupEditor editor(correction.block);
     editor.raise_floor(count.floor);
     editor.raise_next_segment(count.next_segment);
     const auto old = before.find(number);
     if (old != before.end()) {
-      editor.raise_floor(PieceView(old->second).version_floor());
-      editor.raise_next_segment(PieceView(old->second).next_segment());
+      editor.raise_floor(AllocGroupView(old->second).version_floor());
+      editor.raise_next_segment(AllocGroupView(old->second).next_segment());
       format::set_version(correction.block, format::version_of(old->second));
       correction.what = difference(old->second, correction.block);
       if (correction.what.empty()) continue;

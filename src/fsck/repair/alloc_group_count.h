@@ -1,4 +1,4 @@
-// Counts what is in use, and makes the allocation pieces say so.
+// Counts what is in use, and makes the allocation groups say so.
 //
 // To be fed when all inodes are as they will be: each block of the inodes' region, the directory
 // blocks in use, and all blocks of their region.
@@ -17,11 +17,11 @@
 
 namespace plumeria::fsck {
 
-class PieceCount {
+class AllocGroupCount {
  public:
   void see_inode(format::BlockId id, ByteView block);
   void use_directory_block(std::uint64_t number);
-  bool has(std::uint64_t piece) const { return counts_.contains(piece); }
+  bool has(std::uint64_t alloc_group) const { return counts_.contains(alloc_group); }
   bool is_used_directory_block(std::uint64_t number) const {
     return directory_blocks_.contains(number);
   }
@@ -30,7 +30,7 @@ class PieceCount {
   void see_segment(std::uint64_t segment);
   bool is_owned(std::uint64_t segment) const { return owned_segments_.contains(segment); }
 
-  // What a piece must say, with the version of `before`, which is whole, or 0 without one.
+  // What an allocation group must say, with the version of `before`, which is whole, or 0 without one.
   // Nothing if that is so already, or if nothing is known about it.
   struct Correction {
     std::uint64_t number = 0;
@@ -46,7 +46,7 @@ class PieceCount {
     Bytes block;  // its bitmaps and counts
     std::uint64_t floor = 0, next_segment = 0;
   };
-  Count& count_of(std::uint64_t piece);
+  Count& count_of(std::uint64_t alloc_group);
   void use(format::Unit unit, std::uint64_t number);
 
   std::map<std::uint64_t, Count> counts_;

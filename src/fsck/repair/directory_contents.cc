@@ -66,8 +66,8 @@ std::uint64_t DirectoryContents::entries() const {
   return count;
 }
 
-Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Inventory& inventory,
-                                               Node directory) {
+Task<Result<DirectoryContents>> read_directory(StoreReader& reader,
+                                               const SalvageTable& salvage_table, Node directory) {
   Collector collector(directory.number);
   DirectoryWalk walk(reader, collector);
   const DirectoryPlace place{directory.number, directory.directory_root,
@@ -81,7 +81,7 @@ Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Invent
   const bool seems_whole = collector.contents.faults.empty();
   const std::uint64_t known = collector.contents.entries() + directory.entries_gone;
   if (seems_whole && known >= directory.directory_entries) co_return std::move(collector.contents);
-  for (const std::uint64_t number : inventory.leaves_of(directory.number)) {
+  for (const std::uint64_t number : salvage_table.leaves_of(directory.number)) {
     if (collector.has_listed(number)) continue;
     const format::BlockId id = format::directory_block(number);
     std::vector<format::BlockId> ids{id};

@@ -27,7 +27,7 @@ struct DirectoryContents {
 };
 
 // Requires: the directory's inode is whole. Errors: the disk's.
-Task<Result<DirectoryContents>> read_directory(StoreReader& reader, const Inventory& inventory,
-                                               Node directory);
+Task<Result<DirectoryContents>> read_directory(StoreReader& reader,
+                                               const SalvageTable& salvage_table, Node directory);
 
 }  // namespace plumeria::fsck

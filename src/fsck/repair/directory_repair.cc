@@ -30,23 +30,24 @@ std::string name_of(const Node& directory, const Entry& entry) {
 Task<Status> DirectoryRepair::plan() {
   std::vector<DirectoryEdge> edges;
   std::uint64_t done = 0;
-  for (const Node& node : parts_.inventory.nodes()) {
+  for (const Node& node : parts_.salvage_table.nodes()) {
     if (!node.is_directory()) continue;
     CO_TRY_STATUS(parts_.go_on());
     parts_.show_progress("directories read", ++done);
     CO_TRY(const DirectoryContents contents,
-           co_await read_directory(parts_.reader, parts_.inventory, node));
-    for (const std::uint64_t block : contents.blocks) parts_.inventory.use_directory_block(block);
+           co_await read_directory(parts_.reader, parts_.salvage_table, node));
+    for (const std::uint64_t block : contents.blocks)
+      parts_.salvage_table.use_directory_block(block);
     for (const auto& list : contents.lists) {
       for (const Entry& entry : list.entries) {
-        const Node* child = parts_.inventory.find(entry.inode);
+        const Node* child = parts_.salvage_table.find(entry.inode);
         if (child == nullptr || !child->is_directory()) continue;
         edges.push_back({node.number, entry.inode});
         names_.try_emplace({node.number, entry.inode}, entry.name);
       }
     }
   }
-  plan_tree(parts_.inventory.nodes(), edges);
+  plan_tree(parts_.salvage_table.nodes(), edges);
   co_return Status{};
 }
 
@@ -54,7 +55,7 @@ Task<Status> DirectoryRepair::plan() {
 std::string DirectoryRepair::path_of(const Node& directory, const std::string& name) const {
   std::vector<std::string> upwards{name};
   const Node* node = &directory;
-  for (; node->number != root_inode; node = parts_.inventory.find(node->place)) {
+  for (; node->number != root_inode; node = parts_.salvage_table.find(node->place)) {
     const auto its = names_.find({node->place, node->number});
     if (its == names_.end()) break;
     upwards.push_back(its->second);
@@ -70,7 +71,7 @@ std::optional<std::string> DirectoryRepair::why_dropped(const Node& directory, c
   if (!is_possible_name(entry.name)) return "no name can be like that";
   if (child == nullptr) {
     return absl::StrCat("inode ", entry.inode,
-                        parts_.inventory.is_lost(entry.inode) ? " is lost" : " is free");
+                        parts_.salvage_table.is_lost(entry.inode) ? " is lost" : " is free");
   }
   if (!child->is_directory()) return std::nullopt;
   if (entry.inode == root_inode) return "it leads to the root directory";
@@ -86,7 +87,7 @@ std::optional<std::string> DirectoryRepair::why_dropped(const Node& directory, c
 
 Task<Status> DirectoryRepair::repair_all() {
   std::uint64_t done = 0;
-  for (Node& node : parts_.inventory.nodes()) {
+  for (Node& node : parts_.salvage_table.nodes()) {
     if (!node.is_directory()) continue;
     CO_TRY_STATUS(parts_.go_on());
     parts_.show_progress("directories", ++done);
@@ -97,16 +98,16 @@ Task<Status> DirectoryRepair::repair_all() {
 
 void DirectoryRepair::tell_of_index(const Node& node, const DirectoryContents& contents) {
   for (const std::string& fault : contents.faults) {
-    parts_.account.repaired(absl::StrCat(fault, "; directory ", node.number, " is made anew"));
+    parts_.reporter.repaired(absl::StrCat(fault, "; directory ", node.number, " is made anew"));
   }
   if (contents.faults.empty()) return;
   const std::uint64_t found = contents.entries();
   if (node.index_is_lost) {
-    parts_.account.lost(absl::StrCat("names of directory ", node.number, "; found are ", found,
-                                     " (", path_of(node, ""), ")"));
+    parts_.reporter.lost(absl::StrCat("names of directory ", node.number, "; found are ", found,
+                                      " (", path_of(node, ""), ")"));
   } else if (found < node.directory_entries) {
-    parts_.account.lost(absl::StrCat(node.directory_entries - found, " names of directory ",
-                                     node.number, " (", path_of(node, ""), ")"));
+    parts_.reporter.lost(absl::StrCat(node.directory_entries - found, " names of directory ",
+                                      node.number, " (", path_of(node, ""), ")"));
   }
 }
 
@@ -115,9 +116,9 @@ DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryConte
   verdict.kept.reserve(contents.entries());
   for (const auto& list : contents.lists) {
     for (const Entry& entry : list.entries) {
-      Node* child = parts_.inventory.find(entry.inode);
+      Node* child = parts_.salvage_table.find(entry.inode);
       if (const auto why = why_dropped(node, entry, child)) {
-        parts_.account.lost(
+        parts_.reporter.lost(
             absl::StrCat(name_of(node, entry), ": ", *why, " (", path_of(node, entry.name), ")"));
         ++node.entries_gone;
         verdict.dropped[list.block].insert(entry.cookie);
@@ -126,8 +127,8 @@ DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryConte
       verdict.kept.push_back(entry);
       const auto type = static_cast<std::uint8_t>(child->mode >> 12);
       if (entry.type != type) {
-        parts_.account.repaired(absl::StrCat(name_of(node, entry), ": had type ", entry.type,
-                                             ", inode ", entry.inode, " has ", type));
+        parts_.reporter.repaired(absl::StrCat(name_of(node, entry), ": had type ", entry.type,
+                                              ", inode ", entry.inode, " has ", type));
         verdict.kept.back().type = type;
         verdict.retyped.emplace(entry.cookie, verdict.kept.back());
       }
@@ -140,10 +141,10 @@ DirectoryRepair::Verdict DirectoryRepair::judge(Node& node, const DirectoryConte
 
 void DirectoryRepair::drop_unsorted(Node& node, const SortedEntries& sorted) {
   for (const Entry& entry : sorted.dropped) {
-    parts_.account.lost(absl::StrCat(name_of(node, entry), ": there is another one of this name (",
-                                     path_of(node, entry.name), ")"));
+    parts_.reporter.lost(absl::StrCat(name_of(node, entry), ": there is another one of this name (",
+                                      path_of(node, entry.name), ")"));
     ++node.entries_gone;
-    Node* child = parts_.inventory.find(entry.inode);
+    Node* child = parts_.salvage_table.find(entry.inode);
     if (child->is_directory()) --child->references;
   }
 }
@@ -151,7 +152,7 @@ void DirectoryRepair::drop_unsorted(Node& node, const SortedEntries& sorted) {
 void DirectoryRepair::count(Node& node, const std::vector<Entry>& entries) {
   node.entries = entries.size();
   for (const Entry& entry : entries) {
-    Node* child = parts_.inventory.find(entry.inode);
+    Node* child = parts_.salvage_table.find(entry.inode);
     if (child->is_directory()) {
       ++node.subdirectories;
     } else {
@@ -165,16 +166,17 @@ void DirectoryRepair::count(Node& node, const std::vector<Entry>& entries) {
 
 Task<Status> DirectoryRepair::repair(Node& node) {
   // What is to be freed anyway is not looked at.
-  if (node.is_orphan && !parts_.inventory.orphan_inodes().contains(node.number)) co_return Status{};
+  if (node.is_orphan && !parts_.salvage_table.orphan_inodes().contains(node.number))
+    co_return Status{};
   CO_TRY(DirectoryContents contents,
-         co_await read_directory(parts_.reader, parts_.inventory, node));
+         co_await read_directory(parts_.reader, parts_.salvage_table, node));
   tell_of_index(node, contents);
   Verdict verdict = judge(node, contents);
   SortedEntries sorted = sort_entries(std::move(verdict.kept), parts_.hash_seed);
   drop_unsorted(node, sorted);
   count(node, sorted.entries);
   if (sorted.has_changed && contents.faults.empty()) {
-    parts_.account.repaired(absl::StrCat("directory ", node.number, " is made anew"));
+    parts_.reporter.repaired(absl::StrCat("directory ", node.number, " is made anew"));
   }
   if (sorted.has_changed || !contents.faults.empty()) {
     contents.lists.clear();  // The new blocks take their room.
@@ -213,18 +215,18 @@ Task<Status> DirectoryRepair::edit_lists(Node& node, DirectoryContents before, V
 }
 
 // The new blocks are in place before the inode leads to them; the old ones are free when the
-// allocation pieces say so.
+// allocation groups say so.
 Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) {
-  const std::size_t inline_room = parts_.reader.geometry().inode_size - format::inline_at;
-  const DirectoryTree tree(std::move(entries), inline_room);
+  const std::size_t inline_capacity = parts_.reader.geometry().inode_size - format::inline_at;
+  const DirectoryTree tree(std::move(entries), inline_capacity);
   std::vector<DirectoryTree::Place> places(tree.blocks());
   for (DirectoryTree::Place& place : places) {
-    CO_TRY(place.number, parts_.inventory.take(Unit::directory_block));
+    CO_TRY(place.number, parts_.salvage_table.take(Unit::directory_block));
     CO_TRY(place.version, co_await parts_.next_version(Unit::directory_block,
                                                        format::directory_block(place.number)));
     blocks_.insert(place.number);
   }
-  CO_TRY_STATUS(co_await parts_.inventory.write_marks(parts_.writer));
+  CO_TRY_STATUS(co_await parts_.salvage_table.write_marks(parts_.writer));
   auto blocks = tree.encode(node.number, places);
   for (auto& [id, block] : blocks)
     CO_TRY_STATUS(co_await parts_.writer.replace(id, std::move(block)));
@@ -248,9 +250,9 @@ Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) 
 }
 
 Task<Status> DirectoryRepair::add_entries(std::uint64_t directory, std::vector<Entry> entries) {
-  Node& node = *parts_.inventory.find(directory);
+  Node& node = *parts_.salvage_table.find(directory);
   CO_TRY(DirectoryContents contents,
-         co_await read_directory(parts_.reader, parts_.inventory, node));
+         co_await read_directory(parts_.reader, parts_.salvage_table, node));
   std::vector<Entry> all;
   all.reserve(contents.entries() + entries.size());
   for (auto& list : std::exchange(contents.lists, {})) {

@@ -25,7 +25,7 @@ class DirectoryRepair {
  public:
   explicit DirectoryRepair(RepairParts& parts) : parts_(parts) {}
 
-  // Reads all of them, and decides where each hangs: `place` of the inventory's nodes.
+  // Reads all of them, and decides where each hangs: `place` of the salvage table's nodes.
   Task<Status> plan();
   // Afterwards `references`, `subdirectories` and `entries` of the nodes are right.
   Task<Status> repair_all();

@@ -77,11 +77,11 @@ SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed) 
   return sorted;
 }
 
-DirectoryTree::DirectoryTree(std::vector<Entry> entries, std::size_t inline_room)
-    : entries_(std::move(entries)), inline_room_(inline_room) {
+DirectoryTree::DirectoryTree(std::vector<Entry> entries, std::size_t inline_capacity)
+    : entries_(std::move(entries)), inline_capacity_(inline_capacity) {
   std::size_t bytes = 0;
   for (const Entry& entry : entries_) bytes += size_of(entry);
-  if (bytes <= inline_room_) return;
+  if (bytes <= inline_capacity_) return;
   fill_leaves();
   sizes_.push_back(leaf_begins_.size());
   while (sizes_.back() > 1) {
@@ -113,7 +113,7 @@ std::size_t DirectoryTree::blocks() const {
 
 Bytes DirectoryTree::inline_area() const {
   CHECK(sizes_.empty());
-  Bytes area(inline_room_);
+  Bytes area(inline_capacity_);
   for (const Entry& entry : entries_) CHECK(format::insert_entry(area, view_of(entry)));
   return area;
 }

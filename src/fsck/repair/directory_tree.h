@@ -31,8 +31,8 @@ SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed);
 // The blocks of a directory with these entries.
 class DirectoryTree {
  public:
-  // Requires: sorted, as by sort_entries(). `inline_room`: bytes that its inode has for them.
-  DirectoryTree(std::vector<Entry> entries, std::size_t inline_room);
+  // Requires: sorted, as by sort_entries(). `inline_capacity`: bytes that its inode has for them.
+  DirectoryTree(std::vector<Entry> entries, std::size_t inline_capacity);
 
   // 0: all fit into the inode, and no block is needed.
   std::uint32_t levels() const { return static_cast<std::uint32_t>(sizes_.size()); }
@@ -51,7 +51,7 @@ class DirectoryTree {
   void fill_leaves();
 
   std::vector<Entry> entries_;
-  std::size_t inline_room_;
+  std::size_t inline_capacity_;
   std::vector<std::size_t> leaf_begins_;  // the first entry of each leaf
   std::vector<std::size_t> sizes_;        // blocks of each level, leaves first
 };

@@ -25,21 +25,21 @@ using lock::LeaseState;
 
 // ---- Lease ----
 
-Task<Status> SoleOwner::write_view() {
+Task<Status> ExclusiveAccess::write_view() {
   Bytes bytes = lock::encode_view(view_);
   CO_TRY(view_version_, co_await disk_.write_register(lock::view_register, view_version_,
                                                       std::move(bytes), lease_));
   co_return Status{};
 }
 
-Task<Status> SoleOwner::mark(bool open) {
+Task<Status> ExclusiveAccess::mark(bool open) {
   Bytes bytes = lock::encode_server_end(open ? lock::ServerEnd::open : lock::ServerEnd::closed);
   CO_TRY(end_version_, co_await disk_.write_register(lock::server_end_register, end_version_,
                                                      std::move(bytes), lease_));
   co_return Status{};
 }
 
-Task<Status> SoleOwner::claim() {
+Task<Status> ExclusiveAccess::claim() {
   CO_TRY(const disk::Register view, co_await disk_.read_register(lock::view_register));
   CO_TRY(const disk::Register end, co_await disk_.read_register(lock::server_end_register));
   view_version_ = view.version;
@@ -52,8 +52,8 @@ Task<Status> SoleOwner::claim() {
   for (LeaseRecord& record : view_.leases) {
     others.push_back(record.lease);
     if (record.state == LeaseState::live && !record.is_server && !record.in_process) {
-      account_.lost(absl::StrCat("lease ", raw(record.lease), " of mount ", record.label,
-                                 " is ended, with what that mount has not written yet"));
+      reporter_.lost(absl::StrCat("lease ", raw(record.lease), " of mount ", record.label,
+                                  " is ended, with what that mount has not written yet"));
     }
     if (record.state == LeaseState::live) record.state = LeaseState::expired;
   }
@@ -68,13 +68,13 @@ Task<Status> SoleOwner::claim() {
   co_return co_await mark(/*open=*/true);
 }
 
-const LeaseRecord* SoleOwner::owner_of(std::uint32_t slot) const {
+const LeaseRecord* ExclusiveAccess::owner_of(std::uint32_t slot) const {
   const auto found = std::find_if(view_.leases.begin(), view_.leases.end(),
                                   [slot](const LeaseRecord& r) { return r.slot == slot; });
   return found == view_.leases.end() ? nullptr : &*found;
 }
 
-Task<Status> SoleOwner::leave() {
+Task<Status> ExclusiveAccess::leave() {
   CO_TRY_STATUS(co_await log_->finish());
   CO_TRY_STATUS(co_await disk_.flush());
   CO_TRY_STATUS(co_await mark(/*open=*/false));
@@ -83,19 +83,19 @@ Task<Status> SoleOwner::leave() {
   co_return co_await disk_.fence(lease_);
 }
 
-Task<void> SoleOwner::settled() {
+Task<void> ExclusiveAccess::settled() {
   if (log_) co_await log_->settled();
 }
 
 // ---- Logs ----
 
-Task<Result<bool>> SoleOwner::put_flipped_bit_right(BlockId id) {
+Task<Result<bool>> ExclusiveAccess::put_flipped_bit_right(BlockId id) {
   CO_TRY(Bytes stored, co_await disk_.read(address_of(id), geometry_.stride(id.segment)));
   const Bytes block = geometry_.unpack(id.segment, std::move(stored));
   if (format::verify(block, id)) co_return false;
   std::optional<Bytes> whole = without_flipped_bit(block, id);
   if (!whole || !geometry_.fits(*whole, id)) co_return false;
-  account_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
+  reporter_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
   SharedBytes bytes(geometry_.pack(id.segment, *std::move(whole)));
   CO_TRY_STATUS(
       co_await disk_.write(address_of(id), std::move(bytes), lease_, disk::Durability::retain));
@@ -104,7 +104,7 @@ Task<Result<bool>> SoleOwner::put_flipped_bit_right(BlockId id) {
 }
 
 // As far as that is possible.
-Task<Status> SoleOwner::put_headers_right(std::uint32_t slot, std::uint64_t log_size) {
+Task<Status> ExclusiveAccess::put_headers_right(std::uint32_t slot, std::uint64_t log_size) {
   for (std::uint64_t i = 0; i < format::log_header_blocks; ++i) {
     const BlockId header = format::log_header_block(slot, i);
     CO_TRY_STATUS(co_await put_flipped_bit_right(header));
@@ -115,7 +115,7 @@ Task<Status> SoleOwner::put_headers_right(std::uint32_t slot, std::uint64_t log_
   if (!lost && lost.error().code != Errc::corrupt) co_return fail(lost.error());
   if (!lost || !*lost) co_return Status{};
   const BlockId id = format::log_header_block(slot, (*lost)->generation);
-  account_.repaired(absl::StrCat(to_string(id), ": written again, as its first chunk tells it"));
+  reporter_.repaired(absl::StrCat(to_string(id), ": written again, as its first chunk tells it"));
   SharedBytes block(format::encode_log_header(**lost));
   CO_TRY_STATUS(
       co_await disk_.write(address_of(id), std::move(block), lease_, disk::Durability::retain));
@@ -123,7 +123,7 @@ Task<Status> SoleOwner::put_headers_right(std::uint32_t slot, std::uint64_t log_
 }
 
 // Without those in which, damaged as they are, nothing counts.
-Task<Result<std::vector<std::uint32_t>>> SoleOwner::logs_that_count(
+Task<Result<std::vector<std::uint32_t>>> ExclusiveAccess::logs_that_count(
     const std::vector<std::uint32_t>& slots, std::uint64_t log_size) {
   std::vector<std::uint32_t> counting;
   for (const std::uint32_t slot : slots) {
@@ -132,23 +132,23 @@ Task<Result<std::vector<std::uint32_t>>> SoleOwner::logs_that_count(
     if (!log && log.error().code != Errc::corrupt) co_return fail(std::move(log).error());
     const LeaseRecord* owner = owner_of(slot);
     if (owner == nullptr && (!log || log->other_damaged)) {
-      account_.repaired(absl::StrCat(log ? log->damage : log.error().message(),
-                                     ": emptied; nothing in it counted"));
+      reporter_.repaired(absl::StrCat(log ? log->damage : log.error().message(),
+                                      ": emptied; nothing in it counted"));
       damaged_logs_.push_back(slot);
       continue;
     }
     counting.push_back(slot);
     if (!log || log->header.state != format::LogState::in_use) continue;
     if (owner == nullptr || raw(owner->lease) != log->header.lease) {
-      account_.repaired(absl::StrCat("log of slot ", slot, " was in use by lease ",
-                                     log->header.lease,
-                                     ", which the lock service does not know: replayed"));
+      reporter_.repaired(absl::StrCat("log of slot ", slot, " was in use by lease ",
+                                      log->header.lease,
+                                      ", which the lock service does not know: replayed"));
     }
   }
   co_return counting;
 }
 
-Task<Status> SoleOwner::replay(std::vector<std::uint32_t> slots, std::uint64_t log_size) {
+Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint64_t log_size) {
   recovery::ReplayOptions options;
   options.log_size = log_size;
   options.geometry = geometry_;
@@ -167,21 +167,21 @@ Task<Status> SoleOwner::replay(std::vector<std::uint32_t> slots, std::uint64_t l
   doubtful_data_ = second.doubtful_data;
   damaged_logs_.insert(damaged_logs_.end(), second.damaged_logs.begin(), second.damaged_logs.end());
   for (const std::string& what : second.given_up) {
-    account_.lost(absl::StrCat(what, ": what the logs have of it after that is given up"));
+    reporter_.lost(absl::StrCat(what, ": what the logs have of it after that is given up"));
   }
   for (const BlockId id : second.set_back) {
     if (id.segment == format::inode_segment || id.segment == format::directory_segment) {
-      account_.lost(absl::StrCat("the last changes of ", to_string(id),
-                                 ": it was damaged, and is as a log had it before them"));
+      reporter_.lost(absl::StrCat("the last changes of ", to_string(id),
+                                  ": it was damaged, and is as a log had it before them"));
     } else {  // It follows from those.
-      account_.repaired(absl::StrCat(to_string(id), ": it was damaged, and is as a log had it"));
+      reporter_.repaired(absl::StrCat(to_string(id), ": it was damaged, and is as a log had it"));
     }
   }
   co_return Status{};
 }
 
 // Nothing in them counts any more. A log of which nothing was ever written is a good one.
-Task<Status> SoleOwner::discard_damaged(const std::vector<std::uint32_t>& slots) {
+Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& slots) {
   for (const std::uint32_t slot : slots) {
     const auto log = co_await wal::read_log_header(disk_, slot);
     const bool told =
@@ -193,7 +193,7 @@ Task<Status> SoleOwner::discard_damaged(const std::vector<std::uint32_t>& slots)
   co_return co_await disk_.flush();
 }
 
-Task<Status> SoleOwner::take_over_logs(std::uint64_t log_size) {
+Task<Status> ExclusiveAccess::take_over_logs(std::uint64_t log_size) {
   StoreReader reader(world_, disk_, geometry_, {});
   CO_TRY(const auto segments,
          co_await reader.segments(format::log_segment_base,

@@ -26,10 +26,11 @@
 
 namespace plumeria::fsck {
 
-class SoleOwner {
+class ExclusiveAccess {
  public:
-  SoleOwner(World world, disk::VirtualDisk& disk, format::Geometry geometry, Account& account)
-      : world_(world), disk_(disk), geometry_(geometry), account_(account) {}
+  ExclusiveAccess(World world, disk::VirtualDisk& disk, format::Geometry geometry,
+                  ReportWriter& reporter)
+      : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter) {}
 
   // Mounts that wait for their server to come back lose what they have not written.
   Task<Status> claim();
@@ -65,7 +66,7 @@ class SoleOwner {
   World world_;
   disk::VirtualDisk& disk_;
   const format::Geometry geometry_;
-  Account& account_;
+  ReportWriter& reporter_;
   lock::View view_;
   std::uint64_t view_version_ = 0, end_version_ = 0;
   lock::LeaseNumber lease_{};

@@ -57,7 +57,7 @@ TEST_F(RepairTest, ALeafThatNobodyMissesBringsNoNamesBack) {
     format::format_leaf(block, root, 1, 0);
     add(format::leaf_area(block), "removed", file, file_mode);
   });
-  edit_piece([](auto& piece) { piece.set_used(Unit::directory_block, 4, true); });
+  edit_alloc_group([](auto& alloc_group) { alloc_group.set_used(Unit::directory_block, 4, true); });
   fill_with_noise(format::inode_block(directory));  // The root loses a name, and gets one.
   repair_all();
   EXPECT_FALSE(names_in(root).contains("removed"));
@@ -101,7 +101,8 @@ TEST_F(RepairTest, ABlockThatCannotBeReadIsNamed) {
 }
 
 TEST_F(RepairTest, AFlippedBitIsPutRightAfterAnyAmountOfNoise) {
-  const BlockId first = format::directory_block(format::units_per_piece(Unit::directory_block));
+  const BlockId first =
+      format::directory_block(format::units_per_alloc_group(Unit::directory_block));
   wal::TestDisk::put(disk.visible(), {disk::Segment{first.segment}, first.offset()},
                      Bytes(10'000 * block_size, std::byte{0xaa}));
   flip(orphan_list, 999);

@@ -41,10 +41,11 @@ class TreeRepair {
  public:
   explicit TreeRepair(RepairParts& parts) : parts_(parts), directories_(parts), space_(parts) {}
 
-  Task<Status> run(const SoleOwner& owner, bool had_small_blocks) {
-    CO_TRY_STATUS(co_await parts_.inventory.scan(had_small_blocks));
-    for (const std::uint64_t block : owner.doubtful_data()) parts_.inventory.tell_of_doubt(block);
-    CO_TRY_STATUS(co_await parts_.inventory.write_back(parts_.writer));
+  Task<Status> run(const ExclusiveAccess& owner, bool had_small_blocks) {
+    CO_TRY_STATUS(co_await parts_.salvage_table.scan(had_small_blocks));
+    for (const std::uint64_t block : owner.doubtful_data())
+      parts_.salvage_table.tell_of_doubt(block);
+    CO_TRY_STATUS(co_await parts_.salvage_table.write_back(parts_.writer));
     CO_TRY_STATUS(co_await make_sure_of_root());
     CO_TRY_STATUS(co_await directories_.plan());
     CO_TRY_STATUS(co_await directories_.repair_all());
@@ -53,7 +54,7 @@ class TreeRepair {
     CO_TRY_STATUS(co_await repair_inodes());
     CO_TRY_STATUS(co_await free_inodes());
     CO_TRY_STATUS(co_await space_.repair_orphan_lists());
-    CO_TRY_STATUS(co_await space_.repair_pieces(directories_.blocks()));
+    CO_TRY_STATUS(co_await space_.repair_alloc_groups(directories_.blocks()));
     co_return co_await space_.discard_segments();
   }
   std::uint64_t found() const { return found_; }
@@ -96,14 +97,14 @@ Bytes TreeRepair::new_inode(std::uint64_t number, std::uint64_t version, std::ui
 }
 
 Task<Status> TreeRepair::make_sure_of_root() {
-  Node* root = parts_.inventory.find(root_inode);
+  Node* root = parts_.salvage_table.find(root_inode);
   if (root != nullptr && root->is_directory()) co_return Status{};
-  parts_.account.lost("the root directory's owner, mode and times: it has a new inode");
+  parts_.reporter.lost("the root directory's owner, mode and times: it has a new inode");
   if (root == nullptr) {
     Node node;
     node.number = root_inode;
-    parts_.inventory.add_node(node);
-    root = parts_.inventory.find(root_inode);
+    parts_.salvage_table.add_node(node);
+    root = parts_.salvage_table.find(root_inode);
   }
   *root = Node{};
   root->number = root->parent = root_inode;
@@ -126,17 +127,17 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   std::string name = lost_and_found_name;
   const auto& taken = directories_.root_names();
   for (int i = 2; taken.contains(name); ++i) {
-    const Node* there = parts_.inventory.find(taken.at(name));
+    const Node* there = parts_.salvage_table.find(taken.at(name));
     if (there != nullptr && there->is_directory() && there->is_for_root_alone) {
       co_return Entry{0, there->number, directory_type >> 12, name};
     }
     name = absl::StrCat(lost_and_found_name, i);
   }
   Node node;
-  CO_TRY(node.number, parts_.inventory.take(Unit::inode));
+  CO_TRY(node.number, parts_.salvage_table.take(Unit::inode));
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(node.number)));
-  CO_TRY_STATUS(co_await parts_.inventory.write_marks(parts_.writer));
+  CO_TRY_STATUS(co_await parts_.salvage_table.write_marks(parts_.writer));
   // For the administrator alone: the directories above may have hidden what comes in. Without links
   // until an entry leads to it, so that it is free again if we do not get there.
   Bytes block = new_inode(node.number, version, directory_type | 0700);
@@ -147,8 +148,8 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   node.is_new = true;
   node.parent = node.place = root_inode;
   node.references = 1;
-  parts_.inventory.add_node(node);
-  parts_.account.repaired(absl::StrCat("/", name, " is new, directory ", node.number));
+  parts_.salvage_table.add_node(node);
+  parts_.reporter.repaired(absl::StrCat("/", name, " is new, directory ", node.number));
   const Entry entry{0, node.number, directory_type >> 12, name};
   CO_TRY_STATUS(co_await directories_.add_entries(root_inode, std::vector<Entry>(1, entry)));
   co_return entry;
@@ -156,12 +157,13 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
 
 // Where no inode is lost, a segment that nobody has is what a crash has left.
 Task<Status> TreeRepair::keep_data_of_lost_files() {
-  const Inventory& inventory = parts_.inventory;
-  if (!inventory.is_any_lost()) co_return Status{};
+  const SalvageTable& salvage_table = parts_.salvage_table;
+  if (!salvage_table.is_any_lost()) co_return Status{};
   CO_TRY(const auto segments,
          co_await parts_.reader.segments(format::data_segment_bit, ~std::uint64_t{0}));
   for (const std::uint64_t segment : segments) {
-    if (inventory.is_owned_segment(segment) || inventory.orphan_segments().contains(segment)) {
+    if (salvage_table.is_owned_segment(segment) ||
+        salvage_table.orphan_segments().contains(segment)) {
       continue;
     }
     CO_TRY_STATUS(parts_.go_on());
@@ -174,14 +176,15 @@ Task<Status> TreeRepair::keep_data_of_lost_files() {
 Task<Status> TreeRepair::make_file_of(std::uint64_t segment) {
   CO_TRY(const StoreReader::Span data, co_await parts_.reader.span_of(segment));
   if (data.end == 0) co_return Status{};
-  parts_.inventory.take_segment(segment);
+  parts_.salvage_table.take_segment(segment);
   Node node;
-  CO_TRY(node.number, parts_.inventory.take(Unit::inode));
+  CO_TRY(node.number, parts_.salvage_table.take(Unit::inode));
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(node.number)));
-  CO_TRY_STATUS(co_await parts_.inventory.write_marks(parts_.writer));
-  parts_.account.repaired(absl::StrCat(segment_name(segment), ", which a lost inode may have had, ",
-                                       "is the content of a new inode ", node.number));
+  CO_TRY_STATUS(co_await parts_.salvage_table.write_marks(parts_.writer));
+  parts_.reporter.repaired(absl::StrCat(segment_name(segment),
+                                        ", which a lost inode may have had, ",
+                                        "is the content of a new inode ", node.number));
   node.mode = regular_type | 0600;
   node.links = 1;
   node.is_new = true;
@@ -190,13 +193,13 @@ Task<Status> TreeRepair::make_file_of(std::uint64_t segment) {
   inode.data_segment(segment);
   inode.size(data.end);
   inode.segment_bytes(data.bytes);
-  parts_.inventory.add_node(node);
+  parts_.salvage_table.add_node(node);
   co_return co_await parts_.writer.replace(format::inode_block(node.number), std::move(block));
 }
 
 Task<Status> TreeRepair::fill_lost_and_found() {
   std::vector<Entry> entries;
-  for (Node& node : parts_.inventory.nodes()) {
+  for (Node& node : parts_.salvage_table.nodes()) {
     if (node.references > 0 || node.number == root_inode || node.is_orphan) continue;
     if (!node.is_directory() && node.links == 0) {
       node.is_orphan = true;
@@ -209,9 +212,9 @@ Task<Status> TreeRepair::fill_lost_and_found() {
   CO_TRY(const Entry directory, co_await lost_and_found());
   const std::uint64_t place = directory.inode;
   for (const Entry& entry : entries) {
-    Node& node = *parts_.inventory.find(entry.inode);
-    parts_.account.repaired(absl::StrCat(name_of(node), ", to which no entry leads, is in ",
-                                         directory.name, " as ", entry.name));
+    Node& node = *parts_.salvage_table.find(entry.inode);
+    parts_.reporter.repaired(absl::StrCat(name_of(node), ", to which no entry leads, is in ",
+                                          directory.name, " as ", entry.name));
     node.references = 1;
     node.place = place;
     node.is_found = true;
@@ -225,26 +228,28 @@ Task<Status> TreeRepair::fill_lost_and_found() {
 void TreeRepair::tell_of_inode(const Node& node, std::uint32_t links, std::uint64_t parent) {
   const std::string name = name_of(node);
   if (node.links != links) {
-    parts_.account.repaired(absl::StrCat(name, " had ", node.links, " links, counted are ", links));
+    parts_.reporter.repaired(
+        absl::StrCat(name, " had ", node.links, " links, counted are ", links));
   }
   if (!node.is_directory()) return;
   if (node.parent != parent && !node.is_found) {
-    parts_.account.repaired(
+    parts_.reporter.repaired(
         absl::StrCat(name, " had parent ", node.parent, ", it stands in ", parent));
   }
   if (node.directory_entries != node.entries + node.entries_gone) {
-    parts_.account.repaired(
+    parts_.reporter.repaired(
         absl::StrCat(name, " counted ", node.directory_entries, " entries, it has ", node.entries));
   }
 }
 
 Task<Status> TreeRepair::repair_inodes() {
-  for (const Node& node : parts_.inventory.nodes()) {
+  for (const Node& node : parts_.salvage_table.nodes()) {
     const bool is_directory = node.is_directory();
     std::uint32_t links = is_directory ? 2 + node.subdirectories : node.references;
     std::uint64_t parent = node.number == root_inode ? root_inode : node.place;
     if (node.is_orphan) {
-      if (!parts_.inventory.orphan_inodes().contains(node.number)) continue;  // It becomes free.
+      if (!parts_.salvage_table.orphan_inodes().contains(node.number))
+        continue;  // It becomes free.
       links = 0;
       parent = node.parent;
     }
@@ -267,17 +272,17 @@ Task<Status> TreeRepair::repair_inodes() {
 }
 
 Task<Status> TreeRepair::free_inodes() {
-  for (const auto& [number, claim] : parts_.inventory.damaged_inodes()) {
+  for (const auto& [number, claim] : parts_.salvage_table.damaged_inodes()) {
     if (number == root_inode) continue;  // It has got a new block.
     const std::uint64_t version =
-        std::max(claim, parts_.inventory.floor_of(Unit::inode, number)) + 1;
+        std::max(claim, parts_.salvage_table.floor_of(Unit::inode, number)) + 1;
     Bytes block(format::block_size);
     format::format_block(block, BlockType::inode, number, version);
     CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(number), std::move(block)));
   }
-  for (const Node& node : parts_.inventory.nodes()) {
-    if (!node.is_orphan || parts_.inventory.orphan_inodes().contains(node.number)) continue;
-    parts_.account.repaired(
+  for (const Node& node : parts_.salvage_table.nodes()) {
+    if (!node.is_orphan || parts_.salvage_table.orphan_inodes().contains(node.number)) continue;
+    parts_.reporter.repaired(
         absl::StrCat(name_of(node), " was deleted and stood in no orphan list: it is free now"));
     CO_TRY(Bytes block, co_await parts_.read(format::inode_block(node.number)));
     const std::uint64_t generation = InodeView(block).generation();
@@ -293,13 +298,13 @@ Task<Status> TreeRepair::free_inodes() {
 
 // One after the other, and only what is damaged: so there is a whole one at any moment.
 Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblock& superblock,
-                                 Account& account, SoleOwner& owner) {
+                                 ReportWriter& reporter, ExclusiveAccess& owner) {
   CO_TRY(const auto damaged, co_await damaged_superblocks(disk, superblock));
   const SharedBytes block(format::encode_superblock(superblock));
   for (const BlockId id : damaged) {
     const Result<bool> was_one_bit = co_await owner.put_flipped_bit_right(id);
     if (was_one_bit.value_or(false)) continue;
-    account.repaired(absl::StrCat(to_string(id), ": written again"));
+    reporter.repaired(absl::StrCat(to_string(id), ": written again"));
     const disk::Address to{disk::Segment{id.segment}, id.offset()};
     CO_TRY_STATUS(co_await disk::write_and_flush(disk, to, block, owner.lease()));
   }
@@ -307,17 +312,17 @@ Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblo
 }
 
 Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Superblock& superblock,
-                         Observer* observer, Account& account, SoleOwner& owner,
+                         Observer* observer, ReportWriter& reporter, ExclusiveAccess& owner,
                          RepairReport& report) {
   CO_TRY_STATUS(co_await owner.claim());
-  CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, account, owner));
+  CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, reporter, owner));
   if (observer != nullptr) observer->progress("logs", 0);
   StoreReader reader(world, disk, superblock.geometry, {});
   CO_TRY(const bool had_small_blocks, co_await reader.has_small_blocks());
   CO_TRY_STATUS(co_await owner.take_over_logs(superblock.log_size));
   BlockWriter writer(disk, superblock.geometry, owner.log(), owner.lease(), observer);
-  Inventory inventory(reader, account, observer);
-  RepairParts parts{world, reader, writer, inventory, account, observer, superblock.hash_seed};
+  SalvageTable salvage_table(reader, reporter, observer);
+  RepairParts parts{world, reader, writer, salvage_table, reporter, observer, superblock.hash_seed};
   TreeRepair tree(parts);
   CO_TRY_STATUS(co_await tree.run(owner, had_small_blocks));
   report.replayed_blocks = owner.replayed_blocks();
@@ -329,15 +334,15 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
 
 Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOptions options) {
   CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
-  Account account(std::move(options.tell));
-  SoleOwner owner(world, disk, superblock.geometry, account);
+  ReportWriter reporter(std::move(options.tell));
+  ExclusiveAccess owner(world, disk, superblock.geometry, reporter);
   RepairReport report;
   const Status status =
-      co_await repair_with(world, disk, superblock, options.observer, account, owner, report);
+      co_await repair_with(world, disk, superblock, options.observer, reporter, owner, report);
   co_await owner.settled();
   if (!status) co_return fail(status.error());
-  report.repairs = account.repairs();
-  report.losses = account.losses();
+  report.repairs = reporter.repairs();
+  report.losses = reporter.losses();
   co_return report;
 }
 

@@ -22,8 +22,8 @@ struct RepairParts {
   World world;
   StoreReader& reader;  // of what is in place: what was written must be settled before
   BlockWriter& writer;
-  Inventory& inventory;
-  Account& account;
+  SalvageTable& salvage_table;
+  ReportWriter& reporter;
   Observer* observer = nullptr;
   std::uint64_t hash_seed = 0;
 
@@ -35,7 +35,7 @@ struct RepairParts {
   // Above what was ever there, as far as anybody can tell.
   Task<Result<std::uint64_t>> next_version(format::Unit unit, format::BlockId id) {
     CO_TRY(const Bytes block, co_await read(id));
-    co_return std::max(claimed_version(block), inventory.floor_of(unit, id.number)) + 1;
+    co_return std::max(claimed_version(block), salvage_table.floor_of(unit, id.number)) + 1;
   }
   void show_progress(std::string_view phase, std::uint64_t done) {
     if (observer != nullptr) observer->progress(phase, done);

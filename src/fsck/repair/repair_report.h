@@ -11,10 +11,10 @@
 
 namespace plumeria::fsck {
 
-class Account {
+class ReportWriter {
  public:
   using Tell = absl::AnyInvocable<void(std::string_view)>;
-  explicit Account(Tell tell) : tell_(std::move(tell)) {}
+  explicit ReportWriter(Tell tell) : tell_(std::move(tell)) {}
 
   // Put right; nothing of a user's is missing because of it.
   void repaired(const std::string& what) {

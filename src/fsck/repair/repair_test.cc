@@ -62,7 +62,7 @@ TEST_F(RepairTest, ADamagedSuperblockWithoutASpareCannotBeRepaired) {
 
 TEST_F(RepairTest, OneFlippedBitOfAnyBlockIsPutRight) {
   const BlockId blocks[] = {format::superblock_id,
-                            format::piece_block(0),
+                            format::alloc_group_block(0),
                             format::inode_block(root),
                             format::inode_block(file),
                             inner,
@@ -168,7 +168,7 @@ TEST_F(RepairTest, VersionsDoNotFallWhereAnInodeWasLost) {
                      block);
   repair_all();
   EXPECT_GT(format::version_of(peek(format::inode_block(file))), 77u);
-  EXPECT_GT(format::PieceView(peek(format::piece_block(0))).version_floor(), 77u);
+  EXPECT_GT(format::AllocGroupView(peek(format::alloc_group_block(0))).version_floor(), 77u);
 }
 
 TEST_F(RepairTest, WhatStoodInALostDirectoryComesIntoLostAndFound) {
@@ -311,18 +311,18 @@ TEST_F(RepairTest, InodeZeroIsNotUsed) {
   EXPECT_EQ(names_in(root), whole_root);
 }
 
-TEST_F(RepairTest, APieceIsMadeAnewFromWhatIsInUse) {
-  const Bytes before = peek(format::piece_block(0));
+TEST_F(RepairTest, AnAllocGroupIsMadeAnewFromWhatIsInUse) {
+  const Bytes before = peek(format::alloc_group_block(0));
   for (const bool zeros : {false, true}) {
     if (zeros) {
-      clear(format::piece_block(0));
+      clear(format::alloc_group_block(0));
     } else {
-      fill_with_noise(format::piece_block(0));
+      fill_with_noise(format::alloc_group_block(0));
     }
     lines.clear();
     repair_all();
-    EXPECT_THAT(lines, ElementsAre(HasSubstr("repaired: piece 0")));
-    const Bytes after = peek(format::piece_block(0));
+    EXPECT_THAT(lines, ElementsAre(HasSubstr("repaired: allocation group 0")));
+    const Bytes after = peek(format::alloc_group_block(0));
     EXPECT_TRUE(std::equal(before.begin() + 40, before.end(), after.begin() + 40));
   }
 }
@@ -392,9 +392,11 @@ class XattrRepairTest : public RepairTest {
       format::set_xattr_part(block, format::encode_xattrs({{"user.x", Bytes(10)}}));
     });
     edit_inode(file, [](InodeEditor& inode) { inode.xattr_block(xattrs.number); });
-    edit_piece([](auto& piece) { piece.set_used(Unit::directory_block, xattrs.number, true); });
+    edit_alloc_group([](auto& alloc_group) {
+      alloc_group.set_used(Unit::directory_block, xattrs.number, true);
+    });
   }
-  // They go on in block 6, which the piece does not know of.
+  // They go on in block 6, which the allocation group does not know of.
   void lengthen() {
     const Bytes row = format::encode_xattrs({{"user.x", Bytes(5000)}});
     edit(xattrs, [&row](MutableByteView block) {
@@ -543,15 +545,15 @@ TEST_F(LoggedRepairTest, ADamagedLogOfNobodyIsEmptied) {
 
 // ---- Interruptions ----
 
-class ImpatientObserver final : public Observer {
+class AbortingObserver final : public Observer {
  public:
-  explicit ImpatientObserver(std::uint64_t patience) : patience_(patience) {}
+  explicit AbortingObserver(std::uint64_t timeout) : timeout_(timeout) {}
   void progress(std::string_view phase, std::uint64_t) override { phases.emplace(phase); }
-  bool wants_end() override { return asked_++ >= patience_; }
+  bool wants_end() override { return asked_++ >= timeout_; }
   std::set<std::string, std::less<>> phases;
 
  private:
-  const std::uint64_t patience_;
+  const std::uint64_t timeout_;
   std::uint64_t asked_ = 0;
 };
 
@@ -561,10 +563,10 @@ TEST_F(RepairTest, CanBeEndedAtAnyWriteAndBegunAgain) {
   fill_with_noise(orphan_list);
   const wal::TestDisk::Contents damaged = disk.visible();
   bool ended = true;
-  std::uint64_t patience = 0;
-  for (; ended; ++patience) {
+  std::uint64_t timeout = 0;
+  for (; ended; ++timeout) {
     disk.visible() = damaged;
-    ImpatientObserver observer(patience);
+    AbortingObserver observer(timeout);
     const auto report = try_repair(&observer);
     ended = !report;
     if (ended) {
@@ -576,7 +578,7 @@ TEST_F(RepairTest, CanBeEndedAtAnyWriteAndBegunAgain) {
     EXPECT_THAT(check().problems, IsEmpty());
     EXPECT_THAT(lost_and_found(), UnorderedElementsAre(testing::Pair("#5", linked)));
   }
-  EXPECT_GT(patience, 8u);
+  EXPECT_GT(timeout, 8u);
 }
 
 class InterruptedRepairTest : public RepairTest {
@@ -585,13 +587,13 @@ class InterruptedRepairTest : public RepairTest {
   void after_each_interruption(const std::function<void()>& expect) {
     const wal::TestDisk::Contents damaged = disk.visible();
     bool ended = true;
-    for (std::uint64_t patience = 0; ended; ++patience) {
+    for (std::uint64_t timeout = 0; ended; ++timeout) {
       disk.visible() = damaged;
-      ImpatientObserver observer(patience);
+      AbortingObserver observer(timeout);
       ended = !try_repair(&observer);
       lines.clear();
       repair_all();
-      SCOPED_TRACE(patience);
+      SCOPED_TRACE(timeout);
       expect();
     }
   }
@@ -610,13 +612,14 @@ TEST_F(InterruptedRepairTest, ASegmentThatHasGotAFileIsNeverHandedOutAgain) {
   const wal::TestDisk::Contents damaged = disk.visible();
   int times_owned = 0;
   bool ended = true;
-  for (std::uint64_t patience = 0; ended; ++patience) {
+  for (std::uint64_t timeout = 0; ended; ++timeout) {
     disk.visible() = damaged;
-    ImpatientObserver observer(patience);
+    AbortingObserver observer(timeout);
     ended = !try_repair(&observer);
     if (InodeView(peek(format::inode_block(orphan + 1))).data_segment() == 0) continue;
     ++times_owned;
-    EXPECT_EQ(format::PieceView(peek(format::piece_block(0))).next_segment(), 2u) << patience;
+    EXPECT_EQ(format::AllocGroupView(peek(format::alloc_group_block(0))).next_segment(), 2u)
+        << timeout;
   }
   EXPECT_GT(times_owned, 1);
 }
@@ -633,7 +636,7 @@ TEST_F(InterruptedRepairTest, NamesInFreeLeavesStayRemovedWhereverItWasEndedBefo
     format::format_leaf(block, directory, 1, 0);
     add(format::leaf_area(block), "removed", file, file_mode);
   });
-  edit_piece([](auto& piece) { piece.raise_floor(1); });
+  edit_alloc_group([](auto& alloc_group) { alloc_group.raise_floor(1); });
   fill_with_noise(inner);
   after_each_interruption([&] {
     EXPECT_EQ(names_in(directory), before);
@@ -680,13 +683,13 @@ TEST_F(RepairTest, ATreeOfManyNamesIsWhole) {
   const DirectoryTree tree(sort_entries(std::move(entries), hash_seed).entries, format::inline_max);
   ASSERT_EQ(tree.levels(), 3u);
   std::vector<DirectoryTree::Place> places;
-  edit_piece([&](format::PieceEditor& piece) {
-    for (std::uint64_t i = 0; i < 3; ++i) piece.set_used(Unit::directory_block, 1 + i, false);
+  edit_alloc_group([&](format::AllocGroupEditor& alloc_group) {
+    for (std::uint64_t i = 0; i < 3; ++i) alloc_group.set_used(Unit::directory_block, 1 + i, false);
     for (std::uint64_t i = 0; i < tree.blocks(); ++i) {
       places.push_back({10 + i, 2});
-      piece.set_used(Unit::directory_block, 10 + i, true);
+      alloc_group.set_used(Unit::directory_block, 10 + i, true);
     }
-    piece.raise_floor(1);
+    alloc_group.raise_floor(1);
   });
   for (auto& [id, block] : tree.encode(directory, places)) put(id, block);
   edit_inode(directory, [&](InodeEditor& inode) {

@@ -28,11 +28,11 @@ std::uint64_t claimed_version(ByteView block) {
   return version < version_max ? version : 0;
 }
 
-void Inventory::show_progress(std::string_view phase, std::uint64_t done) {
+void SalvageTable::show_progress(std::string_view phase, std::uint64_t done) {
   if (observer_ != nullptr) observer_->progress(phase, done);
 }
 
-Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
+Result<ByteView> SalvageTable::whole(BlockId id, ByteView block) {
   const Status status = format::verify(block, id);
   if (status) return block;
   if (load<std::uint32_t>(block.data()) == format::block_magic) {  // Else it takes no time.
@@ -41,15 +41,15 @@ Result<ByteView> Inventory::whole(BlockId id, ByteView block) {
   }
   std::optional<Bytes> right = without_flipped_bit(block, id);
   if (!right || !reader_.geometry().fits(*right, id)) return fail(status.error());
-  account_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
+  reporter_.repaired(absl::StrCat(to_string(id), ": one bit was wrong"));
   return put_right_.emplace(id, *std::move(right)).first->second;
 }
 
 // ---- Reading ----
 
-Task<Status> Inventory::scan(bool had_small_blocks) {
-  auto piece = [this](BlockId id, ByteView block) { see_piece(id, block); };
-  CO_TRY_STATUS(co_await reader_.each_block(format::piece_segment, std::move(piece)));
+Task<Status> SalvageTable::scan(bool had_small_blocks) {
+  auto alloc_group = [this](BlockId id, ByteView block) { see_alloc_group(id, block); };
+  CO_TRY_STATUS(co_await reader_.each_block(format::alloc_group_segment, std::move(alloc_group)));
   if (!had_small_blocks) {
     CO_TRY(small_blocks_left_, co_await reader_.written_ranges(format::small_segment));
   }
@@ -62,44 +62,47 @@ Task<Status> Inventory::scan(bool had_small_blocks) {
   co_return co_await scan_orphans();
 }
 
-void Inventory::see_piece(BlockId id, ByteView block) {
-  show_progress("allocation pieces", id.number);
-  untouched_piece_ = std::max(untouched_piece_, id.number + 1);
+void SalvageTable::see_alloc_group(BlockId id, ByteView block) {
+  show_progress("allocation groups", id.number);
+  untouched_alloc_group_ = std::max(untouched_alloc_group_, id.number + 1);
   const Result<ByteView> good = whole(id, block);
-  const Status status = good ? format::check_piece(*good, id.number) : fail(good.error());
+  const Status status = good ? format::check_alloc_group(*good, id.number) : fail(good.error());
   if (status) {
-    pieces_.emplace(id.number, to_bytes(*good));
+    alloc_groups_.emplace(id.number, to_bytes(*good));
     return;
   }
-  damaged_pieces_.emplace(id.number, claimed_version(block));
-  account_.repaired(absl::StrCat(status.error().what, ": made anew from what is in use"));
+  damaged_alloc_groups_.emplace(id.number, claimed_version(block));
+  reporter_.repaired(absl::StrCat(status.error().what, ": made anew from what is in use"));
 }
 
-bool Inventory::is_marked(Unit unit, std::uint64_t number) const {
-  const auto piece = pieces_.find(format::piece_of(unit, number));
-  return piece != pieces_.end() && format::PieceView(piece->second).is_used(unit, number);
+bool SalvageTable::is_marked(Unit unit, std::uint64_t number) const {
+  const auto alloc_group = alloc_groups_.find(format::alloc_group_of(unit, number));
+  return alloc_group != alloc_groups_.end() &&
+         format::AllocGroupView(alloc_group->second).is_used(unit, number);
 }
 
-std::uint64_t Inventory::floor_of(Unit unit, std::uint64_t number) const {
-  const auto piece = pieces_.find(format::piece_of(unit, number));
-  return piece == pieces_.end() ? 0 : format::PieceView(piece->second).version_floor();
+std::uint64_t SalvageTable::floor_of(Unit unit, std::uint64_t number) const {
+  const auto alloc_group = alloc_groups_.find(format::alloc_group_of(unit, number));
+  return alloc_group == alloc_groups_.end()
+             ? 0
+             : format::AllocGroupView(alloc_group->second).version_floor();
 }
 
-void Inventory::see_inode(BlockId id, ByteView block) {
+void SalvageTable::see_inode(BlockId id, ByteView block) {
   show_progress("inodes", id.number);
-  const std::uint64_t piece = format::piece_of(Unit::inode, id.number);
-  untouched_piece_ = std::max(untouched_piece_, piece + 1);
+  const std::uint64_t alloc_group = format::alloc_group_of(Unit::inode, id.number);
+  untouched_alloc_group_ = std::max(untouched_alloc_group_, alloc_group + 1);
   const Result<ByteView> good = whole(id, block);
   Status status = good ? format::check_inode_strictly(*good, id.number) : fail(good.error());
   if (status) status = reader_.geometry().check_size(*good, id);
   if (!status) {
     damaged_inodes_.emplace(id.number, claimed_version(block));
-    if (pieces_.contains(piece) && !is_marked(Unit::inode, id.number)) {
-      account_.repaired(absl::StrCat(status.error().what, ": it was free"));
+    if (alloc_groups_.contains(alloc_group) && !is_marked(Unit::inode, id.number)) {
+      reporter_.repaired(absl::StrCat(status.error().what, ": it was free"));
       return;
     }
     lost_.insert(id.number);
-    account_.lost(status.error().what);
+    reporter_.lost(status.error().what);
     return;
   }
   const InodeView inode(*good);
@@ -126,7 +129,7 @@ void Inventory::see_inode(BlockId id, ByteView block) {
   if (inode.is_regular()) {
     look_at_data(inode);
   } else if (inode.has_small_blocks() || inode.data_segment() != 0) {
-    account_.repaired(
+    reporter_.repaired(
         absl::StrCat("inode ", id.number, " is no regular file, but had data blocks"));
     changes_[id.number] = {.pages = ~std::uint32_t{0}, .segment_goes = true};
   }
@@ -134,16 +137,16 @@ void Inventory::see_inode(BlockId id, ByteView block) {
 
 // Of two users of one place the one stays that was changed last: when the end of a log is lost, the
 // other may be a file that has let the place go.
-void Inventory::take_place(Places& places, std::uint64_t place, User user) {
+void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
   const auto [entry, is_new] = places.emplace(place, user);
   if (is_new) return;
   User loser = user;
   if (user.ctime > entry->second.ctime) std::swap(loser, entry->second);
   const bool is_segment = loser.page == no_page;
-  account_.lost(absl::StrCat("inode ", loser.inode, ": ",
-                             is_segment ? segment_name(place) : absl::StrCat("small block ", place),
-                             " belongs to inode ", entry->second.inode,
-                             "; what it had there reads as zeros now"));
+  reporter_.lost(absl::StrCat(
+      "inode ", loser.inode, ": ",
+      is_segment ? segment_name(place) : absl::StrCat("small block ", place), " belongs to inode ",
+      entry->second.inode, "; what it had there reads as zeros now"));
   InodeChange& change = changes_[loser.inode];
   if (is_segment) {
     change.segment_goes = true;
@@ -153,7 +156,7 @@ void Inventory::take_place(Places& places, std::uint64_t place, User user) {
 }
 
 // Bit i: small block i is gone with its region.
-std::uint32_t Inventory::pages_gone(const InodeView& inode) const {
+std::uint32_t SalvageTable::pages_gone(const InodeView& inode) const {
   std::uint32_t gone = 0;
   for (std::uint32_t page = 0; small_blocks_left_ && page < format::small_count; ++page) {
     const std::uint64_t number = inode.small(page);
@@ -166,32 +169,32 @@ std::uint32_t Inventory::pages_gone(const InodeView& inode) const {
 }
 
 // What the inode says about its data, and what of it belongs to another one.
-void Inventory::look_at_data(const InodeView& inode) {
+void SalvageTable::look_at_data(const InodeView& inode) {
   InodeChange change;
   const std::string name = absl::StrCat("inode ", inode.number());
   const bool is_inline = inode.inline_length() > 0;
   if (is_inline && (inode.has_small_blocks() || inode.data_segment() != 0)) {
-    account_.repaired(absl::StrCat(name, " had its data inline and in blocks: the former stay"));
+    reporter_.repaired(absl::StrCat(name, " had its data inline and in blocks: the former stay"));
     change.pages = ~std::uint32_t{0};
     change.segment_goes = true;
   }
   if (const std::uint32_t gone = pages_gone(inode) & ~change.pages; gone != 0) {
-    account_.lost(name + ": the region of small blocks is missing; its pages there read as zeros");
+    reporter_.lost(name + ": the region of small blocks is missing; its pages there read as zeros");
     change.pages |= gone;
   }
   if (inode.inline_length() > inode.size()) {
-    account_.repaired(absl::StrCat(name, " had ", inode.inline_length(),
-                                   " inline bytes, but its size is ", inode.size()));
+    reporter_.repaired(absl::StrCat(name, " had ", inode.inline_length(),
+                                    " inline bytes, but its size is ", inode.size()));
     change.inline_is_cut = true;
   }
   for (std::uint32_t page = 0; page < format::small_count; ++page) {
     const std::uint64_t number = inode.small(page);
     if (number == 0 || (change.pages >> page & 1) != 0) continue;
     if (page * format::block_size >= inode.size()) {
-      account_.repaired(absl::StrCat(name, " had small block ", number, " beyond its end"));
+      reporter_.repaired(absl::StrCat(name, " had small block ", number, " beyond its end"));
       change.pages |= 1u << page;
-    } else if (format::piece_of(Unit::small_block, number) >= format::piece_limit) {
-      account_.lost(
+    } else if (format::alloc_group_of(Unit::small_block, number) >= format::alloc_group_limit) {
+      reporter_.lost(
           absl::StrCat(name, ": small block ", number, " cannot be; its page reads as zeros now"));
       change.pages |= 1u << page;
     } else {
@@ -208,36 +211,36 @@ void Inventory::look_at_data(const InodeView& inode) {
   all.inline_is_cut |= change.inline_is_cut;
 }
 
-void Inventory::tell_of_doubt(std::uint64_t small_block) {
+void SalvageTable::tell_of_doubt(std::uint64_t small_block) {
   const auto place = small_blocks_.find(small_block);
   if (place == small_blocks_.end()) return;
   const User& user = place->second;
-  account_.lost(absl::StrCat("inode ", user.inode, ": its page at byte ",
-                             user.page * format::block_size,
-                             " was in a damaged log, and may show bytes of a former file"));
+  reporter_.lost(absl::StrCat("inode ", user.inode, ": its page at byte ",
+                              user.page * format::block_size,
+                              " was in a damaged log, and may show bytes of a former file"));
 }
 
-// In use, says the piece, but nothing is written there.
-void Inventory::find_empty_inodes() {
-  for (const auto& [piece, block] : pieces_) {
-    const format::PieceView view(block);
+// In use, says the allocation group, but nothing is written there.
+void SalvageTable::find_empty_inodes() {
+  for (const auto& [alloc_group, block] : alloc_groups_) {
+    const format::AllocGroupView view(block);
     for (auto at = view.find_used(Unit::inode, 0); at; at = view.find_used(Unit::inode, *at + 1)) {
       const std::uint64_t number = *at;
       if (lost_.contains(number) || free_inodes_.contains(number) || find(number) != nullptr) {
         continue;
       }
       lost_.insert(number);
-      account_.lost(absl::StrCat("inode ", number, " (nothing is written there)"));
+      reporter_.lost(absl::StrCat("inode ", number, " (nothing is written there)"));
     }
   }
 }
 
-void Inventory::see_directory_block(BlockId id, ByteView block) {
+void SalvageTable::see_directory_block(BlockId id, ByteView block) {
   show_progress("directory blocks", id.number);
-  const std::uint64_t piece = format::piece_of(Unit::directory_block, id.number);
-  untouched_piece_ = std::max(untouched_piece_, piece + 1);
-  // What is free, or of a piece that does not tell, may be of an earlier life of the directory.
-  if (!is_marked(Unit::directory_block, id.number) && pieces_.contains(piece)) {
+  const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, id.number);
+  untouched_alloc_group_ = std::max(untouched_alloc_group_, alloc_group + 1);
+  // What is free, or of an allocation group that does not tell, may be of an earlier life of the directory.
+  if (!is_marked(Unit::directory_block, id.number) && alloc_groups_.contains(alloc_group)) {
     // take() marks a block before it is written: if we end there, its old names would count again.
     if (format::type_of(block) == format::BlockType::directory_leaf) use_directory_block(id.number);
     return;
@@ -249,7 +252,7 @@ void Inventory::see_directory_block(BlockId id, ByteView block) {
   }
 }
 
-std::vector<std::uint64_t> Inventory::leaves_of(std::uint64_t directory) const {
+std::vector<std::uint64_t> SalvageTable::leaves_of(std::uint64_t directory) const {
   std::vector<std::uint64_t> blocks;
   auto leaf =
       std::lower_bound(leaves_.begin(), leaves_.end(), std::pair(directory, std::uint64_t{0}));
@@ -257,7 +260,7 @@ std::vector<std::uint64_t> Inventory::leaves_of(std::uint64_t directory) const {
   return blocks;
 }
 
-Task<Status> Inventory::scan_orphans() {
+Task<Status> SalvageTable::scan_orphans() {
   const std::uint64_t base = format::orphan_segment_base;
   CO_TRY(const auto segments, co_await reader_.segments(base, base + format::slot_limit));
   for (const std::uint64_t segment : segments) {
@@ -268,7 +271,7 @@ Task<Status> Inventory::scan_orphans() {
   co_return Status{};
 }
 
-void Inventory::see_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
+void SalvageTable::see_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
   const Result<ByteView> good = whole(id, block);
   if (!good || !format::check_orphan_list(*good, id, slot)) return;
   for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
@@ -281,12 +284,12 @@ void Inventory::see_orphan_list(BlockId id, ByteView block, std::uint32_t slot) 
 }
 
 // Requires: what was put right is in place.
-Task<Status> Inventory::look_at_xattrs() {
+Task<Status> SalvageTable::look_at_xattrs() {
   for (const auto& [inode, number] : xattr_blocks_) {
     const BlockId id = format::directory_block(number);
     StoreReader::XattrsRead read;
     read.xattrs = fail(Errc::corrupt, absl::StrCat(to_string(id), " (cannot be)"));
-    if (format::piece_of(Unit::directory_block, number) < format::piece_limit) {
+    if (format::alloc_group_of(Unit::directory_block, number) < format::alloc_group_limit) {
       std::vector<BlockId> ids{id};
       CO_TRY(std::vector<Bytes> blocks, co_await reader_.blocks(std::move(ids)));
       CO_TRY(read, co_await reader_.xattrs(inode, number, std::move(blocks.front())));
@@ -302,22 +305,22 @@ Task<Status> Inventory::look_at_xattrs() {
       if (read.blocks.size() > 1) xattr_chains_.emplace(number, std::move(read.blocks));
       continue;
     }
-    account_.lost(
+    reporter_.lost(
         absl::StrCat("extended attributes of inode ", inode, ", ", read.xattrs.error().what,
                      "; its group has no permissions now, lest an access list is missed"));
     changes_[inode].xattrs_go = true;
   }
   xattr_blocks_.clear();
   for (const auto& [inode, bytes] : target_ends_) {
-    account_.lost(absl::StrCat("the last ", bytes, " bytes of symlink ", inode,
-                               "'s target; it points to what is left of the path"));
+    reporter_.lost(absl::StrCat("the last ", bytes, " bytes of symlink ", inode,
+                                "'s target; it points to what is left of the path"));
     changes_[inode].target_is_cut = true;
   }
   target_ends_.clear();
   co_return Status{};
 }
 
-std::span<const std::uint64_t> Inventory::xattr_chain(std::uint64_t first) const {
+std::span<const std::uint64_t> SalvageTable::xattr_chain(std::uint64_t first) const {
   const auto found = xattr_chains_.find(first);
   if (found == xattr_chains_.end()) return {};
   return found->second;
@@ -325,7 +328,7 @@ std::span<const std::uint64_t> Inventory::xattr_chain(std::uint64_t first) const
 
 // ---- Writing ----
 
-Task<Status> Inventory::write_back(BlockWriter& writer) {
+Task<Status> SalvageTable::write_back(BlockWriter& writer) {
   for (auto& [id, block] : put_right_) {
     CO_TRY_STATUS(co_await writer.replace(id, std::move(block)));
   }
@@ -359,14 +362,14 @@ Task<Status> Inventory::write_back(BlockWriter& writer) {
 
 // ---- Nodes and room ----
 
-Node* Inventory::find(std::uint64_t number) {
+Node* SalvageTable::find(std::uint64_t number) {
   const auto at =
       std::lower_bound(nodes_.begin(), nodes_.end(), number,
                        [](const Node& node, std::uint64_t wanted) { return node.number < wanted; });
   return at != nodes_.end() && at->number == number ? &*at : nullptr;
 }
 
-void Inventory::add_node(Node node) {
+void SalvageTable::add_node(Node node) {
   CHECK(find(node.number) == nullptr);
   const auto at = std::lower_bound(
       nodes_.begin(), nodes_.end(), node.number,
@@ -374,12 +377,12 @@ void Inventory::add_node(Node node) {
   nodes_.insert(at, node);
 }
 
-Result<std::uint64_t> Inventory::take(Unit unit) {
-  const std::uint64_t count = format::units_per_piece(unit);
+Result<std::uint64_t> SalvageTable::take(Unit unit) {
+  const std::uint64_t count = format::units_per_alloc_group(unit);
   std::uint64_t& next = next_[unit];
-  for (next = std::max<std::uint64_t>(next, 1); next < format::piece_limit * count; ++next) {
-    const std::uint64_t number = format::piece_of(unit, next);
-    if (!pieces_.contains(number) && number < untouched_piece_) {
+  for (next = std::max<std::uint64_t>(next, 1); next < format::alloc_group_limit * count; ++next) {
+    const std::uint64_t number = format::alloc_group_of(unit, next);
+    if (!alloc_groups_.contains(number) && number < untouched_alloc_group_) {
       next = (number + 1) * count - 1;  // It does not tell what is free in it.
       continue;
     }
@@ -387,39 +390,40 @@ Result<std::uint64_t> Inventory::take(Unit unit) {
                                                 damaged_inodes_.contains(next)
                                           : used_directory_blocks_.contains(next);
     if (used || is_marked(unit, next)) continue;
-    const auto [piece, is_new] = pieces_.try_emplace(number);
+    const auto [alloc_group, is_new] = alloc_groups_.try_emplace(number);
     if (is_new) {
-      piece->second.resize(format::block_size);
-      format::format_piece(piece->second, number, 1);
+      alloc_group->second.resize(format::block_size);
+      format::format_alloc_group(alloc_group->second, number, 1);
     }
-    marked_pieces_.emplace(number, is_new);
-    format::PieceEditor(piece->second).set_used(unit, next, true);
+    marked_alloc_groups_.emplace(number, is_new);
+    format::AllocGroupEditor(alloc_group->second).set_used(unit, next, true);
     return next++;
   }
-  return fail(Errc::no_space, "no allocation piece has room");
+  return fail(Errc::no_space, "no allocation group has room");
 }
 
-// From a piece that is damaged, or was never written though it has a segment, no mount takes any.
-void Inventory::take_segment(std::uint64_t segment) {
-  const auto piece = pieces_.find(format::piece_of_segment(segment));
-  if (piece == pieces_.end()) return;
-  marked_pieces_.emplace(piece->first, false);
-  format::PieceEditor(piece->second).raise_next_segment(segment % format::segments_per_piece + 1);
+// From an allocation group that is damaged, or was never written though it has a segment, no mount takes any.
+void SalvageTable::take_segment(std::uint64_t segment) {
+  const auto alloc_group = alloc_groups_.find(format::alloc_group_of_segment(segment));
+  if (alloc_group == alloc_groups_.end()) return;
+  marked_alloc_groups_.emplace(alloc_group->first, false);
+  format::AllocGroupEditor(alloc_group->second)
+      .raise_next_segment(segment % format::segments_per_alloc_group + 1);
 }
 
-Task<Status> Inventory::write_marks(BlockWriter& writer) {
+Task<Status> SalvageTable::write_marks(BlockWriter& writer) {
   CO_TRY_STATUS(co_await writer.settle());
-  for (const auto& [number, is_new] : marked_pieces_) {
-    Bytes& piece = pieces_[number];
-    Bytes block = piece;
+  for (const auto& [number, is_new] : marked_alloc_groups_) {
+    Bytes& alloc_group = alloc_groups_[number];
+    Bytes block = alloc_group;
     if (is_new) {
-      CO_TRY_STATUS(co_await writer.replace(format::piece_block(number), std::move(block)));
+      CO_TRY_STATUS(co_await writer.replace(format::alloc_group_block(number), std::move(block)));
     } else {
-      CO_TRY_STATUS(co_await writer.change(format::piece_block(number), std::move(block)));
-      format::set_version(piece, format::version_of(piece) + 1);
+      CO_TRY_STATUS(co_await writer.change(format::alloc_group_block(number), std::move(block)));
+      format::set_version(alloc_group, format::version_of(alloc_group) + 1);
     }
   }
-  marked_pieces_.clear();
+  marked_alloc_groups_.clear();
   co_return co_await writer.settle();
 }
 

@@ -5,7 +5,7 @@
 // for that. write_back() writes them. In between nothing else may be written.
 //
 // Memory      About 150 bytes for each inode, 40 for each small block, 16 for each leaf of a
-//             directory, 4 KiB a piece.
+//             directory, 4 KiB an allocation group.
 // Ownership   Borrows reader and account.
 // Threads     The executor's.
 #pragma once
@@ -59,10 +59,10 @@ struct Node {
   bool is_directory() const { return (mode & 0170000) == 0040000; }
 };
 
-class Inventory {
+class SalvageTable {
  public:
-  Inventory(StoreReader& reader, Account& account, Observer* observer)
-      : reader_(reader), account_(account), observer_(observer) {}
+  SalvageTable(StoreReader& reader, ReportWriter& reporter, Observer* observer)
+      : reader_(reader), reporter_(reporter), observer_(observer) {}
 
   // `had_small_blocks`: their region was there before the logs were replayed.
   Task<Status> scan(bool had_small_blocks);
@@ -78,8 +78,12 @@ class Inventory {
   // Inodes whose block is damaged, and the version that the block tells; ascending.
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
-  const std::map<std::uint64_t, Bytes>& pieces() const { return pieces_; }  // that are whole
-  const std::map<std::uint64_t, std::uint64_t>& damaged_pieces() const { return damaged_pieces_; }
+  const std::map<std::uint64_t, Bytes>& alloc_groups() const {
+    return alloc_groups_;
+  }  // that are whole
+  const std::map<std::uint64_t, std::uint64_t>& damaged_alloc_groups() const {
+    return damaged_alloc_groups_;
+  }
   bool is_marked(format::Unit unit, std::uint64_t number) const;
   std::uint64_t floor_of(format::Unit unit, std::uint64_t number) const;
 
@@ -95,7 +99,7 @@ class Inventory {
 
   // Blocks in use, for take(): the trees of directories are added as they are read.
   void use_directory_block(std::uint64_t number) { used_directory_blocks_.insert(number); }
-  // A number that nothing uses and no piece has marked; it is marked then. Each only once, and no
+  // A number that nothing uses and no allocation group has marked; it is marked then. Each only once, and no
   // block that was a leaf in an earlier life.
   Result<std::uint64_t> take(format::Unit unit);
   // The same of a data segment that nobody has: a crash may have taken its mark back.
@@ -123,7 +127,7 @@ class Inventory {
   void show_progress(std::string_view phase, std::uint64_t done);
   // The block as it is or, if only a bit of it is wrong, as it was.
   Result<ByteView> whole(format::BlockId id, ByteView block);
-  void see_piece(format::BlockId id, ByteView block);
+  void see_alloc_group(format::BlockId id, ByteView block);
   void see_inode(format::BlockId id, ByteView block);
   void see_directory_block(format::BlockId id, ByteView block);
   void see_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
@@ -135,12 +139,12 @@ class Inventory {
   Task<Status> scan_orphans();
 
   StoreReader& reader_;
-  Account& account_;
+  ReportWriter& reporter_;
   Observer* const observer_;
   std::vector<Node> nodes_;
-  std::map<std::uint64_t, std::uint64_t> damaged_inodes_, damaged_pieces_;
+  std::map<std::uint64_t, std::uint64_t> damaged_inodes_, damaged_alloc_groups_;
   absl::flat_hash_set<std::uint64_t> lost_, free_inodes_;
-  std::map<std::uint64_t, Bytes> pieces_;
+  std::map<std::uint64_t, Bytes> alloc_groups_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
   // If their region was gone: those that logs have brought back.
@@ -151,11 +155,11 @@ class Inventory {
   absl::flat_hash_set<std::uint64_t> used_directory_blocks_;
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
   std::map<format::BlockId, Bytes> put_right_;
-  std::uint64_t attempts_ = 0;                    // to put a block right
-  std::map<std::uint64_t, InodeChange> changes_;  // by inode
-  std::uint64_t untouched_piece_ = 0;             // it and all after it have nothing
-  std::map<format::Unit, std::uint64_t> next_;    // where take() looks first
-  std::map<std::uint64_t, bool> marked_pieces_;   // not written yet; whether they are new
+  std::uint64_t attempts_ = 0;                         // to put a block right
+  std::map<std::uint64_t, InodeChange> changes_;       // by inode
+  std::uint64_t untouched_alloc_group_ = 0;            // it and all after it have nothing
+  std::map<format::Unit, std::uint64_t> next_;         // where take() looks first
+  std::map<std::uint64_t, bool> marked_alloc_groups_;  // not written yet; whether they are new
 };
 
 }  // namespace plumeria::fsck

@@ -43,7 +43,7 @@ Task<Status> SpaceRepair::repair_orphan_list(std::uint32_t slot) {
                                   : format::verify(block, id);
     if (status) status = format::check_orphan_list(block, id, slot);
     if (!status) {
-      parts_.account.repaired(
+      parts_.reporter.repaired(
           absl::StrCat(status.error().what, ": emptied; what stood there is free"));
       const std::uint64_t claim = block.empty() ? 0 : claimed_version(block);
       Bytes fresh(format::block_size);
@@ -63,10 +63,10 @@ bool SpaceRepair::take_wrong_entries_away(BlockId id, MutableByteView block) {
     const format::Orphan orphan = format::orphan_at(block, i);
     if (orphan.kind == OrphanKind::none) continue;
     const bool is_owned =
-        orphan.kind != OrphanKind::inode && parts_.inventory.is_owned_segment(orphan.number);
+        orphan.kind != OrphanKind::inode && parts_.salvage_table.is_owned_segment(orphan.number);
     const bool is_new = seen_.emplace(orphan.kind, orphan.number).second;
     if (!is_owned && is_new) continue;
-    parts_.account.repaired(absl::StrCat(to_string(id), ": an entry that cannot be is gone"));
+    parts_.reporter.repaired(absl::StrCat(to_string(id), ": an entry that cannot be is gone"));
     format::set_orphan(block, i, {});
     has_changed = true;
   }
@@ -86,13 +86,15 @@ Task<Status> SpaceRepair::see_free_directory_blocks() {
   };
   CO_TRY_STATUS(co_await parts_.reader.each_block(format::directory_segment, std::move(see)));
   for (const BlockId id : damaged) {
-    const std::uint64_t piece = format::piece_of(format::Unit::directory_block, id.number);
-    const Inventory& before = parts_.inventory;
-    const bool is_of_a_piece = count_.has(piece) || before.pieces().contains(piece) ||
-                               before.damaged_pieces().contains(piece);
-    if (!is_of_a_piece) continue;  // No mount takes anything from there.
+    const std::uint64_t alloc_group =
+        format::alloc_group_of(format::Unit::directory_block, id.number);
+    const SalvageTable& before = parts_.salvage_table;
+    const bool is_of_a_alloc_group = count_.has(alloc_group) ||
+                                     before.alloc_groups().contains(alloc_group) ||
+                                     before.damaged_alloc_groups().contains(alloc_group);
+    if (!is_of_a_alloc_group) continue;  // No mount takes anything from there.
     if (!before.is_marked(format::Unit::directory_block, id.number)) {
-      parts_.account.repaired(absl::StrCat(to_string(id), " was damaged, and is free"));
+      parts_.reporter.repaired(absl::StrCat(to_string(id), " was damaged, and is free"));
     }
     CO_TRY(const std::uint64_t version,
            co_await parts_.next_version(format::Unit::directory_block, id));
@@ -104,14 +106,14 @@ Task<Status> SpaceRepair::see_free_directory_blocks() {
   co_return Status{};
 }
 
-Task<Status> SpaceRepair::repair_pieces(
+Task<Status> SpaceRepair::repair_alloc_groups(
     const absl::flat_hash_set<std::uint64_t>& directory_blocks) {
   auto inode = [this](BlockId id, ByteView block) {
     parts_.show_progress("inodes counted", id.number);
     if (!format::verify(block, id)) return;
     count_.see_inode(id, block);
     const std::uint64_t first = format::InodeView(block).xattr_block();
-    for (const std::uint64_t part : parts_.inventory.xattr_chain(first)) {
+    for (const std::uint64_t part : parts_.salvage_table.xattr_chain(first)) {
       count_.use_directory_block(part);
     }
   };
@@ -119,16 +121,16 @@ Task<Status> SpaceRepair::repair_pieces(
   for (const std::uint64_t block : directory_blocks) count_.use_directory_block(block);
   CO_TRY(segments_, co_await parts_.reader.segments(format::data_segment_bit, ~std::uint64_t{0}));
   for (const std::uint64_t segment : segments_) count_.see_segment(segment);
-  for (const std::uint64_t segment : parts_.inventory.orphan_segments()) {
+  for (const std::uint64_t segment : parts_.salvage_table.orphan_segments()) {
     count_.see_segment(segment);
   }
   CO_TRY_STATUS(co_await see_free_directory_blocks());
-  auto corrections =
-      count_.corrections(parts_.inventory.pieces(), parts_.inventory.damaged_pieces());
-  for (PieceCount::Correction& correction : corrections) {
-    const BlockId id = format::piece_block(correction.number);
-    if (!parts_.inventory.damaged_pieces().contains(correction.number)) {
-      parts_.account.repaired(absl::StrCat(to_string(id), ": ", correction.what));
+  auto corrections = count_.corrections(parts_.salvage_table.alloc_groups(),
+                                        parts_.salvage_table.damaged_alloc_groups());
+  for (AllocGroupCount::Correction& correction : corrections) {
+    const BlockId id = format::alloc_group_block(correction.number);
+    if (!parts_.salvage_table.damaged_alloc_groups().contains(correction.number)) {
+      parts_.reporter.repaired(absl::StrCat(to_string(id), ": ", correction.what));
     }
     if (correction.is_new) {
       CO_TRY_STATUS(co_await parts_.writer.replace(id, std::move(correction.block)));
@@ -141,9 +143,10 @@ Task<Status> SpaceRepair::repair_pieces(
 
 Task<Status> SpaceRepair::discard_segments() {
   for (const std::uint64_t segment : segments_) {
-    if (count_.is_owned(segment) || parts_.inventory.orphan_segments().contains(segment)) continue;
-    parts_.account.repaired(absl::StrCat("data segment ", absl::Hex(segment),
-                                         " holds data that no file has: discarded"));
+    if (count_.is_owned(segment) || parts_.salvage_table.orphan_segments().contains(segment))
+      continue;
+    parts_.reporter.repaired(absl::StrCat("data segment ", absl::Hex(segment),
+                                          " holds data that no file has: discarded"));
     CO_TRY_STATUS(co_await parts_.writer.discard(segment));
   }
   co_return co_await parts_.writer.settle();

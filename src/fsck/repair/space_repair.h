@@ -1,4 +1,4 @@
-// The last steps of a repair: orphan lists, allocation pieces and data segments follow from what
+// The last steps of a repair: orphan lists, allocation groups and data segments follow from what
 // the inodes and directories use.
 #pragma once
 
@@ -20,7 +20,7 @@ class SpaceRepair {
 
   // In this order; each leaves everything settled.
   Task<Status> repair_orphan_lists();
-  Task<Status> repair_pieces(const absl::flat_hash_set<std::uint64_t>& directory_blocks);
+  Task<Status> repair_alloc_groups(const absl::flat_hash_set<std::uint64_t>& directory_blocks);
   Task<Status> discard_segments();
 
  private:
@@ -30,7 +30,7 @@ class SpaceRepair {
 
   RepairParts& parts_;
   std::set<std::pair<format::OrphanKind, std::uint64_t>> seen_;  // in the list at hand
-  PieceCount count_;
+  AllocGroupCount count_;
   std::vector<std::uint64_t> segments_;  // that hold data
 };
 

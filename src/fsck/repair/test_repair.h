@@ -64,7 +64,8 @@ class RepairTest : public ::testing::Test, public TestStore {
         format::insert_entry(format::leaf_area(block), entry);
       }
     });
-    edit_piece([](auto& piece) { piece.set_used(Unit::directory_block, 4, true); });
+    edit_alloc_group(
+        [](auto& alloc_group) { alloc_group.set_used(Unit::directory_block, 4, true); });
     edit_inode(root, [&](InodeEditor& inode) {
       inode.directory_root(leaf.number);
       inode.directory_levels(1);

@@ -31,7 +31,7 @@ class Checker {
         disk_(disk),
         observer_(options.observer),
         findings_(report_, options.findings_max),
-        census_(findings_) {}
+        inode_scan_(findings_) {}
 
   Task<Result<Report>> run() {
     CO_TRY_STATUS(co_await read_superblocks());
@@ -41,7 +41,7 @@ class Checker {
     CO_TRY_STATUS(co_await read_xattrs());
     CO_TRY_STATUS(co_await walk_directories());
     CO_TRY_STATUS(co_await list_data_segments());
-    census_.conclude();
+    inode_scan_.conclude();
     CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
     // A log may have their data (docs/format.md, "Data in the log").
     if (!has_small_blocks && report_.small_blocks > 0 && report_.logs == 0) {
@@ -124,19 +124,20 @@ class Checker {
   }
 
   Task<Status> count_blocks() {
-    auto add_piece = [this](BlockId id, ByteView block) {
-      show_progress("allocation pieces", id.number);
-      census_.add_piece(id, block);
+    auto add_alloc_group = [this](BlockId id, ByteView block) {
+      show_progress("allocation groups", id.number);
+      inode_scan_.add_alloc_group(id, block);
     };
-    CO_TRY_STATUS(co_await reader_->each_block(format::piece_segment, std::move(add_piece)));
+    CO_TRY_STATUS(
+        co_await reader_->each_block(format::alloc_group_segment, std::move(add_alloc_group)));
     auto add_inode = [this](BlockId id, ByteView block) {
       show_progress("inodes", id.number);
-      census_.add_inode(id, block, superblock_.geometry);
+      inode_scan_.add_inode(id, block, superblock_.geometry);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
     auto add_other = [this](BlockId id, ByteView block) {
       show_progress("directory blocks", id.number);
-      census_.add_directory_block(id, block);
+      inode_scan_.add_directory_block(id, block);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::directory_segment, std::move(add_other)));
     co_return Status{};
@@ -148,7 +149,7 @@ class Checker {
     for (const std::uint64_t segment : segments) {
       const auto slot = static_cast<std::uint32_t>(segment - base);
       auto visit = [this, slot](BlockId id, ByteView block) {
-        census_.add_orphan_list(id, block, slot);
+        inode_scan_.add_orphan_list(id, block, slot);
       };
       CO_TRY_STATUS(co_await reader_->each_block(segment, std::move(visit)));
     }
@@ -158,13 +159,13 @@ class Checker {
   Task<Status> read_xattrs() {
     constexpr std::size_t batch = 256;
     std::vector<const InodeInfo*> owners;
-    for (const InodeInfo& inode : census_.inodes()) {
+    for (const InodeInfo& inode : inode_scan_.inodes()) {
       if (inode.xattr_block == 0) {
         if (inode.target_end != 0) findings_.problem(without_target_end(inode.number));
         continue;
       }
-      if (format::piece_of(format::Unit::directory_block, inode.xattr_block) <
-          format::piece_limit) {
+      if (format::alloc_group_of(format::Unit::directory_block, inode.xattr_block) <
+          format::alloc_group_limit) {
         owners.push_back(&inode);
       } else {
         findings_.problem(absl::StrCat("inode ", inode.number, " has block ", inode.xattr_block,
@@ -194,7 +195,7 @@ class Checker {
 
   void check_xattrs(const InodeInfo& inode, const StoreReader::XattrsRead& read) {
     for (const std::uint64_t block : read.blocks) {
-      if (!census_.use_directory_block(block, inode.number)) return;
+      if (!inode_scan_.use_directory_block(block, inode.number)) return;
     }
     if (!read.xattrs) {
       findings_.problem(read.xattrs.error().message());
@@ -204,9 +205,9 @@ class Checker {
   }
 
   Task<Status> walk_directories() {
-    EntryChecker checker(*reader_, census_, findings_, superblock_.hash_seed);
+    EntryChecker checker(*reader_, inode_scan_, findings_, superblock_.hash_seed);
     std::uint64_t done = 0;
-    for (const InodeInfo& inode : census_.inodes()) {
+    for (const InodeInfo& inode : inode_scan_.inodes()) {
       if (!inode.is_directory()) continue;
       show_progress("directories", ++done);
       const DirectoryPlace place{inode.number, inode.directory_root, inode.directory_levels};
@@ -218,7 +219,7 @@ class Checker {
   Task<Status> list_data_segments() {
     CO_TRY(const auto segments,
            co_await reader_->segments(format::data_segment_bit, ~std::uint64_t{0}));
-    for (const std::uint64_t segment : segments) census_.see_segment(segment);
+    for (const std::uint64_t segment : segments) inode_scan_.see_segment(segment);
     co_return Status{};
   }
 
@@ -227,7 +228,7 @@ class Checker {
   Observer* const observer_;
   Report report_;
   Findings findings_;
-  Census census_;
+  InodeScan inode_scan_;
   format::Superblock superblock_;
   std::optional<lock::View> view_;
   std::optional<StoreReader> reader_;

@@ -7,7 +7,7 @@
 // What is checked (docs/format.md describes it): checksum, type, owner and content of every
 // metadata block; directory entries, their cookies and the order of the index; that every inode in
 // use is reached from the root or stands in an orphan list, with the right count of links; that the
-// bits of the allocation pieces are set exactly for what is in use, and nothing is in use twice;
+// bits of the allocation groups are set exactly for what is in use, and nothing is in use twice;
 // that versions do not fall when free blocks are used again; that data segments have an owner; that
 // every log with records belongs to a lease.
 //
@@ -41,7 +41,7 @@ struct Report {
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;
-  std::uint64_t pieces = 0, orphans = 0;
+  std::uint64_t alloc_groups = 0, orphans = 0;
   std::uint64_t logs = 0, replayed_blocks = 0;  // logs in use; blocks that a replay would change
 
   bool is_clean() const { return problem_count == 0; }

@@ -14,11 +14,11 @@ namespace plumeria::fsck {
 namespace {
 
 using namespace test_store;
+using format::AllocGroupEditor;
 using format::block_size;
 using format::BlockId;
 using format::BlockType;
 using format::InodeEditor;
-using format::PieceEditor;
 using format::Unit;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
@@ -70,9 +70,12 @@ TEST_F(CheckTest, AFlippedBitIsReportedWithItsBlock) {
     BlockId id;
     std::string name;
   } blocks[] = {
-      {format::piece_block(0), "piece 0"},    {format::inode_block(root), "inode 1"},
-      {format::inode_block(file), "inode 2"}, {inner, "directory block 1"},
-      {left_leaf, "directory block 2"},       {orphan_list, "orphan list of slot 0, block 0"},
+      {format::alloc_group_block(0), "allocation group 0"},
+      {format::inode_block(root), "inode 1"},
+      {format::inode_block(file), "inode 2"},
+      {inner, "directory block 1"},
+      {left_leaf, "directory block 2"},
+      {orphan_list, "orphan list of slot 0, block 0"},
   };
   for (const auto& block : blocks) {
     for (int round = 0; round < 30; ++round) {
@@ -110,8 +113,8 @@ TEST_F(CheckTest, SegmentsWithoutAFileAreLeaks) {
 }
 
 TEST_F(CheckTest, FindingsAreBounded) {
-  edit_piece([](PieceEditor& piece) {
-    for (std::uint64_t i = 100; i < 200; ++i) piece.set_used(Unit::small_block, i, true);
+  edit_alloc_group([](AllocGroupEditor& alloc_group) {
+    for (std::uint64_t i = 100; i < 200; ++i) alloc_group.set_used(Unit::small_block, i, true);
   });
   const auto report = wait_for(run(world, disk, {.findings_max = 10}));
   ASSERT_TRUE(report);

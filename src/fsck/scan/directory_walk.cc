@@ -40,7 +40,8 @@ Task<Status> DirectoryWalk::walk(DirectoryPlace directory) {
 }
 
 bool DirectoryWalk::use(std::uint64_t block) {
-  if (block != 0 && format::piece_of(format::Unit::directory_block, block) < format::piece_limit) {
+  if (block != 0 &&
+      format::alloc_group_of(format::Unit::directory_block, block) < format::alloc_group_limit) {
     return visitor_.use_block(block);
   }
   visitor_.fault(absl::StrCat("directory ", directory_, " has block ", block, ", which cannot be"));

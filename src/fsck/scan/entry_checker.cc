@@ -18,7 +18,7 @@ Task<Status> EntryChecker::check(DirectoryPlace directory) {
   entries_ = 0;
   DirectoryWalk walk(reader_, *this);
   CO_TRY_STATUS(co_await walk.walk(directory));
-  census_.count_entries(directory_, entries_);
+  inode_scan_.count_entries(directory_, entries_);
   co_return Status{};
 }
 
@@ -45,7 +45,7 @@ void EntryChecker::list(ListPlace place, ByteView area) {
                                        absl::CEscape(std::string(entry.name)), "\" twice"));
       }
     }
-    census_.use_entry(directory_, entry);
+    inode_scan_.use_entry(directory_, entry);
   }
   entries_ += entries.size();
 }

@@ -1,4 +1,4 @@
-// Checks the entries of directories and the blocks of their indexes, and tells the census of them.
+// Checks the entries of directories and the blocks of their indexes, and tells the inode scan of them.
 #pragma once
 
 #include <cstdint>
@@ -21,14 +21,15 @@ bool is_possible_name(std::string_view name);
 
 class EntryChecker final : public DirectoryVisitor {
  public:
-  EntryChecker(StoreReader& reader, Census& census, Findings& findings, std::uint64_t hash_seed)
-      : reader_(reader), census_(census), findings_(findings), hash_seed_(hash_seed) {}
+  EntryChecker(StoreReader& reader, InodeScan& inode_scan, Findings& findings,
+               std::uint64_t hash_seed)
+      : reader_(reader), inode_scan_(inode_scan), findings_(findings), hash_seed_(hash_seed) {}
 
   // Errors: those of the disk.
   Task<Status> check(DirectoryPlace directory);
 
   bool use_block(std::uint64_t block) override {
-    return census_.use_directory_block(block, directory_);
+    return inode_scan_.use_directory_block(block, directory_);
   }
   void fault(std::string what) override { findings_.problem(std::move(what)); }
   void list(ListPlace place, ByteView area) override;
@@ -37,7 +38,7 @@ class EntryChecker final : public DirectoryVisitor {
   void check_entry(const std::string& where, const format::EntryView& entry);
 
   StoreReader& reader_;
-  Census& census_;
+  InodeScan& inode_scan_;
   Findings& findings_;
   const std::uint64_t hash_seed_;
   std::uint64_t directory_ = 0;

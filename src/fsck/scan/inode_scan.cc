@@ -31,29 +31,32 @@ std::string name_of(Unit unit, std::uint64_t number) {
 
 // ---- What is on the disk ----
 
-void Census::add_piece(BlockId id, ByteView block) {
+void InodeScan::add_alloc_group(BlockId id, ByteView block) {
   Status status = format::verify(block, id);
-  if (status) status = format::check_piece(block, id.number);
+  if (status) status = format::check_alloc_group(block, id.number);
   if (!status) {
-    damaged_pieces_.insert(id.number);
+    damaged_alloc_groups_.insert(id.number);
     findings_.problem(status.error().message());
     return;
   }
-  ++findings_.report().pieces;
-  pieces_.emplace(id.number, to_bytes(block));
+  ++findings_.report().alloc_groups;
+  alloc_groups_.emplace(id.number, to_bytes(block));
 }
 
-std::uint64_t Census::floor_of(Unit unit, std::uint64_t number) const {
-  const auto piece = pieces_.find(format::piece_of(unit, number));
-  return piece == pieces_.end() ? 0 : format::PieceView(piece->second).version_floor();
+std::uint64_t InodeScan::floor_of(Unit unit, std::uint64_t number) const {
+  const auto alloc_group = alloc_groups_.find(format::alloc_group_of(unit, number));
+  return alloc_group == alloc_groups_.end()
+             ? 0
+             : format::AllocGroupView(alloc_group->second).version_floor();
 }
 
-bool Census::is_marked(Unit unit, std::uint64_t number) const {
-  const auto piece = pieces_.find(format::piece_of(unit, number));
-  return piece != pieces_.end() && format::PieceView(piece->second).is_used(unit, number);
+bool InodeScan::is_marked(Unit unit, std::uint64_t number) const {
+  const auto alloc_group = alloc_groups_.find(format::alloc_group_of(unit, number));
+  return alloc_group != alloc_groups_.end() &&
+         format::AllocGroupView(alloc_group->second).is_used(unit, number);
 }
 
-void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
+void InodeScan::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
   Status status = format::verify(block, id);
   if (status) status = geometry.check_size(block, id);
   if (status) status = format::check_inode_strictly(block, id.number);
@@ -66,10 +69,10 @@ void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
   if (inode.is_free()) {
     const std::uint64_t floor = floor_of(Unit::inode, id.number);
     if (format::version_of(block) > floor &&
-        !damaged_pieces_.contains(format::piece_of(Unit::inode, id.number))) {
-      findings_.problem(absl::StrCat("inode ", id.number, " is free with version ",
-                                     format::version_of(block),
-                                     ", but its piece lets versions begin again above ", floor));
+        !damaged_alloc_groups_.contains(format::alloc_group_of(Unit::inode, id.number))) {
+      findings_.problem(
+          absl::StrCat("inode ", id.number, " is free with version ", format::version_of(block),
+                       ", but its allocation group lets versions begin again above ", floor));
     }
     return;
   }
@@ -102,7 +105,7 @@ void Census::add_inode(BlockId id, ByteView block, format::Geometry geometry) {
   }
 }
 
-void Census::note_data(const format::InodeView& inode) {
+void InodeScan::note_data(const format::InodeView& inode) {
   if (inode.inline_length() > 0 && (inode.has_small_blocks() || inode.data_segment() != 0)) {
     findings_.problem(
         absl::StrCat("inode ", inode.number(), " has its data inline and in blocks at once"));
@@ -124,22 +127,23 @@ void Census::note_data(const format::InodeView& inode) {
 
 // A free block must be whole, too: a mount takes it unread, and the replay of its log refuses it.
 // One that a crash has torn has its image in a log.
-void Census::add_directory_block(BlockId id, ByteView block) {
-  const std::uint64_t piece = format::piece_of(Unit::directory_block, id.number);
-  if (is_marked(Unit::directory_block, id.number) || damaged_pieces_.contains(piece)) return;
+void InodeScan::add_directory_block(BlockId id, ByteView block) {
+  const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, id.number);
+  if (is_marked(Unit::directory_block, id.number) || damaged_alloc_groups_.contains(alloc_group))
+    return;
   if (const Status status = format::verify(block, id); !status) {
-    if (pieces_.contains(piece)) findings_.problem(status.error().message());
+    if (alloc_groups_.contains(alloc_group)) findings_.problem(status.error().message());
     return;
   }
   const std::uint64_t floor = floor_of(Unit::directory_block, id.number);
   if (format::version_of(block) > floor) {
-    findings_.problem(absl::StrCat("directory block ", id.number, " is free with version ",
-                                   format::version_of(block),
-                                   ", but its piece lets versions begin again above ", floor));
+    findings_.problem(absl::StrCat(
+        "directory block ", id.number, " is free with version ", format::version_of(block),
+        ", but its allocation group lets versions begin again above ", floor));
   }
 }
 
-void Census::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
+void InodeScan::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
   if (id.segment != next_of_list_.segment) {
     next_of_list_ = format::orphan_block(slot, 0);
     listed_.clear();
@@ -168,14 +172,14 @@ void Census::add_orphan_list(BlockId id, ByteView block, std::uint32_t slot) {
 
 // ---- What directories say ----
 
-InodeInfo* Census::find(std::uint64_t number) {
+InodeInfo* InodeScan::find(std::uint64_t number) {
   const auto at = std::lower_bound(
       inodes_.begin(), inodes_.end(), number,
       [](const InodeInfo& inode, std::uint64_t wanted) { return inode.number < wanted; });
   return at != inodes_.end() && at->number == number ? &*at : nullptr;
 }
 
-bool Census::use_directory_block(std::uint64_t number, std::uint64_t directory) {
+bool InodeScan::use_directory_block(std::uint64_t number, std::uint64_t directory) {
   const auto [entry, is_new] = owner_of_directory_block_.emplace(number, directory);
   if (!is_new) {
     findings_.problem(absl::StrCat("directory block ", number, " is used by directory ",
@@ -187,7 +191,7 @@ bool Census::use_directory_block(std::uint64_t number, std::uint64_t directory) 
   return true;
 }
 
-void Census::use_entry(std::uint64_t directory, const format::EntryView& entry) {
+void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entry) {
   ++findings_.report().entries;
   const auto where = [&] {
     const std::string name(entry.name);
@@ -213,7 +217,7 @@ void Census::use_entry(std::uint64_t directory, const format::EntryView& entry) 
   }
 }
 
-void Census::count_entries(std::uint64_t directory, std::uint64_t entries) {
+void InodeScan::count_entries(std::uint64_t directory, std::uint64_t entries) {
   const InodeInfo* inode = find(directory);
   if (inode != nullptr && inode->directory_entries != entries) {
     findings_.problem(absl::StrCat("directory ", directory, " has ", entries,
@@ -225,11 +229,11 @@ void Census::count_entries(std::uint64_t directory, std::uint64_t entries) {
   }
 }
 
-void Census::see_segment(std::uint64_t segment) { segments_seen_.push_back(segment); }
+void InodeScan::see_segment(std::uint64_t segment) { segments_seen_.push_back(segment); }
 
 // ---- Conclusions ----
 
-void Census::check_double_use(Unit unit, const std::vector<Use>& uses) {
+void InodeScan::check_double_use(Unit unit, const std::vector<Use>& uses) {
   for (std::size_t i = 1; i < uses.size(); ++i) {
     if (uses[i].first != uses[i - 1].first) continue;
     findings_.problem(absl::StrCat(name_of(unit, uses[i].first), " is used by inode ",
@@ -238,29 +242,30 @@ void Census::check_double_use(Unit unit, const std::vector<Use>& uses) {
 }
 
 // `uses` are ascending.
-void Census::check_marks(Unit unit, const std::vector<Use>& uses) {
+void InodeScan::check_marks(Unit unit, const std::vector<Use>& uses) {
   for (const auto& [number, inode] : uses) {
-    const std::uint64_t piece = format::piece_of(unit, number);
-    if (is_marked(unit, number) || damaged_pieces_.contains(piece)) continue;
+    const std::uint64_t alloc_group = format::alloc_group_of(unit, number);
+    if (is_marked(unit, number) || damaged_alloc_groups_.contains(alloc_group)) continue;
     findings_.problem(absl::StrCat(name_of(unit, number), " is in use by inode ", inode,
-                                   ", but free in piece ", piece));
+                                   ", but free in allocation group ", alloc_group));
   }
-  const std::uint64_t count = format::units_per_piece(unit);
-  for (const auto& [piece, block] : pieces_) {
-    const format::PieceView view(block);
-    auto use = std::lower_bound(uses.begin(), uses.end(), Use{piece * count, 0});
+  const std::uint64_t count = format::units_per_alloc_group(unit);
+  for (const auto& [alloc_group, block] : alloc_groups_) {
+    const format::AllocGroupView view(block);
+    auto use = std::lower_bound(uses.begin(), uses.end(), Use{alloc_group * count, 0});
     for (auto at = view.find_used(unit, 0); at; at = view.find_used(unit, *at + 1)) {
       const std::uint64_t number = *at;
       while (use != uses.end() && use->first < number) ++use;
       if (use != uses.end() && use->first == number) continue;
       if (unit == Unit::inode && damaged_inodes_.contains(number)) continue;
-      findings_.problem(absl::StrCat(name_of(unit, number), " is marked as used in piece ", piece,
+      findings_.problem(absl::StrCat(name_of(unit, number),
+                                     " is marked as used in allocation group ", alloc_group,
                                      ", but nobody uses it"));
     }
   }
 }
 
-void Census::check_segments() {
+void InodeScan::check_segments() {
   std::sort(segments_.begin(), segments_.end());
   findings_.report().data_segments = segments_.size();
   absl::flat_hash_set<std::uint64_t> owned;
@@ -271,14 +276,17 @@ void Census::check_segments() {
       findings_.problem(absl::StrCat(segment_name(segment), " is used by inode ",
                                      segments_[i - 1].second, " and by inode ", inode));
     }
-    const auto piece = pieces_.find(format::piece_of_segment(segment));
-    const std::uint64_t running = segment % format::segments_per_piece;
+    const auto alloc_group = alloc_groups_.find(format::alloc_group_of_segment(segment));
+    const std::uint64_t running = segment % format::segments_per_alloc_group;
     const std::uint64_t handed_out =
-        piece == pieces_.end() ? 0 : format::PieceView(piece->second).next_segment();
-    if (running >= handed_out && !damaged_pieces_.contains(format::piece_of_segment(segment))) {
+        alloc_group == alloc_groups_.end()
+            ? 0
+            : format::AllocGroupView(alloc_group->second).next_segment();
+    if (running >= handed_out &&
+        !damaged_alloc_groups_.contains(format::alloc_group_of_segment(segment))) {
       findings_.problem(absl::StrCat(segment_name(segment), " of inode ", inode,
-                                     " will be handed out once more by piece ",
-                                     format::piece_of_segment(segment)));
+                                     " will be handed out once more by allocation group ",
+                                     format::alloc_group_of_segment(segment)));
     }
     if (orphan_segments_.contains(segment)) {
       findings_.problem(absl::StrCat(segment_name(segment), " of inode ", inode,
@@ -291,7 +299,7 @@ void Census::check_segments() {
   }
 }
 
-void Census::follow_directories() {
+void InodeScan::follow_directories() {
   InodeInfo* root = find(root_inode);
   if (root == nullptr && damaged_inodes_.contains(root_inode)) return;
   if (root == nullptr || !root->is_directory()) {
@@ -314,7 +322,7 @@ void Census::follow_directories() {
   }
 }
 
-void Census::check_links(const InodeInfo& inode) {
+void InodeScan::check_links(const InodeInfo& inode) {
   const std::string name =
       absl::StrCat(inode.is_directory() ? "directory " : "inode ", inode.number);
   if (inode.links == 0) {
@@ -342,7 +350,7 @@ void Census::check_links(const InodeInfo& inode) {
   }
 }
 
-void Census::conclude() {
+void InodeScan::conclude() {
   std::vector<Use> inode_uses;
   for (const InodeInfo& inode : inodes_) inode_uses.emplace_back(inode.number, inode.number);
   check_marks(Unit::inode, inode_uses);

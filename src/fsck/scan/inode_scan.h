@@ -1,7 +1,7 @@
-// Who is there and who owns what: all inodes in use, and what they and the allocation pieces say
+// Who is there and who owns what: all inodes in use, and what they and the allocation groups say
 // about each other.
 //
-// Fed in this order: pieces, inodes, directory blocks and entries, orphans, data segments; then
+// Fed in this order: allocation groups, inodes, directory blocks and entries, orphans, data segments; then
 // conclude() compares. Does no I/O. Problems go to the Findings.
 #pragma once
 
@@ -39,12 +39,12 @@ struct InodeInfo {
   bool is_directory() const { return (mode & 0170000) == 0040000; }
 };
 
-class Census {
+class InodeScan {
  public:
-  explicit Census(Findings& findings) : findings_(findings) {}
+  explicit InodeScan(Findings& findings) : findings_(findings) {}
 
   // Blocks of their regions, whatever they hold. Ascending.
-  void add_piece(format::BlockId id, ByteView block);
+  void add_alloc_group(format::BlockId id, ByteView block);
   void add_inode(format::BlockId id, ByteView block, format::Geometry geometry);
   void add_directory_block(format::BlockId id, ByteView block);  // in use or not
   void add_orphan_list(format::BlockId id, ByteView block, std::uint32_t slot);
@@ -73,9 +73,9 @@ class Census {
   void check_links(const InodeInfo& inode);
 
   Findings& findings_;
-  std::map<std::uint64_t, Bytes> pieces_;
+  std::map<std::uint64_t, Bytes> alloc_groups_;
   // Reported once; what depends on them is not reported again.
-  absl::flat_hash_set<std::uint64_t> damaged_pieces_, damaged_inodes_;
+  absl::flat_hash_set<std::uint64_t> damaged_alloc_groups_, damaged_inodes_;
   std::vector<InodeInfo> inodes_;  // in use, ascending
   std::vector<Use> small_blocks_, segments_, directory_blocks_;
   absl::flat_hash_map<std::uint64_t, std::uint64_t> owner_of_directory_block_;

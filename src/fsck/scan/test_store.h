@@ -49,15 +49,16 @@ class TestStore : public wal::TestWorld {
       format::format_block(block, format::BlockType::orphan_list, 0, 1);
       format::set_orphan(block, 7, {format::OrphanKind::inode, orphan});
     });
-    edit(format::piece_block(0), [](MutableByteView block) {
-      format::format_piece(block, 0, 1);
-      format::PieceEditor piece(block);
+    edit(format::alloc_group_block(0), [](MutableByteView block) {
+      format::format_alloc_group(block, 0, 1);
+      format::AllocGroupEditor alloc_group(block);
       for (std::uint64_t inode = root; inode <= orphan; ++inode) {
-        piece.set_used(format::Unit::inode, inode, true);
+        alloc_group.set_used(format::Unit::inode, inode, true);
       }
-      for (std::uint64_t i = 1; i <= 3; ++i) piece.set_used(format::Unit::directory_block, i, true);
-      piece.set_used(format::Unit::small_block, 10, true);
-      piece.take_segment();
+      for (std::uint64_t i = 1; i <= 3; ++i)
+        alloc_group.set_used(format::Unit::directory_block, i, true);
+      alloc_group.set_used(format::Unit::small_block, 10, true);
+      alloc_group.take_segment();
     });
     wal::TestDisk::put(disk.visible(), {disk::Segment{segment}, 0},
                        Bytes(format::block_size, std::byte{1}));
@@ -77,9 +78,9 @@ class TestStore : public wal::TestWorld {
       change(editor);
     });
   }
-  void edit_piece(const std::function<void(format::PieceEditor&)>& change) {
-    edit(format::piece_block(0), [&](MutableByteView block) {
-      format::PieceEditor editor(block);
+  void edit_alloc_group(const std::function<void(format::AllocGroupEditor&)>& change) {
+    edit(format::alloc_group_block(0), [&](MutableByteView block) {
+      format::AllocGroupEditor editor(block);
       change(editor);
     });
   }
@@ -137,7 +138,7 @@ class TestStore : public wal::TestWorld {
          absl::StrCat("data segment ", absl::Hex(segment), " is used by inode 5 and by inode 7")},
         {[&] { edit_inode(large_file, [](auto& inode) { inode.data_segment(segment + 1); }); },
          absl::StrCat("data segment ", absl::Hex(segment + 1),
-                      " of inode 7 will be handed out once more by piece 0")},
+                      " of inode 7 will be handed out once more by allocation group 0")},
         {[&] { edit_inode(orphan, [](auto& inode) { inode.links(1); }); },
          "inode 8 has 1 links, but no entry names it"},
         {[&] { edit(orphan_list, [](auto block) { format::set_orphan(block, 7, {}); }); },
@@ -149,28 +150,40 @@ class TestStore : public wal::TestWorld {
          },
          absl::StrCat("data segment ", absl::Hex(segment),
                       " of inode 7 stands in an orphan list and will be discarded")},
-        {[&] { edit_piece([](auto& piece) { piece.set_used(format::Unit::inode, file, false); }); },
-         "inode 2 is in use by inode 2, but free in piece 0"},
-        {[&] { edit_piece([](auto& piece) { piece.set_used(format::Unit::inode, 100, true); }); },
-         "inode 100 is marked as used in piece 0, but nobody uses it"},
         {[&] {
-           edit_piece([](auto& piece) { piece.set_used(format::Unit::directory_block, 2, false); });
+           edit_alloc_group(
+               [](auto& alloc_group) { alloc_group.set_used(format::Unit::inode, file, false); });
          },
-         "directory block 2 is in use by inode 3, but free in piece 0"},
+         "inode 2 is in use by inode 2, but free in allocation group 0"},
         {[&] {
-           edit_piece([](auto& piece) { piece.set_used(format::Unit::small_block, 99, true); });
+           edit_alloc_group(
+               [](auto& alloc_group) { alloc_group.set_used(format::Unit::inode, 100, true); });
          },
-         "small block 99 is marked as used in piece 0, but nobody uses it"},
+         "inode 100 is marked as used in allocation group 0, but nobody uses it"},
+        {[&] {
+           edit_alloc_group([](auto& alloc_group) {
+             alloc_group.set_used(format::Unit::directory_block, 2, false);
+           });
+         },
+         "directory block 2 is in use by inode 3, but free in allocation group 0"},
+        {[&] {
+           edit_alloc_group([](auto& alloc_group) {
+             alloc_group.set_used(format::Unit::small_block, 99, true);
+           });
+         },
+         "small block 99 is marked as used in allocation group 0, but nobody uses it"},
         {[&] {
            edit(format::inode_block(100),
                 [](auto block) { format::format_block(block, format::BlockType::inode, 100, 9); });
          },
-         "inode 100 is free with version 9, but its piece lets versions begin again above 0"},
+         "inode 100 is free with version 9, but its allocation group lets versions begin again "
+         "above 0"},
         {[&] {
            edit(format::directory_block(9),
                 [](auto block) { format::format_leaf(block, directory, 4, 0); });
          },
-         "directory block 9 is free with version 4, but its piece lets versions begin again above "
+         "directory block 9 is free with version 4, but its allocation group lets versions begin "
+         "again above "
          "0"},
         {[&] {
            edit(left_leaf, [](auto block) {

@@ -32,14 +32,14 @@ using Clock = std::chrono::steady_clock;
 using Seconds = std::chrono::duration<double>;
 using Microseconds = std::chrono::duration<double, std::micro>;
 
-constexpr std::uint64_t small_size = 4096;       // bytes
-constexpr std::uint64_t large_piece = 1u << 20;  // bytes of one sequential call
-constexpr std::uint64_t listings = 5;            // of each thread's folder
+constexpr std::uint64_t small_size = 4096;          // bytes
+constexpr std::uint64_t large_fragment = 1u << 20;  // bytes of one sequential call
+constexpr std::uint64_t listings = 5;               // of each thread's directory
 constexpr auto watch_interval = std::chrono::milliseconds(100);
 
 // How many of each a thread makes.
 struct Share {
-  std::uint64_t files = 0, directories = 0, synced = 0, pieces = 0;
+  std::uint64_t files = 0, directories = 0, synced = 0, fragments = 0;
 
   explicit Share(const BenchPlan& plan) {
     const auto part = [&plan](std::uint64_t all) {
@@ -48,15 +48,15 @@ struct Share {
     files = part(plan.files);
     directories = part(plan.files / 4);
     synced = part(plan.files / 10);
-    pieces = part(plan.size / large_piece);
+    fragments = part(plan.size / large_fragment);
   }
 };
 
-// One thread's folder, and the calls that are measured. `i` counts them from 0 on.
+// One thread's directory, and the calls that are measured. `i` counts them from 0 on.
 class Hand {
  public:
-  Hand(std::string folder, Share share)
-      : folder_(std::move(folder)), share_(share), bytes_(large_piece) {
+  Hand(std::string dir, Share share)
+      : directory_(std::move(dir)), share_(share), bytes_(large_fragment) {
     // Not zeros, which a file system could store for nothing.
     for (std::size_t at = 0; at < bytes_.size(); at += sizeof(std::uint64_t)) {
       store(bytes_.data() + at, random_.next());
@@ -78,14 +78,14 @@ class Hand {
     return check(::stat(path.c_str(), &what), "stat", path);
   }
   Status list(std::uint64_t) {
-    DIR* directory = ::opendir(folder_.c_str());
-    if (directory == nullptr) return check(-1, "list", folder_);
+    DIR* directory = ::opendir(directory_.c_str());
+    if (directory == nullptr) return check(-1, "list", directory_);
     std::uint64_t entries = 0;
     while (const dirent* entry = ::readdir(directory)) entries += entry->d_name[0] != '.';
     ::closedir(directory);
     if (entries == this->entries()) return {};
-    return fail(Errc::io, absl::StrCat(folder_, ": the listing has ", entries, " entries instead ",
-                                       "of ", this->entries()));
+    return fail(Errc::io, absl::StrCat(directory_, ": the listing has ", entries,
+                                       " entries instead ", "of ", this->entries()));
   }
   Status rename(std::uint64_t i) {
     const std::string path = name("f", i), to = name("g", i);
@@ -108,16 +108,16 @@ class Hand {
     return read_all(file.get(), path, 0, small_size);
   }
 
-  Status write_piece(std::uint64_t i) {
+  Status write_fragment(std::uint64_t i) {
     if (i == 0) {
       TRY(large_, open_file(large_path(), O_RDWR | O_CREAT | O_EXCL));
     }
-    TRY_STATUS(write_at(large_.get(), large_path(), i * large_piece, bytes_));
-    if (i + 1 < share_.pieces) return {};
+    TRY_STATUS(write_at(large_.get(), large_path(), i * large_fragment, bytes_));
+    if (i + 1 < share_.fragments) return {};
     return check(::fsync(large_.get()), "fsync", large_path());
   }
-  Status read_piece(std::uint64_t i) {
-    return read_all(large_.get(), large_path(), i * large_piece, large_piece);
+  Status read_fragment(std::uint64_t i) {
+    return read_all(large_.get(), large_path(), i * large_fragment, large_fragment);
   }
   Status write_anywhere(std::uint64_t) {
     const ByteView bytes = ByteView(bytes_).first(small_size);
@@ -136,11 +136,11 @@ class Hand {
     return fail(host_error(errno, action, path));
   }
   std::string name(const char* kind, std::uint64_t i) const {
-    return absl::StrCat(folder_, "/", kind, i);
+    return absl::StrCat(directory_, "/", kind, i);
   }
-  std::string large_path() const { return folder_ + "/large"; }
+  std::string large_path() const { return directory_ + "/large"; }
   std::uint64_t anywhere() {
-    return random_.next() % (share_.pieces * large_piece / small_size) * small_size;
+    return random_.next() % (share_.fragments * large_fragment / small_size) * small_size;
   }
 
   Status write_whole(const std::string& path, bool sync) {
@@ -162,7 +162,7 @@ class Hand {
     return {};
   }
 
-  const std::string folder_;
+  const std::string directory_;
   const Share share_;
   RealRandom random_;
   Bytes bytes_;
@@ -192,8 +192,8 @@ std::vector<Step> steps(const Share& share) {
       {small, "create+write", operations, 1, share.files, &Hand::write_small},
       {small, "open+read", operations, 1, share.files, &Hand::read_small},
       {small, "create+write+fsync", operations, 1, share.synced, &Hand::write_synced},
-      {sequential, "write, one fsync", mebibytes, 1, share.pieces, &Hand::write_piece},
-      {sequential, "read, warm", mebibytes, 1, share.pieces, &Hand::read_piece},
+      {sequential, "write, one fsync", mebibytes, 1, share.fragments, &Hand::write_fragment},
+      {sequential, "read, warm", mebibytes, 1, share.fragments, &Hand::read_fragment},
       {random, "write+fdatasync", operations, 1, share.synced, &Hand::write_anywhere},
       {random, "read, warm", operations, 1, share.files, &Hand::read_anywhere},
   };
@@ -306,12 +306,12 @@ class Round {
   std::optional<Error> error_;  // guarded by mutex_
 };
 
-Result<std::vector<Figure>> measure(const BenchPlan& plan, const std::string& folder,
+Result<std::vector<Figure>> measure(const BenchPlan& plan, const std::string& dir,
                                     const BenchWatch& watch) {
   const Share share(plan);
   std::deque<Hand> hands;
   for (std::uint64_t i = 0; i < plan.threads; ++i) {
-    const std::string own = absl::StrCat(folder, "/", i);
+    const std::string own = absl::StrCat(dir, "/", i);
     TRY_STATUS(make_directory(own));
     hands.emplace_back(own, share);
   }
@@ -328,15 +328,15 @@ Result<std::vector<Figure>> measure(const BenchPlan& plan, const std::string& fo
 }  // namespace
 
 Result<std::vector<Figure>> bench_directory(const BenchPlan& plan, const BenchWatch& watch) {
-  std::string folder = plan.directory + "/plumeria-bench-XXXXXX";
-  if (::mkdtemp(folder.data()) == nullptr) {
+  std::string dir = plan.directory + "/plumeria-bench-XXXXXX";
+  if (::mkdtemp(dir.data()) == nullptr) {
     return fail(host_error(errno, "make a directory in it", plan.directory));
   }
-  Result<std::vector<Figure>> figures = measure(plan, folder, watch);
+  Result<std::vector<Figure>> figures = measure(plan, dir, watch);
   std::error_code error;
-  std::filesystem::remove_all(folder, error);
-  if (error && figures) return fail(host_error(error.value(), "remove it", folder));
-  if (error) absl::StrAppend(&figures.error().what, "; ", folder, " could not be removed");
+  std::filesystem::remove_all(dir, error);
+  if (error && figures) return fail(host_error(error.value(), "remove it", dir));
+  if (error) absl::StrAppend(&figures.error().what, "; ", dir, " could not be removed");
   return figures;
 }
 

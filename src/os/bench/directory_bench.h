@@ -1,6 +1,6 @@
 // Measures a directory of any file system by plain POSIX calls: `plumeria bench`.
 //
-// Everything happens in a folder of its own, which is removed at the end, however it ends. Each
+// Everything happens in a directory of its own, which is removed at the end, however it ends. Each
 // thread works on files and directories of its own; all do the same thing at a time. Nothing is
 // taken out of caches: what was written is read back warm.
 //

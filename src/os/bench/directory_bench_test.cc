@@ -16,17 +16,17 @@ class DirectoryBench : public testing::Test {
  protected:
   DirectoryBench() {
     std::string pattern = testing::TempDir() + "plumeria-bench-test-XXXXXX";
-    folder = ::mkdtemp(pattern.data());
+    directory = ::mkdtemp(pattern.data());
   }
   ~DirectoryBench() override {
-    EXPECT_TRUE(std::filesystem::is_empty(folder)) << "something was left behind";
-    std::filesystem::remove_all(folder);
+    EXPECT_TRUE(std::filesystem::is_empty(directory)) << "something was left behind";
+    std::filesystem::remove_all(directory);
   }
   BenchPlan plan(std::uint64_t threads) const {
-    return {.directory = folder, .threads = threads, .files = 40, .size = 2u << 20};
+    return {.directory = directory, .threads = threads, .files = 40, .size = 2u << 20};
   }
 
-  std::string folder;
+  std::string directory;
 };
 
 TEST_F(DirectoryBench, EveryFigureIsThere) {
@@ -74,7 +74,7 @@ TEST_F(DirectoryBench, AnErrorNamesTheFileAndLeavesNothing) {
   // Its files go away in the middle.
   figures = bench_directory(plan(2), [&](const BenchProgress& progress) {
     if (progress.name != "stat") return true;
-    for (const auto& entry : std::filesystem::recursive_directory_iterator(folder)) {
+    for (const auto& entry : std::filesystem::recursive_directory_iterator(directory)) {
       if (entry.path().filename() == "f7") return std::filesystem::remove(entry.path());
     }
     return true;

@@ -242,7 +242,7 @@ bool RealExecutor::find_work() {
   if (!timers_.empty()) until = std::min(until, timers_.begin()->first.first);
   if (!idle_poll_ || until <= start || !spin_.wants(start)) return false;
   if (idle_poll_()) return true;  // That was no waiting, and says nothing of its use.
-  // A thread that never sleeps keeps its processor for milliseconds, also from the one that syncs.
+  // A thread that never sleeps keeps its CPU for milliseconds, also from the one that syncs.
   if (start - yielded_at_ > long_turn) {
     yielded_at_ = start;
     std::this_thread::yield();

@@ -1,10 +1,10 @@
 // Whether to look for work a little longer before going to sleep. To be woken on a sleeping
-// processor costs 20 to 50 us, several times as much as most requests of the kernel; who makes one
-// call after the other, on another processor, comes back sooner. Where nobody does (the caller
-// shares our processor and waits for it, or thinks for longer), looking is given up, and tried
+// CPU costs 20 to 50 us, several times as much as most requests of the kernel; who makes one
+// call after the other, on another CPU, comes back sooner. Where nobody does (the caller
+// shares our CPU and waits for it, or thinks for longer), looking is given up, and tried
 // again so soon that a program that begins to make calls does not feel it, and so seldom that it
-// takes a hundredth of a processor. The first rests are short: the caller may only have lost his
-// processor for a moment.
+// takes a hundredth of a CPU. The first rests are short: the caller may only have lost his
+// CPU for a moment.
 #pragma once
 
 #include <algorithm>

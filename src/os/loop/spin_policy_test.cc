@@ -32,7 +32,7 @@ TEST(SpinPolicyTest, GoesOnWhileItFindsWork) {
   EXPECT_EQ(life.pass(100ms, 10us, true), 5000);
 }
 
-TEST(SpinPolicyTest, TakesAHundredthOfAProcessorWhereThereIsNone) {
+TEST(SpinPolicyTest, TakesAHundredthOfACpuWhereThereIsNone) {
   Life life;
   life.pass(10s, 30us, false);
   EXPECT_LT(life.spun, 101ms);

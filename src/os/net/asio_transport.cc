@@ -77,7 +77,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::string last_error;
     bool is_foreign = false;     // who answered last is no server for us
     std::uint64_t identity = 0;  // of what it served when it was met first
-    bool is_guest = false;
+    bool is_unprivileged = false;
     bool was_trusted = false;  // a server of this machine that was run by root, or by our user
   };
   struct Listener {
@@ -114,7 +114,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   // Null if that attempt is no more the present one.
   Peer* find(PeerId peer, std::uint64_t attempt);
 
-  void look_for_patience();
+  void look_for_timeout();
   void report(PeerId peer, bool connected);
   void shut_down();
 
@@ -130,7 +130,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   std::uint64_t last_peer = 0;
   std::size_t accepted_count = 0;
   std::vector<std::shared_ptr<Listener>> listeners;
-  TimerId patience_timer{};
+  TimerId timeout_timer{};
   bool has_warned_of_users = false;
 };
 
@@ -152,7 +152,7 @@ void AsioTransport::State::shut_down() {
     listener->acceptor.close(ignored);
   }
   listeners.clear();
-  executor.cancel(patience_timer);
+  executor.cancel(timeout_timer);
   resolver.cancel();
   message_handlers = {};
   connection_handlers = {};
@@ -210,7 +210,7 @@ Result<std::string> AsioTransport::State::listen(std::string_view address) {
     if (!error && !place.unix_path.empty()) (void)::chmod(place.unix_path.c_str(), 0600);
     if (!error) acceptor.listen(Acceptor::max_listen_connections, error);
     if (error) continue;
-    if (listeners.empty()) look_for_patience();
+    if (listeners.empty()) look_for_timeout();
     listener->unix_inode = inode_at(place.unix_path);
     listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
                                                 : "unix:" + place.unix_path;
@@ -250,15 +250,15 @@ void AsioTransport::State::accept(const std::shared_ptr<Listener>& listener) {
 }
 
 // Again and again while it listens.
-void AsioTransport::State::look_for_patience() {
+void AsioTransport::State::look_for_timeout() {
   std::vector<std::shared_ptr<Connection>> accepted_ones;
   for (const auto& [id, peer] : peers) {
     if (peer.address.empty() && peer.connection) accepted_ones.push_back(peer.connection);
   }
-  for (const auto& connection : accepted_ones) connection->look_for_patience(options);
+  for (const auto& connection : accepted_ones) connection->look_for_timeout(options);
   const Duration often = std::min({options.silence_max, options.pause_max, Duration(20s)}) / 4;
-  patience_timer = executor.at(executor.now() + often, [weak = weak_from_this()] {
-    if (const auto state = weak.lock()) state->look_for_patience();
+  timeout_timer = executor.at(executor.now() + often, [weak = weak_from_this()] {
+    if (const auto state = weak.lock()) state->look_for_timeout();
   });
 }
 
@@ -428,7 +428,7 @@ Status AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
   if (is_server && !is_trusted) {
     return fail(Errc::corrupt, absl::StrCat("is run by another user than before (", *user, ")"));
   }
-  peer.is_guest = !is_trusted;
+  peer.is_unprivileged = !is_trusted;
   return {};
 }
 
@@ -511,9 +511,9 @@ std::size_t AsioTransport::queued(PeerId peer) const {
   return found->second.connection->queued();
 }
 
-bool AsioTransport::is_guest(PeerId peer) const {
+bool AsioTransport::is_unprivileged(PeerId peer) const {
   const auto found = state_->peers.find(peer);
-  return found == state_->peers.end() || found->second.is_guest;
+  return found == state_->peers.end() || found->second.is_unprivileged;
 }
 
 void AsioTransport::disconnect(PeerId peer, std::string_view reason) {

@@ -11,7 +11,7 @@
 //
 // With an identity (os/net/tls.h) everything but Unix sockets is encrypted, and both sides show a
 // certificate before the handshake. Without one it listens only where nobody else's machine gets,
-// and all users there but root and its own are guests.
+// and all users there but root and its own are unprivileged clients.
 //
 // Threads     The executor's; sockets share its loop.
 // Ownership   Borrows executor and random. Handlers are not called any more once it is destroyed.
@@ -61,7 +61,7 @@ class AsioTransport final : public net::Transport {
   void on_message(net::Channel channel, MessageHandler handler) override;
   void on_connection(net::Channel channel, ConnectionHandler handler) override;
   std::size_t queued(net::PeerId peer) const override;
-  bool is_guest(net::PeerId peer) const override;
+  bool is_unprivileged(net::PeerId peer) const override;
   void disconnect(net::PeerId peer, std::string_view reason) override;
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;

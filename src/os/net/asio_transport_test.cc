@@ -369,7 +369,7 @@ TEST_P(GarbageTest, BadFramesEndTheConnection) {
   EXPECT_EQ(server.seen, (std::vector<std::string>{"+", "-"}));
 }
 
-TEST_P(GarbageTest, AMessageInPiecesArrivesAndHalfAMessageIsDropped) {
+TEST_P(GarbageTest, AMessageInFragmentsArrivesAndHalfAMessageIsDropped) {
   Node server(executor);
   const std::string address = *server.transport->listen(wanted_address());
   Bytes stream;

@@ -118,15 +118,15 @@ Result<std::string> alternative_names(const std::vector<std::string>& names) {
 
 }  // namespace
 
-Status make_authority(const std::string& folder, int days) {
-  TRY_STATUS(make_directory(folder));
+Status make_authority(const std::string& directory, int days) {
+  TRY_STATUS(make_directory(directory));
   const Key key = make_key();
   const Certificate certificate = begin_certificate("Plumeria authority", *key, days);
   add_extension(*certificate, *certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
   add_extension(*certificate, *certificate, NID_key_usage, "critical,keyCertSign");
   sign(*certificate, *certificate, *key);
-  TRY_STATUS(write_new(folder + "/ca.key", to_text(*key), 0600));
-  return write_new(folder + "/ca.crt", to_text(*certificate), 0644);
+  TRY_STATUS(write_new(directory + "/ca.key", to_text(*key), 0600));
+  return write_new(directory + "/ca.crt", to_text(*certificate), 0644);
 }
 
 Status issue_certificate(const std::string& authority, const std::string& to,

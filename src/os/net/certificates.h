@@ -10,8 +10,8 @@
 
 namespace plumeria::os {
 
-// Makes `folder` with ca.crt and ca.key. Whoever has the key can let anybody in.
-Status make_authority(const std::string& folder, int days);
+// Makes `directory` with ca.crt and ca.key. Whoever has the key can let anybody in.
+Status make_authority(const std::string& directory, int days);
 // Makes `to` with what one machine needs: ca.crt, node.crt, node.key. `names` are those that others
 // connect to it by, host names or addresses; a machine that only connects needs none.
 Status issue_certificate(const std::string& authority, const std::string& to,

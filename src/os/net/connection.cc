@@ -236,7 +236,7 @@ bool Connection::take_message() {
   return true;
 }
 
-void Connection::look_for_patience(const AsioTransport::Options& options) {
+void Connection::look_for_timeout(const AsioTransport::Options& options) {
   if (owner_ == nullptr || !established_ || reading_waits_) return;
   const TimePoint now = executor_.now();
   const bool half = begin_ < end_;

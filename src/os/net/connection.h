@@ -54,7 +54,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   std::size_t queued() const { return queued_; }
   std::uint64_t identity() const { return identity_; }  // of what the peer serves
   // Ends it if its peer keeps us waiting.
-  void look_for_patience(const AsioTransport::Options& options);
+  void look_for_timeout(const AsioTransport::Options& options);
   bool is_established() const { return established_; }
 
  private:

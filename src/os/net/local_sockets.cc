@@ -35,7 +35,7 @@ bool listens(const std::string& path) {
 
 }  // namespace
 
-std::string socket_folder() {
+std::string socket_directory() {
   const char* chosen = std::getenv("PLUMERIA_RUN");
   if (chosen != nullptr && *chosen != '\0') return chosen;
   if (::geteuid() == 0) return "/run/plumeria";
@@ -44,7 +44,9 @@ std::string socket_folder() {
   return absl::StrCat("/tmp/plumeria-", ::geteuid());
 }
 
-void make_socket_folder() { ::mkdir(socket_folder().c_str(), ::geteuid() == 0 ? 0755 : 0700); }
+void make_socket_directory() {
+  ::mkdir(socket_directory().c_str(), ::geteuid() == 0 ? 0755 : 0700);
+}
 
 void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
 
@@ -65,9 +67,9 @@ FileDescriptor process_at_socket(const std::string& path) {
   return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, peer.pid, 0)));
 }
 
-bool wait_for_end(const FileDescriptor& process, Duration patience) {
+bool wait_for_end(const FileDescriptor& process, Duration timeout) {
   pollfd ended{process.get(), POLLIN, 0};
-  return ::poll(&ended, 1, static_cast<int>(patience / 1ms)) == 1;
+  return ::poll(&ended, 1, static_cast<int>(timeout / 1ms)) == 1;
 }
 
 }  // namespace plumeria::os

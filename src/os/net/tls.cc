@@ -39,15 +39,15 @@ struct FreeSession {
 
 using TlsContext = std::unique_ptr<SSL_CTX, FreeContext>;
 
-Result<TlsContext> read_context(const std::string& folder, bool may_ask_for_password) {
+Result<TlsContext> read_context(const std::string& directory, bool may_ask_for_password) {
   TlsContext owned(::SSL_CTX_new(::TLS_method()));
   SSL_CTX* const context = owned.get();
   CHECK(context != nullptr && ::SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1);
   if (!may_ask_for_password) {
     ::SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
   }
-  const std::string ca = folder + "/ca.crt", certificate = folder + "/node.crt",
-                    key = folder + "/node.key";
+  const std::string ca = directory + "/ca.crt", certificate = directory + "/node.crt",
+                    key = directory + "/node.key";
   const auto wrong = [](const std::string& file) {
     std::string why = ssl_error();
     if (::access(file.c_str(), R_OK) != 0) why = std::strerror(errno);
@@ -79,7 +79,7 @@ bool is_of_a_server(const TlsContext& context) {
 }  // namespace
 
 struct TlsIdentity::State {
-  explicit State(const std::string& path) : folder(path) {}
+  explicit State(const std::string& path) : directory(path) {}
 
   SSL* new_session(bool as_server) {
     const std::lock_guard lock(mutex);
@@ -98,33 +98,33 @@ struct TlsIdentity::State {
   }
 
   Status renew() {
-    TRY_STATUS(folder.check());
-    TRY(TlsContext found, read_context(folder.name(), /*may_ask_for_password=*/false));
+    TRY_STATUS(directory.check());
+    TRY(TlsContext found, read_context(directory.name(), /*may_ask_for_password=*/false));
     if (serves && !is_of_a_server(found)) {
-      return fail(Errc::invalid, "that in " + folder.name() + " is not one of a server");
+      return fail(Errc::invalid, "that in " + directory.name() + " is not one of a server");
     }
     if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
-      return fail(Errc::invalid, "that in " + folder.name() + " has expired");
+      return fail(Errc::invalid, "that in " + directory.name() + " has expired");
     }
     context = std::move(found);  // Sessions keep the one that they began with.
     return {};
   }
 
-  const PathToReopen folder;
+  const PathToReopen directory;
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
   std::time_t read_again_at = 0;
   bool serves = false;
-  std::string told;  // why the folder was of no use the last time
+  std::string told;  // why the directory was of no use the last time
 };
 
 TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)) {}
 TlsIdentity::~TlsIdentity() = default;
 
-Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& folder) {
-  auto state = std::make_shared<State>(folder);
-  TRY(state->context, read_context(folder, /*may_ask_for_password=*/true));
+Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& directory) {
+  auto state = std::make_shared<State>(directory);
+  TRY(state->context, read_context(directory, /*may_ask_for_password=*/true));
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 

@@ -1,11 +1,11 @@
 // TLS 1.3 between machines that know each other by certificates of one authority.
 //
-// A machine has an identity: a folder with `ca.crt` (whom it believes), `node.crt` and `node.key`
+// A machine has an identity: a directory with `ca.crt` (whom it believes), `node.crt` and `node.key`
 // (who it is), made by os/net/certificates.h or anybody else. Both sides show a certificate; a client
 // also checks that the server's is for the address that it has connected to.
 //
 // Certificates are renewed under running processes: after a session has failed, or when ours has
-// expired, a new session reads the folder again, once a second at most. If that fails, or finds a
+// expired, a new session reads the directory again, once a second at most. If that fails, or finds a
 // certificate that has expired, or a client's for who serves, what was read before stays.
 //
 // A session is pure in this respect: bytes from the network go in, bytes for it come out. It owns
@@ -24,7 +24,7 @@ namespace plumeria::os {
 class TlsIdentity {
  public:
   // Errc::no_entry, access, invalid: the message names the file.
-  static Result<std::shared_ptr<const TlsIdentity>> load(const std::string& folder);
+  static Result<std::shared_ptr<const TlsIdentity>> load(const std::string& directory);
   ~TlsIdentity();
   TlsIdentity(const TlsIdentity&) = delete;
   TlsIdentity& operator=(const TlsIdentity&) = delete;

@@ -33,22 +33,22 @@ class TlsTest : public testing::Test {
  protected:
   TlsTest() {
     std::string pattern = testing::TempDir() + "plumeria-tls-XXXXXX";
-    folder = ::mkdtemp(pattern.data());
+    directory = ::mkdtemp(pattern.data());
     previous = set_log_sink(keep_warning);
     warnings.clear();
-    EXPECT_TRUE(make_authority(folder + "/ca", 10).has_value());
+    EXPECT_TRUE(make_authority(directory + "/ca", 10).has_value());
     server_identity = issue("server", {"127.0.0.1", "localhost"});
   }
   ~TlsTest() override {
     set_log_sink(previous);
-    std::filesystem::remove_all(folder);
+    std::filesystem::remove_all(directory);
   }
 
   std::shared_ptr<const TlsIdentity> issue(const std::string& name,
                                            const std::vector<std::string>& names, int days = 10,
                                            const std::string& authority = "ca") {
-    const std::string to = folder + "/" + name;
-    const Status issued = issue_certificate(folder + "/" + authority, to, name, names, days);
+    const std::string to = directory + "/" + name;
+    const Status issued = issue_certificate(directory + "/" + authority, to, name, names, days);
     EXPECT_TRUE(issued.has_value()) << (issued ? "" : issued.error().message());
     return *TlsIdentity::load(to);
   }
@@ -84,7 +84,7 @@ class TlsTest : public testing::Test {
     });
   }
 
-  std::string folder;
+  std::string directory;
   LogSink previous{};
   RealExecutor executor;
   RealRandom random;
@@ -123,7 +123,7 @@ TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
 
 // Both ends are in this process, so each tells its side.
 TEST_F(TlsTest, OthersGetAClosedConnectionAndALineInTheLog) {
-  EXPECT_TRUE(make_authority(folder + "/foreign", 10).has_value());
+  EXPECT_TRUE(make_authority(directory + "/foreign", 10).has_value());
   const struct {
     std::shared_ptr<const TlsIdentity> client;
     const char* line;
@@ -164,11 +164,11 @@ TEST_F(TlsTest, AServerDoesNotGiveItsCertificateUpForOneThatNobodyWouldTake) {
     const char* line;
   } rows[] = {{{}, 10, "is not one of a server"}, {{"127.0.0.1"}, -1, "has expired"}};
   for (const auto& row : rows) {
-    std::filesystem::remove_all(folder + "/server");
+    std::filesystem::remove_all(directory + "/server");
     server_identity = issue("server", {"127.0.0.1"});
-    std::filesystem::remove_all(folder + "/server");
+    std::filesystem::remove_all(directory + "/server");
     issue("server", row.names, row.days);
-    EXPECT_NE(talk(nullptr), "xxxxx");  // After that the folder is read again.
+    EXPECT_NE(talk(nullptr), "xxxxx");  // After that the directory is read again.
     EXPECT_EQ(talk(client), "xxxxx");
     EXPECT_THAT(warnings, testing::Contains(HasSubstr(row.line)));
   }
@@ -187,11 +187,11 @@ TEST_F(TlsTest, NobodyListensInTheClearByMistake) {
 }
 
 TEST_F(TlsTest, MistakesAreNamed) {
-  const auto none = TlsIdentity::load(folder + "/none");
+  const auto none = TlsIdentity::load(directory + "/none");
   ASSERT_FALSE(none.has_value());
   EXPECT_THAT(none.error().message(), HasSubstr("none/ca.crt"));
-  EXPECT_EQ(make_authority(folder + "/ca", 10).error().code, Errc::exist);
-  EXPECT_EQ(issue_certificate(folder + "/ca", folder + "/x", "x", {"a,b"}, 10).error().code,
+  EXPECT_EQ(make_authority(directory + "/ca", 10).error().code, Errc::exist);
+  EXPECT_EQ(issue_certificate(directory + "/ca", directory + "/x", "x", {"a,b"}, 10).error().code,
             Errc::invalid);
 }
 

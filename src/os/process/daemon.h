@@ -6,7 +6,7 @@
 // The daemon works in /, reads nothing and, once ready, has a session of its own; its messages go
 // to the log file (or syslog), what it prints on standard error too (a failed CHECK).
 //
-// On a busy machine a mount that waits for a processor keeps waiting everybody who wants its locks,
+// On a busy machine a mount that waits for a CPU keeps waiting everybody who wants its locks,
 // and at last loses its lease; so it goes before ordinary processes, if it may (CAP_SYS_NICE).
 #pragma once
 

@@ -68,18 +68,18 @@ std::string describe_this_process() {
 
 }  // namespace
 
-std::string segment_folder(const std::string& store, int folder) {
-  if (folder == regions_folder) return store + "/segments/regions";
-  return absl::StrCat(store, "/segments/", absl::Hex(folder, absl::kZeroPad2));
+std::string segment_directory(const std::string& store, int dir) {
+  if (dir == regions_directory) return store + "/segments/regions";
+  return absl::StrCat(store, "/segments/", absl::Hex(dir, absl::kZeroPad2));
 }
 
-int folder_of(disk::Segment segment) {
-  if ((raw(segment) & data_segment_bit) == 0 && !is_stand_in(segment)) return regions_folder;
+int directory_of(disk::Segment segment) {
+  if ((raw(segment) & data_segment_bit) == 0 && !is_stand_in(segment)) return regions_directory;
   return static_cast<int>(raw(segment) & 0xff);
 }
 
 std::string segment_path(const std::string& store, disk::Segment segment) {
-  return absl::StrCat(segment_folder(store, folder_of(segment)), "/", hex(raw(segment)));
+  return absl::StrCat(segment_directory(store, directory_of(segment)), "/", hex(raw(segment)));
 }
 
 std::string register_file_name(std::string_view name) {
@@ -113,8 +113,8 @@ namespace {
 
 Status make_files(const std::string& path) {
   TRY_STATUS(os::make_directory(path + "/segments"));
-  for (int folder = 0; folder < segment_folders; ++folder) {
-    TRY_STATUS(os::make_directory(segment_folder(path, folder)));
+  for (int dir = 0; dir < segment_directories; ++dir) {
+    TRY_STATUS(os::make_directory(segment_directory(path, dir)));
   }
   TRY_STATUS(os::sync_directory(path + "/segments"));
   TRY_STATUS(os::make_directory(path + "/registers"));
@@ -122,43 +122,44 @@ Status make_files(const std::string& path) {
   TRY_STATUS(SlotFile::create(path, "leases", disk::Admission().encode(), 1));
   TRY_STATUS(SlotFile::create(path, "state", encode_state(0, true), 1));
   // Last: a directory without it is no store.
-  const std::string identity = identity_text(os::RealRandom().next(), host_store_format_plain);
+  const std::string identity = identity_text(os::RealRandom().next(), store_format_plain);
   TRY_STATUS(os::replace_file(path, "store", as_bytes(identity)));
   return os::sync_directory(path + "/..");
 }
 
 // What has left those of the store out has done so in snapshots, too. They come first: if we end
 // in between, they are not taken for damaged.
-Status make_anew(const std::string& store, std::vector<std::string> folders,
+Status make_anew(const std::string& store, std::vector<std::string> directories,
                  const std::function<void(std::string_view)>& tell) {
   for (const std::string& id :
        os::names_in(store + "/snapshots").value_or(std::vector<std::string>())) {
     const std::string snapshot = absl::StrCat(store, "/snapshots/", id);
     if (os::names_in(snapshot) && !os::length_of(snapshot + "/segments")) {
-      folders.insert(folders.begin(), snapshot + "/segments");
+      directories.insert(directories.begin(), snapshot + "/segments");
     }
   }
-  tell(absl::StrCat("lost: whatever lay in ", folders.back(), " and ", folders.size() - 1,
-                    " more missing folders; unless they were empty, large files read as zeros"));
-  for (const std::string& folder : folders) {
-    TRY_STATUS(os::make_directory(folder));
-    TRY_STATUS(os::sync_directory(folder + "/.."));
+  tell(
+      absl::StrCat("lost: whatever lay in ", directories.back(), " and ", directories.size() - 1,
+                   " more missing directories; unless they were empty, large files read as zeros"));
+  for (const std::string& dir : directories) {
+    TRY_STATUS(os::make_directory(dir));
+    TRY_STATUS(os::sync_directory(dir + "/.."));
   }
   return {};
 }
 
 // As earlier versions made it, or a copy. The modes of files in a mount protect nothing then.
 void warn_if_open_to_all(const std::string& path) {
-  for (const std::string& folder : {path, path + "/segments"}) {
+  for (const std::string& dir : {path, path + "/segments"}) {
     struct stat status {};
-    if (::stat(folder.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return;
+    if (::stat(dir.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return;
   }
   log_warning(absl::StrCat("other users may be able to read all files; chmod 700 ", path));
 }
 
 }  // namespace
 
-Status StoreDirectory::make(const std::string& path) {
+Status ControlFiles::make(const std::string& path) {
   const bool made = ::mkdir(path.c_str(), 0700) == 0;
   if (!made && errno != EEXIST) return fail(os::host_error(errno, "make directory", path));
   TRY(const std::vector<std::string> names, os::names_in(path));
@@ -176,7 +177,7 @@ Status StoreDirectory::make(const std::string& path) {
   return status;
 }
 
-void StoreDirectory::unmake(const std::string& path) {
+void ControlFiles::unmake(const std::string& path) {
   std::error_code ignored;
   for (const char* name :
        {"store", "store.new", "state", "state.new", "leases", "leases.new", "lock", "lock.new",
@@ -185,16 +186,17 @@ void StoreDirectory::unmake(const std::string& path) {
   }
 }
 
-Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only,
-                                            const std::function<void(std::string_view)>& salvage) {
-  StoreDirectory store;
+Result<ControlFiles> ControlFiles::open(std::string path, bool read_only,
+                                        const std::function<void(std::string_view)>& salvage) {
+  ControlFiles store;
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
-  TRY(const std::vector<std::string> missing, store.missing_folders());
+  TRY(const std::vector<std::string> missing, store.missing_directories());
   if (!missing.empty() && !salvage) {
-    return fail(Errc::corrupt, absl::StrCat(missing.front(), " (missing; if a copy has left out ",
-                                            "empty folders, `plumeria fsck --repair` makes them)"));
+    return fail(Errc::corrupt,
+                absl::StrCat(missing.front(), " (missing; if a copy has left out ",
+                             "empty directories, `plumeria fsck --repair` makes them)"));
   }
   if (!read_only) warn_if_open_to_all(store.path_);
   TRY_STATUS(store.read_state(read_only));
@@ -205,7 +207,7 @@ Result<StoreDirectory> StoreDirectory::open(std::string path, bool read_only,
 }
 
 // Of those that may have been empty.
-Result<std::vector<std::string>> StoreDirectory::missing_folders() const {
+Result<std::vector<std::string>> ControlFiles::missing_directories() const {
   for (const char* name : {"state", "leases", "registers"}) {
     const std::string path = absl::StrCat(path_, "/", name);
     if (::access(path.c_str(), F_OK) != 0 && errno == ENOENT) {
@@ -213,13 +215,13 @@ Result<std::vector<std::string>> StoreDirectory::missing_folders() const {
     }
   }
   std::vector<std::string> missing;
-  for (int folder = 0; folder < segment_folders; ++folder) {
-    const std::string path = segment_folder(path_, folder);
+  for (int dir = 0; dir < segment_directories; ++dir) {
+    const std::string path = segment_directory(path_, dir);
     struct stat status {};
     const bool is_there = ::stat(path.c_str(), &status) == 0;
     if (!is_there && errno != ENOENT && errno != ENOTDIR)
       return fail(os::host_error(errno, "stat", path));
-    if (!is_there && folder != regions_folder) {
+    if (!is_there && dir != regions_directory) {
       missing.push_back(path);
     } else if (!is_there || !S_ISDIR(status.st_mode)) {
       return fail(Errc::corrupt, absl::StrCat(path, " (no directory)"));
@@ -228,7 +230,7 @@ Result<std::vector<std::string>> StoreDirectory::missing_folders() const {
   return missing;
 }
 
-Status StoreDirectory::read_identity() {
+Status ControlFiles::read_identity() {
   const std::string path = path_ + "/store";
   const Result<Bytes> content = os::read_file(path, 4096);
   if (!content) {
@@ -245,10 +247,10 @@ Status StoreDirectory::read_identity() {
       !absl::SimpleAtoi(lines[1].substr(7), &format)) {
     return fail(Errc::corrupt, path);
   }
-  if (format > host_store_format) {
+  if (format > store_format) {
     return fail(Errc::version,
                 absl::StrCat(path_, " has format ", format, ", this program knows up to ",
-                             host_store_format, "; use a newer Plumeria"));
+                             store_format, "; use a newer Plumeria"));
   }
   if (lines.size() < 3 || !lines[2].starts_with("identity ") ||
       !absl::SimpleHexAtoi(lines[2].substr(9), &identity_) ||
@@ -259,14 +261,14 @@ Status StoreDirectory::read_identity() {
   return {};
 }
 
-Status StoreDirectory::set_format(std::uint32_t format) {
-  if (format == format_ || format_ == host_store_format_far) return {};
+Status ControlFiles::set_format(std::uint32_t format) {
+  if (format == format_ || format_ == store_format_overflow) return {};
   TRY_STATUS(os::replace_file(path_, "store", as_bytes(identity_text(identity_, format))));
   format_ = format;
   return {};
 }
 
-Status StoreDirectory::lock(bool read_only) {
+Status ControlFiles::lock(bool read_only) {
   const std::string path = path_ + "/lock";
   TRY(lock_, os::open_file(path, read_only ? O_RDONLY : O_RDWR | O_CREAT));
   if (::flock(lock_.get(), (read_only ? LOCK_SH : LOCK_EX) | LOCK_NB) != 0) {
@@ -286,12 +288,12 @@ Status StoreDirectory::lock(bool read_only) {
   return {};
 }
 
-void StoreDirectory::say_ending() {
+void ControlFiles::say_ending() {
   const std::string holder = absl::StrCat(describe_this_process(), std::string(ending_mark), "\n");
   (void)os::write_at(lock_.get(), path_ + "/lock", 0, as_bytes(holder));
 }
 
-Status StoreDirectory::read_state(bool read_only) {
+Status ControlFiles::read_state(bool read_only) {
   TRY(SlotFile state, SlotFile::open(path_, "state", read_only));
   const Bytes value = state.take_value();
   Reader reader(value);
@@ -304,25 +306,25 @@ Status StoreDirectory::read_state(bool read_only) {
   return {};
 }
 
-Status StoreDirectory::begin_incarnation() {
+Status ControlFiles::begin_incarnation() {
   // A damaged slot may have held the number that was the last one.
   incarnation_ += state_->one_slot_damaged() ? 2 : 1;
   return state_->write(encode_state(incarnation_, false));
 }
 
-Status StoreDirectory::mark_clean() {
+Status ControlFiles::mark_clean() {
   TRY_STATUS(state_->write(encode_state(incarnation_, true)));
   lock_.reset();
   return {};
 }
 
-void StoreDirectory::close_files() {
+void ControlFiles::close_files() {
   state_->close();
   leases_->close();
   for (auto& [name, stored] : registers) stored.file.close();
 }
 
-Status StoreDirectory::still_there() const {
+Status ControlFiles::still_there() const {
   struct stat named {
   }, held{};
   if (::stat((path_ + "/lock").c_str(), &named) == 0 && ::fstat(lock_.get(), &held) == 0 &&
@@ -335,12 +337,12 @@ Status StoreDirectory::still_there() const {
 
 // Through the lock: a descriptor that is opened now would not be told of an error that some other
 // process has already seen.
-Status StoreDirectory::sync_host_file_system() const {
+Status ControlFiles::sync_host_file_system() const {
   if (::syncfs(lock_.get()) != 0) return fail(os::host_error(errno, "sync", path_));
   return {};
 }
 
-Status StoreDirectory::check_slots(SlotFile& file, ByteView value, bool read_only) const {
+Status ControlFiles::check_slots(SlotFile& file, ByteView value, bool read_only) const {
   if (!file.one_slot_damaged()) return {};
   // Nobody was writing: the damaged slot may have been the newer one.
   if (was_clean_) return fail(Errc::corrupt, file.path());
@@ -348,7 +350,7 @@ Status StoreDirectory::check_slots(SlotFile& file, ByteView value, bool read_onl
   return file.write(value);
 }
 
-Status StoreDirectory::read_leases(bool read_only) {
+Status ControlFiles::read_leases(bool read_only) {
   TRY(SlotFile file, SlotFile::open(path_, "leases", read_only));
   const Bytes value = file.take_value();
   Result<disk::Admission> decoded = disk::Admission::decode(value);
@@ -359,7 +361,7 @@ Status StoreDirectory::read_leases(bool read_only) {
   return {};
 }
 
-Status StoreDirectory::read_registers(bool read_only) {
+Status ControlFiles::read_registers(bool read_only) {
   const std::string directory = path_ + "/registers";
   TRY(const std::vector<std::string> names, os::names_in(directory));
   for (const std::string& name : names) {

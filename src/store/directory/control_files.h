@@ -1,4 +1,4 @@
-// The files of a host store that are not segments (docs/format.md, "Host store"): who it is, who
+// The files of a directory store that are not segments (docs/format.md, "Directory store"): who it is, who
 // holds it, whether it was closed cleanly, who may change it, and its registers.
 //
 //   store         identity, as text: format, identity number, checksum
@@ -29,16 +29,16 @@ namespace plumeria::stores {
 
 // 1: without snapshots, which a program that knows none would damage. A store has it until the
 // first snapshot is made, and again when the last one is gone.
-constexpr std::uint32_t host_store_format_plain = 1;
-constexpr std::uint32_t host_store_format_snapshots = 2;
+constexpr std::uint32_t store_format_plain = 1;
+constexpr std::uint32_t store_format_snapshots = 2;
 // From the first far part on (store/directory/overflow_files.h), for ever, with or without snapshots.
-constexpr std::uint32_t host_store_format_far = 3;
-constexpr std::uint32_t host_store_format = host_store_format_far;  // the latest
-constexpr int regions_folder = 256;  // after the 256 folders of data segments
-constexpr int segment_folders = 257;
+constexpr std::uint32_t store_format_overflow = 3;
+constexpr std::uint32_t store_format = store_format_overflow;  // the latest
+constexpr int regions_directory = 256;  // after the 256 directories of data segments
+constexpr int segment_directories = 257;
 
-std::string segment_folder(const std::string& store, int folder);
-int folder_of(disk::Segment segment);
+std::string segment_directory(const std::string& store, int dir);
+int directory_of(disk::Segment segment);
 std::string segment_path(const std::string& store, disk::Segment segment);
 // A register's name as a file name, and back.
 std::string register_file_name(std::string_view name);
@@ -52,17 +52,17 @@ struct StoredRegister {
 // In the message of Errc::in_use, if the holder has said that he ends.
 constexpr std::string_view ending_mark = ", which is ending";
 
-class StoreDirectory {
+class ControlFiles {
  public:
   // Makes the files of a new store; the directory is missing or empty (lost+found does not count).
   // After an error all is as it was.
   static Status make(const std::string& path);
   // Removes what make() makes, and what a store has got since: for a new one that is of no use.
   static void unmake(const std::string& path);
-  // Checks the identity, takes the lock, reads everything. Errors: see HostStore::open().
-  // With `salvage`, which is told of it, missing folders of data segments are made anew.
-  static Result<StoreDirectory> open(std::string path, bool read_only,
-                                     const std::function<void(std::string_view)>& salvage = {});
+  // Checks the identity, takes the lock, reads everything. Errors: see DirectoryStore::open().
+  // With `salvage`, which is told of it, missing directories of data segments are made anew.
+  static Result<ControlFiles> open(std::string path, bool read_only,
+                                   const std::function<void(std::string_view)>& salvage = {});
   // Before anything is changed; durable when it returns. The store is not clean from then on.
   Status begin_incarnation();
 
@@ -84,7 +84,7 @@ class StoreDirectory {
   void release() { lock_.reset(); }
   // After that, for good. Requires: none of them is being written.
   void close_files();
-  // Durable when it returns. host_store_format_far is never left.
+  // Durable when it returns. store_format_overflow is never left.
   Status set_format(std::uint32_t format);
 
   disk::Admission admission;  // as it was when the store was opened
@@ -98,7 +98,7 @@ class StoreDirectory {
   Status read_leases(bool read_only);
   Status read_registers(bool read_only);
   // A missing one would look like segments that were never written.
-  Result<std::vector<std::string>> missing_folders() const;
+  Result<std::vector<std::string>> missing_directories() const;
   // `file` was just opened: a damaged slot is repaired if a power cut can have torn it.
   Status check_slots(SlotFile& file, ByteView value, bool read_only) const;
 

@@ -47,13 +47,13 @@ std::size_t read_cached(const SegmentFile& file, std::uint64_t offset, MutableBy
   return got < 0 ? 0 : static_cast<std::size_t>(got);
 }
 
-// The host's page cache keeps what was written at once in large pieces, and ext4 goes through all
-// pages of such a piece for each later change in it: with pieces of 1 MiB, 4 KiB that are written
+// The host's page cache keeps what was written at once in large fragments, and ext4 goes through all
+// pages of such a fragment for each later change in it: with fragments of 1 MiB, 4 KiB that are written
 // over take 15 to 30 us instead of 5.
 Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data) {
-  constexpr std::uint64_t piece = 64u << 10;
+  constexpr std::uint64_t fragment = 64u << 10;
   while (!data.empty()) {
-    const std::size_t length = std::min<std::uint64_t>(data.size(), piece - offset % piece);
+    const std::size_t length = std::min<std::uint64_t>(data.size(), fragment - offset % fragment);
     TRY_STATUS(os::write_at(file.file.get(), file.path, offset, data.first(length)));
     offset += length;
     data = data.subspan(length);
@@ -106,8 +106,8 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
 
 // How long a file of the host's file system can be: ext4 ends at 16 TiB. Seeking beyond fails
 // (EINVAL) and changes nothing.
-std::uint64_t longest_file(const std::string& folder) {
-  const os::FileDescriptor file(::open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
+std::uint64_t longest_file(const std::string& dir) {
+  const os::FileDescriptor file(::open(dir.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
   if (file.get() < 0) return disk::segment_limit;
   std::uint64_t possible = 0, impossible = disk::segment_limit + 1;
   while (possible + 1 < impossible) {
@@ -120,8 +120,8 @@ std::uint64_t longest_file(const std::string& folder) {
 
 }  // namespace
 
-HostStore::State::State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o,
-                        StoreDirectory d, SnapshotFiles s)
+DirectoryStore::State::State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path,
+                             Options o, ControlFiles d, SnapshotFiles s)
     : executor(e),
       pool(p),
       path(std::move(store_path)),
@@ -130,10 +130,10 @@ HostStore::State::State(os::RealExecutor& e, os::ThreadPool& p, std::string stor
       snapshots(std::move(s)),
       files(path, o.read_only, choose_open_files_max(o.open_files_max),
             [this] { return directory.still_there().has_value(); }) {
-  if (!options.read_only) far = FarParts(longest_file(path));
+  if (!options.read_only) far = OverflowFiles(longest_file(path));
 }
 
-void HostStore::State::mark_dirty(const SegmentFilePointer& file) {
+void DirectoryStore::State::mark_dirty(const SegmentFilePointer& file) {
   if (too_many_dirty) return;
   dirty_files.insert_or_assign(file->segment, file);
   if (dirty_files.size() <= files_synced_singly) return;
@@ -141,7 +141,7 @@ void HostStore::State::mark_dirty(const SegmentFilePointer& file) {
   dirty_files.clear();
 }
 
-Status HostStore::State::break_down(Error error) {
+Status DirectoryStore::State::break_down(Error error) {
   if (!broken) {
     log_error(absl::StrCat("the store cannot be written any more: ", error.message(),
                            "; what no flush has covered may be lost. It is opened again as soon as "
@@ -153,13 +153,13 @@ Status HostStore::State::break_down(Error error) {
   return fail(*broken);
 }
 
-Result<SegmentFilePointer> HostStore::State::find(Segment segment) {
+Result<SegmentFilePointer> DirectoryStore::State::find(Segment segment) {
   auto file = files.find(segment);
   if (file && !*file) TRY_STATUS(directory.still_there());
   return file;
 }
 
-Result<SegmentFilePointer> HostStore::State::find_or_make(Segment segment) {
+Result<SegmentFilePointer> DirectoryStore::State::find_or_make(Segment segment) {
   bool made = false;
   auto file = files.find_or_make(segment, &made);
   if (!file && file.error().code == Errc::no_entry) {
@@ -170,27 +170,27 @@ Result<SegmentFilePointer> HostStore::State::find_or_make(Segment segment) {
   return file;
 }
 
-HostStore::HostStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
-HostStore::~HostStore() { state_->pool.wait_until_idle(); }
+DirectoryStore::DirectoryStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
+DirectoryStore::~DirectoryStore() { state_->pool.wait_until_idle(); }
 
-bool HostStore::was_clean() const { return state_->directory.was_clean(); }
-std::uint64_t HostStore::incarnation() const { return state_->directory.incarnation(); }
-std::uint64_t HostStore::identity() const { return state_->directory.identity(); }
-const std::string& HostStore::path() const { return state_->path; }
-const std::string& HostStore::half_damaged() const { return state_->directory.half_damaged(); }
-void HostStore::on_broken(std::function<void(const Error&)> handler) {
+bool DirectoryStore::was_clean() const { return state_->directory.was_clean(); }
+std::uint64_t DirectoryStore::incarnation() const { return state_->directory.incarnation(); }
+std::uint64_t DirectoryStore::identity() const { return state_->directory.identity(); }
+const std::string& DirectoryStore::path() const { return state_->path; }
+const std::string& DirectoryStore::half_damaged() const { return state_->directory.half_damaged(); }
+void DirectoryStore::on_broken(std::function<void(const Error&)> handler) {
   state_->broken_handler = std::move(handler);
 }
-bool HostStore::is_fenced(LeaseNumber lease) const {
+bool DirectoryStore::is_fenced(LeaseNumber lease) const {
   return state_->directory.admission.is_fenced(lease);
 }
-std::map<LeaseNumber, disk::LateChanges> HostStore::late_changes() const {
+std::map<LeaseNumber, disk::LateChanges> DirectoryStore::late_changes() const {
   return state_->directory.admission.late();
 }
 
-void HostStore::ending() { state_->directory.say_ending(); }
+void DirectoryStore::ending() { state_->directory.say_ending(); }
 
-Task<Status> HostStore::close() {
+Task<Status> DirectoryStore::close() {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
   CO_TRY_STATUS(co_await flush());
@@ -203,7 +203,7 @@ Task<Status> HostStore::close() {
   co_return marked;
 }
 
-Task<Result<Bytes>> HostStore::read(Address from, std::uint64_t length) {
+Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
   if (end_of(from, length) > state_->far.reach() && state_->far.has(from.segment)) {
     const State::Runs runs = state_->far.runs(from, end_of(from, length));
@@ -226,7 +226,8 @@ Task<Result<Bytes>> HostStore::read(Address from, std::uint64_t length) {
   co_return co_await reading;
 }
 
-Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, disk::Durability) {
+Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lease,
+                                   disk::Durability) {
   CHECK(!data.empty() && data.size() <= disk::transfer_max);
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
@@ -234,7 +235,7 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
   if (end > disk::segment_limit) {
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(to)));
   }
-  if (end > state.far.reach()) co_return co_await state.write_far(*this, to, data, lease);
+  if (end > state.far.reach()) co_return co_await state.write_overflow(*this, to, data, lease);
   std::optional<State::UnderWay> guard;
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
@@ -244,7 +245,7 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
   // Also after an error: part of it may have been written.
   file->length = std::max(file->length, end);
   state.mark_dirty(file);
-  const bool is_region = folder_of(to.segment) == regions_folder;
+  const bool is_region = directory_of(to.segment) == regions_directory;
   if (is_region && file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill) {
     fill_ahead(*file, to.offset, end);
   }
@@ -253,12 +254,12 @@ Task<Status> HostStore::write(Address to, SharedBytes data, LeaseNumber lease, d
   co_return Status();
 }
 
-Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber lease) {
+Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNumber lease) {
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(from, length);
   if (state.far.has(from.segment)) {
-    CO_TRY_STATUS(co_await state.discard_far(*this, from, end, lease));
+    CO_TRY_STATUS(co_await state.discard_overflow(*this, from, end, lease));
     CO_TRY_STATUS(state.may_change(lease));
   }
   if (from.offset == 0 && end == no_end) {
@@ -307,7 +308,7 @@ Task<Status> HostStore::discard(Address from, std::uint64_t length, LeaseNumber 
   co_return punched;
 }
 
-Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNumber lease) {
+Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, LeaseNumber lease) {
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(from, length);
@@ -324,7 +325,8 @@ Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNum
         disk::lacking({from.offset, length}, has, there ? there->length : 0);
     if (room.available < wanted) co_return fail(Errc::no_space, state.path);
   }
-  if (end > state.far.reach()) co_return co_await state.preallocate_far(*this, from, end, lease);
+  if (end > state.far.reach())
+    co_return co_await state.preallocate_overflow(*this, from, end, lease);
   const State::UnderWay guard(state, lease);
   if (state.snapshots.any()) CO_TRY_STATUS(co_await state.keep_end(from.segment));
   CO_TRY(const SegmentFilePointer file, state.find_or_make(from.segment));
@@ -350,13 +352,13 @@ Task<Status> HostStore::preallocate(Address from, std::uint64_t length, LeaseNum
 
 // Everybody who calls while a round runs is served by the next one: only a round that began after
 // the call surely covers what was acknowledged before it.
-Task<Status> HostStore::flush() {
+Task<Status> DirectoryStore::flush() {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
   co_return co_await state.flush();
 }
 
-Task<Status> HostStore::State::flush() {
+Task<Status> DirectoryStore::State::flush() {
   const std::uint64_t wanted = flushes_begun + 1;
   while (flushes_ended < wanted) {
     if (flushing) {
@@ -375,7 +377,7 @@ Task<Status> HostStore::State::flush() {
   co_return Status();
 }
 
-Task<Status> HostStore::flush_segments(std::vector<Segment> segments) {
+Task<Status> DirectoryStore::flush_segments(std::vector<Segment> segments) {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
   if (state.broken) co_return fail(*state.broken);
@@ -388,46 +390,46 @@ Task<Status> HostStore::flush_segments(std::vector<Segment> segments) {
   co_return Status();
 }
 
-Task<Status> HostStore::State::sync_dirty() {
+Task<Status> DirectoryStore::State::sync_dirty() {
   CO_TRY_STATUS(directory.still_there());
   const auto synced_files = std::exchange(dirty_files, {});
-  const auto synced_folders = dirty_folders;
+  const auto synced_directories = dirty_directories;
   const bool all = std::exchange(too_many_dirty, false);
-  if (all || synced_files.size() + synced_folders.size() > files_synced_singly) {
+  if (all || synced_files.size() + synced_directories.size() > files_synced_singly) {
     Task<Status> syncing = run_and_count([at = &directory] { return at->sync_host_file_system(); });
     CO_TRY_STATUS(co_await std::move(syncing));
-    for (const auto& [folder, version] : synced_folders) folder_is_durable(folder, version);
+    for (const auto& [dir, version] : synced_directories) directory_is_durable(dir, version);
     co_return Status();
   }
   std::vector<Task<Status>> syncs;
   for (const auto& [segment, file] : synced_files) {
     syncs.push_back(run_and_count([file = file] { return sync_segment(*file, file->path); }));
   }
-  for (const auto& [folder, version] : synced_folders) {
-    syncs.push_back(folder_syncs.sync(folder));
+  for (const auto& [dir, version] : synced_directories) {
+    syncs.push_back(directory_syncs.sync(dir));
   }
   co_return co_await run_all(executor, std::move(syncs));
 }
 
 // Without a look at what is dirty: another flush that is under way may have taken that over, and
 // has not made it durable yet.
-Task<Status> HostStore::State::sync_segments(std::vector<Segment> segments) {
+Task<Status> DirectoryStore::State::sync_segments(std::vector<Segment> segments) {
   if (segments.empty()) co_return directory.still_there();
   std::vector<Task<Status>> syncs;
-  std::set<int> folders;
+  std::set<int> directories;
   for (const Segment segment : segments) {
     syncs.push_back(segment_syncs.sync(segment));
-    folders.insert(folder_of(segment));
+    directories.insert(directory_of(segment));
   }
-  for (const int folder : folders) {
-    if (dirty_folders.contains(folder)) syncs.push_back(folder_syncs.sync(folder));
+  for (const int dir : directories) {
+    if (dirty_directories.contains(dir)) syncs.push_back(directory_syncs.sync(dir));
   }
   if (syncs.size() == 1) co_return co_await std::move(syncs.front());
   co_return co_await run_all(executor, std::move(syncs));
 }
 
 // Once for all who wait for it.
-Task<Status> HostStore::State::sync_file(Segment segment) {
+Task<Status> DirectoryStore::State::sync_file(Segment segment) {
   CO_TRY_STATUS(directory.still_there());
   CO_TRY(const SegmentFilePointer file, files.find(segment));
   if (!file) co_return Status();
@@ -435,24 +437,26 @@ Task<Status> HostStore::State::sync_file(Segment segment) {
   co_return co_await std::move(syncing);
 }
 
-Task<Status> HostStore::State::sync_folder(int folder) {
-  const auto changed = dirty_folders.find(folder);
-  if (changed == dirty_folders.end()) co_return Status();
+Task<Status> DirectoryStore::State::sync_segment_directory(int dir) {
+  const auto changed = dirty_directories.find(dir);
+  if (changed == dirty_directories.end()) co_return Status();
   const std::uint64_t version = changed->second;
-  Task<Status> syncing = run_and_count(
-      [folder_path = segment_folder(path, folder)] { return os::sync_directory(folder_path); });
+  Task<Status> syncing = run_and_count([directory_path = segment_directory(path, dir)] {
+    return os::sync_directory(directory_path);
+  });
   CO_TRY_STATUS(co_await std::move(syncing));
-  folder_is_durable(folder, version);
+  directory_is_durable(dir, version);
   co_return Status();
 }
 
-Task<Result<std::optional<Extent>>> HostStore::next_extent(Segment segment, std::uint64_t from) {
+Task<Result<std::optional<Extent>>> DirectoryStore::next_extent(Segment segment,
+                                                                std::uint64_t from) {
   std::optional<Extent> extent;
   CO_TRY(const SegmentFilePointer file, state_->find(segment));
   const int fd = file && from < file->length ? file->file.get() : -1;
   const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
   if (fd < 0 || (begin < 0 && errno == ENXIO)) {
-    const State::Runs runs = state_->far.far_runs({segment, from});
+    const State::Runs runs = state_->far.overflow_runs({segment, from});
     co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
   }
   if (begin < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
@@ -462,28 +466,28 @@ Task<Result<std::optional<Extent>>> HostStore::next_extent(Segment segment, std:
   co_return extent;
 }
 
-Task<Result<std::uint64_t>> HostStore::allocated(Segment segment) {
-  std::uint64_t far_bytes = 0;
-  const State::Runs runs = state_->far.far_runs({segment, 0});
-  for (const FarParts::Run& run : runs) {
+Task<Result<std::uint64_t>> DirectoryStore::allocated(Segment segment) {
+  std::uint64_t overflow_bytes = 0;
+  const State::Runs runs = state_->far.overflow_runs({segment, 0});
+  for (const OverflowFiles::Run& run : runs) {
     CO_TRY(const std::uint64_t bytes, co_await allocated(run.place.segment));
-    far_bytes += bytes;
+    overflow_bytes += bytes;
   }
   CO_TRY(const SegmentFilePointer file, state_->find(segment));
-  if (!file) co_return far_bytes;
+  if (!file) co_return overflow_bytes;
   struct stat found {};
   if (::fstat(file->file.get(), &found) != 0) {
     co_return fail(os::host_error(errno, "stat", place_in(*file, 0)));
   }
-  co_return far_bytes + static_cast<std::uint64_t>(found.st_blocks) * 512;
+  co_return overflow_bytes + static_cast<std::uint64_t>(found.st_blocks) * 512;
 }
 
-Task<Result<std::vector<Segment>>> HostStore::list_segments(Segment first, std::size_t limit) {
+Task<Result<std::vector<Segment>>> DirectoryStore::list_segments(Segment first, std::size_t limit) {
   CO_TRY(std::vector<Segment> found, co_await state_->index.stored(first, limit));
   co_return state_->far.visible(std::move(found), first, limit);
 }
 
-Task<Result<disk::Usage>> HostStore::usage() {
+Task<Result<disk::Usage>> DirectoryStore::usage() {
   struct statvfs status {};
   if (::statvfs(state_->path.c_str(), &status) != 0) {
     co_return fail(os::host_error(errno, "statvfs", state_->path));

@@ -1,4 +1,4 @@
-// The virtual disk in a directory of the host (the "embedded store"; docs/format.md, "Host store").
+// The virtual disk in a directory of the host (the "embedded store"; docs/format.md, "Directory store").
 //
 // One process at a time: the file `lock` is locked with flock(2) and names its holder. Each segment
 // is one sparse file. Reads of cached pages and all writes are done inline on the executor's thread
@@ -38,12 +38,12 @@
 
 namespace plumeria::stores {
 
-class HostStore final : public disk::VirtualDisk, public lock::StoreHistory {
+class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory {
  public:
   struct Options {
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
     std::size_t open_files_max = 0;  // 0: a quarter of `ulimit -n`, at most 1024
-    // If set, open() deletes snapshots whose files are damaged, and makes missing folders of data
+    // If set, open() deletes snapshots whose files are damaged, and makes missing directories of data
     // segments, instead of failing, and tells this first: "lost: …" or "repaired: …".
     std::function<void(std::string_view)> salvage = nullptr;
     // It was left because it could not be written, not by a kill. The host's disk may still fail,
@@ -53,16 +53,18 @@ class HostStore final : public disk::VirtualDisk, public lock::StoreHistory {
 
   // Makes a store in `path`, which must be missing or an empty directory, and opens it.
   // Errc::not_empty otherwise.
-  static Result<std::unique_ptr<HostStore>> create(os::RealExecutor& executor, os::ThreadPool& pool,
-                                                   std::string path, Options options);
+  static Result<std::unique_ptr<DirectoryStore>> create(os::RealExecutor& executor,
+                                                        os::ThreadPool& pool, std::string path,
+                                                        Options options);
   // Gets rid of a store that create() has made and that is of no use after all.
   static void remove(const std::string& path);
   // Errc::in_use names the holder; Errc::not_a_store: foreign or missing; Errc::version: made by a
   // newer program; Errc::corrupt: a file of the store itself is damaged. Opening for writing makes
   // a new incarnation durable.
-  static Result<std::unique_ptr<HostStore>> open(os::RealExecutor& executor, os::ThreadPool& pool,
-                                                 std::string path, Options options);
-  ~HostStore() override;  // Without close(): the next open() tells that it was not clean.
+  static Result<std::unique_ptr<DirectoryStore>> open(os::RealExecutor& executor,
+                                                      os::ThreadPool& pool, std::string path,
+                                                      Options options);
+  ~DirectoryStore() override;  // Without close(): the next open() tells that it was not clean.
 
   // Tells those who find the store held that this does not last: everything is being written back.
   void ending();
@@ -134,7 +136,7 @@ class HostStore final : public disk::VirtualDisk, public lock::StoreHistory {
   struct State;
   Task<Result<std::uint64_t>> update_register(std::string name, std::uint64_t expected, Bytes value,
                                               disk::LeaseNumber lease);
-  explicit HostStore(std::unique_ptr<State> state);
+  explicit DirectoryStore(std::unique_ptr<State> state);
   // `previous`: the state that reopen() replaces, or null.
   static Result<std::unique_ptr<State>> open_state(os::RealExecutor& executor, os::ThreadPool& pool,
                                                    std::string path, Options options,

@@ -1,4 +1,4 @@
-// Making and opening a host store, also after a crash or a breakdown.
+// Making and opening a directory store, also after a crash or a breakdown.
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 
@@ -13,10 +13,10 @@ namespace {
 
 // After a breakdown each file is synced by itself: to sync all of a host's file system whose disk
 // still fails can make it read-only for good. What cannot be written is dropped all the same.
-Status drop_cached_in(const std::string& folder, bool had_broken) {
-  TRY(const std::vector<std::string> names, os::names_in(folder));
+Status drop_cached_in(const std::string& dir, bool had_broken) {
+  TRY(const std::vector<std::string> names, os::names_in(dir));
   for (const std::string& name : names) {
-    const std::string path = absl::StrCat(folder, "/", name);
+    const std::string path = absl::StrCat(dir, "/", name);
     if (had_broken) {
       if (const auto file = os::open_file(path, O_RDONLY)) (void)os::sync_data(file->get(), path);
     }
@@ -28,13 +28,13 @@ Status drop_cached_in(const std::string& folder, bool had_broken) {
 // A store that was not closed: the host's cache may have what is not on its disk. What a killed
 // process has left to be written no flush of ours would cover; and pages whose write has failed
 // stay readable, as if they were clean.
-Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
-                      const HostStore::Options& options) {
+Status go_by_the_disk(const std::string& store, const ControlFiles& directory,
+                      const DirectoryStore::Options& options) {
   // The first one also tells of errors that are over.
   if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
     TRY_STATUS(directory.sync_host_file_system());
   }
-  TRY_STATUS(drop_cached_in(segment_folder(store, regions_folder), options.had_broken));
+  TRY_STATUS(drop_cached_in(segment_directory(store, regions_directory), options.had_broken));
   const std::string snapshots = store + "/snapshots/";
   for (const std::string& name : os::names_in(snapshots).value_or(std::vector<std::string>())) {
     (void)drop_cached_in(snapshots + name, options.had_broken);
@@ -44,28 +44,28 @@ Status go_by_the_disk(const std::string& store, const StoreDirectory& directory,
 
 }  // namespace
 
-Result<std::unique_ptr<HostStore>> HostStore::create(os::RealExecutor& executor,
-                                                     os::ThreadPool& pool, std::string path,
-                                                     Options options) {
-  TRY_STATUS(StoreDirectory::make(path));
+Result<std::unique_ptr<DirectoryStore>> DirectoryStore::create(os::RealExecutor& executor,
+                                                               os::ThreadPool& pool,
+                                                               std::string path, Options options) {
+  TRY_STATUS(ControlFiles::make(path));
   auto store = open(executor, pool, path, options);
   if (!store && store.error().code != Errc::in_use) remove(path);
   return store;
 }
 
-void HostStore::remove(const std::string& path) { StoreDirectory::unmake(path); }
+void DirectoryStore::remove(const std::string& path) { ControlFiles::unmake(path); }
 
-Result<std::unique_ptr<HostStore>> HostStore::open(os::RealExecutor& executor, os::ThreadPool& pool,
-                                                   std::string path, Options options) {
+Result<std::unique_ptr<DirectoryStore>> DirectoryStore::open(os::RealExecutor& executor,
+                                                             os::ThreadPool& pool, std::string path,
+                                                             Options options) {
   TRY(std::unique_ptr<State> state, open_state(executor, pool, std::move(path), options, nullptr));
-  return std::unique_ptr<HostStore>(new HostStore(std::move(state)));
+  return std::unique_ptr<DirectoryStore>(new DirectoryStore(std::move(state)));
 }
 
-Result<std::unique_ptr<HostStore::State>> HostStore::open_state(os::RealExecutor& executor,
-                                                                os::ThreadPool& pool,
-                                                                std::string path, Options options,
-                                                                const State* previous) {
-  TRY(StoreDirectory directory, StoreDirectory::open(path, options.read_only, options.salvage));
+Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
+    os::RealExecutor& executor, os::ThreadPool& pool, std::string path, Options options,
+    const State* previous) {
+  TRY(ControlFiles directory, ControlFiles::open(path, options.read_only, options.salvage));
   std::unique_ptr<HistoryFile> history;
   if (!options.read_only) {
     TRY(history, HistoryFile::read(path));
@@ -86,11 +86,11 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(os::RealExecutor
     TRY_STATUS(directory.begin_incarnation());
     TRY_STATUS(history->begin(directory.incarnation()));
     // The data of large files may be many, so not at each attempt while the disk takes no writes.
-    for (int folder = 0; options.had_broken && folder < regions_folder; ++folder) {
-      (void)drop_cached_in(segment_folder(path, folder), true);
+    for (int dir = 0; options.had_broken && dir < regions_directory; ++dir) {
+      (void)drop_cached_in(segment_directory(path, dir), true);
     }
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
-    if (!snapshots.any()) TRY_STATUS(directory.set_format(host_store_format_plain));
+    if (!snapshots.any()) TRY_STATUS(directory.set_format(store_format_plain));
   }
   options.salvage = nullptr;  // reopen() gives nothing up.
   options.had_broken = true;  // before reopen()
@@ -98,19 +98,19 @@ Result<std::unique_ptr<HostStore::State>> HostStore::open_state(os::RealExecutor
                                        std::move(directory), std::move(snapshots));
   state->history = std::move(history);
   const auto& registers = state->directory.registers;
-  if (const auto table = registers.find(far_parts_register); table != registers.end()) {
-    TRY(state->far, FarParts::decode(table->second.content.value));
+  if (const auto table = registers.find(overflow_register); table != registers.end()) {
+    TRY(state->far, OverflowFiles::decode(table->second.content.value));
   }
   return state;
 }
 
-lock::StorePosition HostStore::position() const { return state_->history->position(); }
+lock::StorePosition DirectoryStore::position() const { return state_->history->position(); }
 
-bool HostStore::contains(const lock::StorePosition& position) const {
+bool DirectoryStore::contains(const lock::StorePosition& position) const {
   return state_->history->contains(position);
 }
 
-Task<Status> HostStore::reopen() {
+Task<Status> DirectoryStore::reopen() {
   State& old = *state_;
   CHECK(old.broken && !old.options.read_only);
   // What the pool still changes belongs to before.

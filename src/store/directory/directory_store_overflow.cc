@@ -1,4 +1,4 @@
-// What HostStore does beyond the longest file of its host: it calls itself for each stand-in.
+// What DirectoryStore does beyond the longest file of its host: it calls itself for each stand-in.
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -9,74 +9,74 @@ namespace plumeria::stores {
 
 using disk::SnapshotId;
 
-Result<FarParts> HostStore::State::far_parts_of(SnapshotId id) const {
-  const KeptSnapshotPointer snapshot = snapshots.find(id);
+Result<OverflowFiles> DirectoryStore::State::overflow_files_of(SnapshotId id) const {
+  const StoredSnapshotPointer snapshot = snapshots.find(id);
   if (!snapshot) return fail(no_snapshot(id));
-  const auto found = snapshot->registers.find(std::string(far_parts_register));
-  if (found == snapshot->registers.end()) return FarParts();
-  return FarParts::decode(found->second.value);
+  const auto found = snapshot->registers.find(std::string(overflow_register));
+  if (found == snapshot->registers.end()) return OverflowFiles();
+  return OverflowFiles::decode(found->second.value);
 }
 
 // Requires: snapshots_mutex, so that a snapshot's registers fit its segments.
-Task<Status> HostStore::State::save_far_parts(HostStore& store, FarParts next, LeaseNumber lease) {
+Task<Status> DirectoryStore::State::save_overflow_files(DirectoryStore& store, OverflowFiles next,
+                                                        LeaseNumber lease) {
   CO_TRY_STATUS(may_change(lease));
   Bytes encoded = next.encode();
   if (encoded.size() > disk::register_size_max) {
-    co_return fail(Errc::no_space, absl::StrCat(path, ": too many far parts of long files"));
+    co_return fail(Errc::no_space, absl::StrCat(path, ": too many overflow files of long files"));
   }
   Task<Status> marking =
-      pool.run([files = &directory] { return files->set_format(host_store_format_far); });
+      pool.run([files = &directory] { return files->set_format(store_format_overflow); });
   CO_TRY_STATUS(co_await marking);
-  CO_TRY(const disk::Register before, co_await store.read_register(far_parts_register));
+  CO_TRY(const disk::Register before, co_await store.read_register(overflow_register));
   CO_TRY_STATUS(
-      co_await store.write_register(far_parts_register, before.version, std::move(encoded), lease));
+      co_await store.write_register(overflow_register, before.version, std::move(encoded), lease));
   far = std::move(next);
   co_return Status();
 }
 
 // The table is durable before a stand-in is written, so no file is there that nothing leads to.
-Task<Result<HostStore::State::Runs>> HostStore::State::place_far(HostStore& store, Address from,
-                                                                 std::uint64_t end,
-                                                                 LeaseNumber lease) {
+Task<Result<DirectoryStore::State::Runs>> DirectoryStore::State::place_overflow(
+    DirectoryStore& store, Address from, std::uint64_t end, LeaseNumber lease) {
   if (!far.covers(from, end)) {
     const UnderWay guard(*this, lease);
     const Mutex::Guard alone = co_await snapshots_mutex.lock();
-    FarParts next = far;
+    OverflowFiles next = far;
     next.add(from, end);
     if (!far.covers(from, end))
-      CO_TRY_STATUS(co_await save_far_parts(store, std::move(next), lease));
+      CO_TRY_STATUS(co_await save_overflow_files(store, std::move(next), lease));
   }
   co_return far.runs(from, end);
 }
 
-Task<Status> HostStore::State::write_far(HostStore& store, Address to, SharedBytes data,
-                                         LeaseNumber lease) {
+Task<Status> DirectoryStore::State::write_overflow(DirectoryStore& store, Address to,
+                                                   SharedBytes data, LeaseNumber lease) {
   const UnderWay guard(*this, lease);
-  CO_TRY(const Runs runs, co_await place_far(store, to, to.offset + data.size(), lease));
-  for (const FarParts::Run& run : runs) {
+  CO_TRY(const Runs runs, co_await place_overflow(store, to, to.offset + data.size(), lease));
+  for (const OverflowFiles::Run& run : runs) {
     const SharedBytes part = data.slice(run.offset - to.offset, run.length);
     CO_TRY_STATUS(co_await store.write(run.place, part, lease, disk::Durability::retain));
   }
   co_return Status();
 }
 
-Task<Status> HostStore::State::preallocate_far(HostStore& store, Address from, std::uint64_t end,
-                                               LeaseNumber lease) {
+Task<Status> DirectoryStore::State::preallocate_overflow(DirectoryStore& store, Address from,
+                                                         std::uint64_t end, LeaseNumber lease) {
   const UnderWay guard(*this, lease);
-  CO_TRY(const Runs runs, co_await place_far(store, from, end, lease));
-  for (const FarParts::Run& run : runs) {
+  CO_TRY(const Runs runs, co_await place_overflow(store, from, end, lease));
+  for (const OverflowFiles::Run& run : runs) {
     CO_TRY_STATUS(co_await store.preallocate(run.place, run.length, lease));
   }
   co_return Status();
 }
 
 // Parts leave the table with a discard up to the end, once their files are durably gone.
-Task<Status> HostStore::State::discard_far(HostStore& store, Address from, std::uint64_t end,
-                                           LeaseNumber lease) {
+Task<Status> DirectoryStore::State::discard_overflow(DirectoryStore& store, Address from,
+                                                     std::uint64_t end, LeaseNumber lease) {
   const UnderWay guard(*this, lease);
-  const Runs runs = far.far_runs(from, end);
+  const Runs runs = far.overflow_runs(from, end);
   bool removed = false;
-  for (const FarParts::Run& run : runs) {
+  for (const OverflowFiles::Run& run : runs) {
     const bool is_whole = run.length == far.reach();
     const std::uint64_t length = is_whole ? no_end : run.length;
     CO_TRY_STATUS(co_await store.discard(run.place, length, lease));
@@ -85,15 +85,16 @@ Task<Status> HostStore::State::discard_far(HostStore& store, Address from, std::
   if (!removed || end != no_end) co_return Status();
   CO_TRY_STATUS(co_await flush());
   const Mutex::Guard alone = co_await snapshots_mutex.lock();
-  FarParts next = far;
+  OverflowFiles next = far;
   next.remove_from(from);
-  co_return co_await save_far_parts(store, std::move(next), lease);
+  co_return co_await save_overflow_files(store, std::move(next), lease);
 }
 
-Task<Result<Bytes>> HostStore::State::read_runs(HostStore& store, SnapshotId id, Runs runs,
-                                                std::uint64_t from, std::uint64_t length) {
+Task<Result<Bytes>> DirectoryStore::State::read_runs(DirectoryStore& store, SnapshotId id,
+                                                     Runs runs, std::uint64_t from,
+                                                     std::uint64_t length) {
   Bytes bytes(length);
-  for (const FarParts::Run& run : runs) {
+  for (const OverflowFiles::Run& run : runs) {
     Task<Result<Bytes>> reading = id == SnapshotId::none
                                       ? store.read(run.place, run.length)
                                       : store.read_snapshot(id, run.place, run.length);
@@ -103,10 +104,10 @@ Task<Result<Bytes>> HostStore::State::read_runs(HostStore& store, SnapshotId id,
   co_return bytes;
 }
 
-Task<Result<std::optional<Extent>>> HostStore::State::first_extent(HostStore& store, SnapshotId id,
-                                                                   Runs runs) {
+Task<Result<std::optional<Extent>>> DirectoryStore::State::first_extent(DirectoryStore& store,
+                                                                        SnapshotId id, Runs runs) {
   std::optional<Extent> extent;
-  for (const FarParts::Run& run : runs) {
+  for (const OverflowFiles::Run& run : runs) {
     const Address at = run.place;
     auto seeking = id == SnapshotId::none ? store.next_extent(at.segment, at.offset)
                                           : store.next_snapshot_extent(id, at.segment, at.offset);

@@ -1,4 +1,4 @@
-// The small records that HostStore keeps beside its segments: registers, and which leases are
+// The small records that DirectoryStore keeps beside its segments: registers, and which leases are
 // admitted or fenced.
 #include <absl/strings/str_cat.h>
 
@@ -11,7 +11,7 @@
 
 namespace plumeria::stores {
 
-Task<Result<disk::Register>> HostStore::read_register(std::string_view name) {
+Task<Result<disk::Register>> DirectoryStore::read_register(std::string_view name) {
   struct Read {
     static Task<Result<disk::Register>> one(disk::Register content) { co_return content; }
   };
@@ -20,13 +20,15 @@ Task<Result<disk::Register>> HostStore::read_register(std::string_view name) {
   return Read::one(found->second.content);
 }
 
-Task<Result<std::uint64_t>> HostStore::write_register(std::string_view name, std::uint64_t expected,
-                                                      Bytes value, LeaseNumber lease) {
+Task<Result<std::uint64_t>> DirectoryStore::write_register(std::string_view name,
+                                                           std::uint64_t expected, Bytes value,
+                                                           LeaseNumber lease) {
   return update_register(std::string(name), expected, std::move(value), lease);
 }
 
-Task<Result<std::uint64_t>> HostStore::update_register(std::string name, std::uint64_t expected,
-                                                       Bytes value, LeaseNumber lease) {
+Task<Result<std::uint64_t>> DirectoryStore::update_register(std::string name,
+                                                            std::uint64_t expected, Bytes value,
+                                                            LeaseNumber lease) {
   CHECK(value.size() <= disk::register_size_max);
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
@@ -58,7 +60,7 @@ Task<Result<std::uint64_t>> HostStore::update_register(std::string name, std::ui
   co_return std::uint64_t{1};
 }
 
-Task<Status> HostStore::State::persist_fences() {
+Task<Status> DirectoryStore::State::persist_fences() {
   const std::uint64_t wanted = ++fences_begun;
   const Mutex::Guard guard = co_await leases_mutex.lock();
   if (fences_durable >= wanted) co_return Status();
@@ -71,7 +73,7 @@ Task<Status> HostStore::State::persist_fences() {
   co_return Status();
 }
 
-Task<Status> HostStore::admit(LeaseNumber lease) {
+Task<Status> DirectoryStore::admit(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
   disk::Admission& admission = state.directory.admission;
@@ -90,7 +92,7 @@ Task<Status> HostStore::admit(LeaseNumber lease) {
   co_return admission.admit(lease);  // It may have been fenced meanwhile.
 }
 
-Task<Status> HostStore::fence(LeaseNumber lease) {
+Task<Status> DirectoryStore::fence(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
   (void)state.directory.admission.fence(lease);  // From now on nothing is admitted …

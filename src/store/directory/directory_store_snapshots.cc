@@ -1,4 +1,4 @@
-// What HostStore does for snapshots.
+// What DirectoryStore does for snapshots.
 #include <absl/container/btree_set.h>
 #include <absl/strings/str_cat.h>
 #include <errno.h>
@@ -27,7 +27,7 @@ constexpr std::uint64_t new_segments_ahead = 64;
 // either is noted with the same sync. An error is met again by who writes to that segment.
 void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, Range>>& wanted) {
   const auto is_new = [&files](Segment segment) {
-    if (folder_of(segment) == regions_folder || is_stand_in(segment)) return false;
+    if (directory_of(segment) == regions_directory || is_stand_in(segment)) return false;
     const Result<SegmentFilePointer> file = files.find(segment);
     return file && !*file;
   };
@@ -41,12 +41,12 @@ void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, R
 }  // namespace
 
 // What logs and metadata take may have to be copied before they are written again.
-std::uint64_t HostStore::State::snapshot_reserve() const {
-  const auto regions = os::space_in(segment_folder(path, regions_folder));
+std::uint64_t DirectoryStore::State::snapshot_reserve() const {
+  const auto regions = os::space_in(segment_directory(path, regions_directory));
   return std::min(regions.value_or(kept_reserve_max), kept_reserve_max);
 }
 
-Task<Status> HostStore::State::keep(Segment segment, Range range) {
+Task<Status> DirectoryStore::State::keep(Segment segment, Range range) {
   // A round may fail for what others want, or for what lies ahead: then the range is tried alone.
   bool alone = false;
   while (snapshots.needs(segment, range)) {
@@ -67,7 +67,7 @@ Task<Status> HostStore::State::keep(Segment segment, Range range) {
   co_return Status();
 }
 
-Task<Status> HostStore::State::keep_end(Segment segment) {
+Task<Status> DirectoryStore::State::keep_end(Segment segment) {
   CO_TRY(const SegmentFilePointer file, find(segment));
   const std::uint64_t page_end =
       file ? (file->length + os::host_page - 1) / os::host_page * os::host_page : 0;
@@ -75,7 +75,7 @@ Task<Status> HostStore::State::keep_end(Segment segment) {
 }
 
 // How much beyond the range is to be kept with it.
-std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
+std::uint64_t DirectoryStore::State::look_ahead(Segment segment, Range range) {
   constexpr std::size_t remembered_max = 1000;
   if (ahead.size() > remembered_max) ahead.clear();
   Ahead& last = ahead[segment];
@@ -87,12 +87,12 @@ std::uint64_t HostStore::State::look_ahead(Segment segment, Range range) {
   return end;
 }
 
-Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
-                                          bool looks_ahead) {
+Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
+                                               bool looks_ahead) {
   if (looks_ahead) add_next_new_segments(files, wanted);
   std::vector<ToKeep> round;
   std::uint64_t bytes = 0;
-  std::map<Segment, KeptRanges> planned;
+  std::map<Segment, CowExtents> planned;
   for (const auto& [segment, range] : wanted) {
     CO_TRY(const SegmentFilePointer file, files.find(segment));
     const std::uint64_t length = file ? file->length : 0;
@@ -114,13 +114,13 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
           if (part.from >= part.end) break;
         }
         bytes += std::min(stored, part.end - part.from);
-        planned[segment].insert(part, KeptRanges::zeros);
+        planned[segment].insert(part, CowExtents::zeros);
         round.push_back({segment, part, file, length});
       }
     }
   }
   if (round.empty()) co_return Status();
-  const KeptSnapshotPointer to = snapshots.newest();
+  const StoredSnapshotPointer to = snapshots.newest();
   Task<Result<std::vector<NowKept>>> copying =
       pool.run([to, round = std::move(round)] { return copy_away(*to, round); });
   const Result<std::vector<NowKept>> done = co_await copying;
@@ -133,8 +133,9 @@ Task<Status> HostStore::State::keep_round(std::vector<std::pair<Segment, Range>>
 
 // What is copied away takes as much space as its discard gives back, so little more than a step's
 // is needed, however full the disk is. Holes stay holes, and need not be kept.
-Task<Result<std::uint64_t>> HostStore::State::keep_and_discard_some(Segment segment, Range range,
-                                                                    LeaseNumber lease) {
+Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment segment,
+                                                                         Range range,
+                                                                         LeaseNumber lease) {
   const Mutex::Guard alone = co_await discard_mutex.lock();
   co_await yield_to(executor);  // Thousands of steps in a row may have nothing to wait for.
   for (;;) {
@@ -160,7 +161,7 @@ Task<Result<std::uint64_t>> HostStore::State::keep_and_discard_some(Segment segm
 }
 
 // A segment that is discarded as a whole goes to the snapshot that needs it, as a file.
-Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
+Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
   // What is being copied from it has to arrive first.
   while (keeping) co_await keep_ended.next();
   if (!snapshots.needs(segment, {0, no_end})) {
@@ -168,20 +169,20 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
     file_gone(segment);
     co_return Status();
   }
-  const KeptSnapshotPointer to = snapshots.newest();
+  const StoredSnapshotPointer to = snapshots.newest();
   CO_TRY(const SegmentFilePointer file, files.move_to(segment, to->whole_path(segment)));
   if (!file) co_return Status();
   // What is kept elsewhere need not be kept here.
   const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
   to->whole.insert(segment);
   file_gone(segment);
-  const std::string old_folder = segment_folder(path, folder_of(segment));
+  const std::string old_directory = segment_directory(path, directory_of(segment));
   const ChangeInPool moving(*this);  // It is for the new snapshot's flush, and not in dirty_files.
-  Task<Status> syncing = pool.run([file, to, had, old_folder]() -> Status {
+  Task<Status> syncing = pool.run([file, to, had, old_directory]() -> Status {
     for (const Range& range : had) (void)punch(*file, range.from, range.end);
     TRY_STATUS(sync_segment(*file, to->whole_path(file->segment)));
-    TRY_STATUS(os::sync_directory(to->folder + "/segments"));
-    return os::sync_directory(old_folder);
+    TRY_STATUS(os::sync_directory(to->dir + "/segments"));
+    return os::sync_directory(old_directory);
   });
   const Status synced = co_await syncing;
   if (!synced) co_return break_down(synced.error());
@@ -189,7 +190,7 @@ Task<Status> HostStore::State::move_to_snapshot(Segment segment) {
 }
 
 // After an error either list may be on the disk: nothing must change until it is read again.
-Task<Status> HostStore::State::write_snapshot_list(Bytes encoded) {
+Task<Status> DirectoryStore::State::write_snapshot_list(Bytes encoded) {
   if (broken) co_return fail(*broken);
   const auto list = std::make_shared<const Bytes>(std::move(encoded));
   Task<Status> writing =
@@ -198,14 +199,14 @@ Task<Status> HostStore::State::write_snapshot_list(Bytes encoded) {
   co_return written ? written : break_down(written.error());
 }
 
-Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, WallTime created,
-                                                          LeaseNumber lease) {
+Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name, WallTime created,
+                                                               LeaseNumber lease) {
   State& state = *state_;
   CO_TRY_STATUS(disk::check_snapshot_name(name));
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
   const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
-  for (const KeptSnapshotPointer& other : state.snapshots.chain()) {
+  for (const StoredSnapshotPointer& other : state.snapshots.chain()) {
     if (!other->is_rest && other->name == name) {
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
@@ -228,9 +229,8 @@ Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, Wall
                                 " MiB of its disk to begin with"));
   }
   // A program that knows no snapshots keeps nothing for them.
-  Task<Status> marking = state.pool.run([directory = &state.directory] {
-    return directory->set_format(host_store_format_snapshots);
-  });
+  Task<Status> marking = state.pool.run(
+      [directory = &state.directory] { return directory->set_format(store_format_snapshots); });
   CO_TRY_STATUS(co_await marking);
   CO_TRY_STATUS(co_await state.make_snapshot(std::move(name), created));
   co_return state.snapshots.newest()->id;
@@ -238,7 +238,7 @@ Task<Result<disk::SnapshotId>> HostStore::create_snapshot(std::string name, Wall
 
 // From when it is in the chain things are kept for it. In the list it is a rest until all is
 // durable: a crash leaves what older ones may need by then, and nothing to be seen.
-Task<Status> HostStore::State::make_snapshot(std::string name, WallTime created) {
+Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime created) {
   Registers registers;
   {
     const Mutex::Guard settled = co_await registers_mutex.lock();
@@ -246,11 +246,11 @@ Task<Status> HostStore::State::make_snapshot(std::string name, WallTime created)
       registers.emplace(register_name, stored.content);
     }
   }
-  Task<Result<KeptSnapshotPointer>> making =
+  Task<Result<StoredSnapshotPointer>> making =
       pool.run([store = path, id = snapshots.take_id(), name, created, registers] {
         return make_snapshot_files(store, id, name, created, registers);
       });
-  CO_TRY(const KeptSnapshotPointer made, co_await making);
+  CO_TRY(const StoredSnapshotPointer made, co_await making);
   // What is not in the list is removed at the next start, with all that was kept in it.
   Bytes with_a_rest = snapshots.encode_list(made);
   CO_TRY_STATUS(co_await write_snapshot_list(std::move(with_a_rest)));
@@ -266,12 +266,12 @@ Task<Status> HostStore::State::make_snapshot(std::string name, WallTime created)
   co_return co_await write_snapshot_list(std::move(whole));
 }
 
-Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
+Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) {
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
   const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
-  const KeptSnapshotPointer snapshot = state.snapshots.find(id);
+  const StoredSnapshotPointer snapshot = state.snapshots.find(id);
   if (!snapshot) co_return fail(state.no_snapshot(id));
   // As long as a crash may leave it, things are kept for it.
   Bytes list = state.snapshots.encode_list({}, snapshot);
@@ -281,11 +281,11 @@ Task<Status> HostStore::delete_snapshot(disk::SnapshotId id, LeaseNumber lease) 
 }
 
 // What no snapshot shows any more. Requires: snapshots_mutex.
-Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
+Task<Status> DirectoryStore::State::free_unneeded(StoredSnapshotPointer deleted) {
   co_await come_to_rest();
-  std::vector<KeptSnapshotPointer> gone = snapshots.take_unneeded();
+  std::vector<StoredSnapshotPointer> gone = snapshots.take_unneeded();
   std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
-  for (const KeptSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
+  for (const StoredSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
   go_on();
   if (!gone.empty()) {
     Bytes list = snapshots.encode_list();
@@ -293,25 +293,25 @@ Task<Status> HostStore::State::free_unneeded(KeptSnapshotPointer deleted) {
   }
   const bool none_left = !snapshots.any();
   Task<Status> freeing = pool.run([directory = &directory, gone, parts, none_left]() -> Status {
-    for (const KeptSnapshotPointer& one : gone) remove_snapshot_files(*one);
+    for (const StoredSnapshotPointer& one : gone) remove_snapshot_files(*one);
     for (const Unneeded& one : parts) give_back(one);
-    if (none_left) TRY_STATUS(directory->set_format(host_store_format_plain));
+    if (none_left) TRY_STATUS(directory->set_format(store_format_plain));
     return {};
   });
   gone.clear();
   co_return co_await freeing;
 }
 
-Task<Result<std::vector<disk::Snapshot>>> HostStore::list_snapshots() {
-  std::vector<KeptSnapshotPointer> shown;
-  for (const KeptSnapshotPointer& snapshot : state_->snapshots.chain()) {
+Task<Result<std::vector<disk::Snapshot>>> DirectoryStore::list_snapshots() {
+  std::vector<StoredSnapshotPointer> shown;
+  for (const StoredSnapshotPointer& snapshot : state_->snapshots.chain()) {
     if (snapshot->is_made && !snapshot->is_rest) shown.push_back(snapshot);
   }
   std::vector<disk::Snapshot> all;
   if (shown.empty()) co_return all;
   Task<std::vector<disk::Snapshot>> measuring = state_->pool.run([shown] {
     std::vector<disk::Snapshot> found;
-    for (const KeptSnapshotPointer& one : shown) {
+    for (const StoredSnapshotPointer& one : shown) {
       found.push_back({one->id, one->name, one->created, space_of(*one)});
     }
     return found;
@@ -320,9 +320,8 @@ Task<Result<std::vector<disk::Snapshot>>> HostStore::list_snapshots() {
   co_return all;
 }
 
-Result<std::vector<HostStore::State::Part>> HostStore::State::parts_of(disk::SnapshotId id,
-                                                                       Address from,
-                                                                       std::uint64_t length) {
+Result<std::vector<DirectoryStore::State::Part>> DirectoryStore::State::parts_of(
+    disk::SnapshotId id, Address from, std::uint64_t length) {
   using Kind = SnapshotFiles::Source::Kind;
   if (!snapshots.find(id)) return fail(no_snapshot(id));
   std::vector<Part> parts;
@@ -343,10 +342,10 @@ Result<std::vector<HostStore::State::Part>> HostStore::State::parts_of(disk::Sna
   return parts;
 }
 
-Task<Result<Bytes>> HostStore::read_snapshot(disk::SnapshotId id, Address from,
-                                             std::uint64_t length) {
+Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address from,
+                                                  std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
-  CO_TRY(const FarParts far, state_->far_parts_of(id));
+  CO_TRY(const OverflowFiles far, state_->overflow_files_of(id));
   if (end_of(from, length) > far.reach() && far.has(from.segment)) {
     const State::Runs runs = far.runs(from, end_of(from, length));
     co_return co_await State::read_runs(*this, id, runs, from.offset, length);
@@ -380,9 +379,9 @@ Task<Result<Bytes>> HostStore::read_snapshot(disk::SnapshotId id, Address from,
   }
 }
 
-Task<Result<std::optional<Extent>>> HostStore::next_snapshot_extent(disk::SnapshotId id,
-                                                                    Segment segment,
-                                                                    std::uint64_t from) {
+Task<Result<std::optional<Extent>>> DirectoryStore::next_snapshot_extent(disk::SnapshotId id,
+                                                                         Segment segment,
+                                                                         std::uint64_t from) {
   using Kind = SnapshotFiles::Source::Kind;
   State& state = *state_;
   std::optional<Extent> extent;
@@ -420,16 +419,16 @@ Task<Result<std::optional<Extent>>> HostStore::next_snapshot_extent(disk::Snapsh
     at = end;
   }
   if (extent) co_return extent;
-  CO_TRY(const FarParts far, state.far_parts_of(id));
-  const State::Runs runs = far.far_runs({segment, from});
+  CO_TRY(const OverflowFiles far, state.overflow_files_of(id));
+  const State::Runs runs = far.overflow_runs({segment, from});
   co_return co_await State::first_extent(*this, id, runs);
 }
 
-Task<Result<std::vector<Segment>>> HostStore::list_snapshot_segments(disk::SnapshotId id,
-                                                                     Segment first,
-                                                                     std::size_t limit) {
+Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::SnapshotId id,
+                                                                          Segment first,
+                                                                          std::size_t limit) {
   State& state = *state_;
-  CO_TRY(const FarParts far, state.far_parts_of(id));
+  CO_TRY(const OverflowFiles far, state.overflow_files_of(id));
   CO_TRY_STATUS(co_await state.index.load());
   std::vector<Segment> found;
   while (found.size() < limit) {
@@ -449,9 +448,9 @@ Task<Result<std::vector<Segment>>> HostStore::list_snapshot_segments(disk::Snaps
   co_return found;
 }
 
-Task<Result<disk::Register>> HostStore::read_snapshot_register(disk::SnapshotId id,
-                                                               std::string name) {
-  const KeptSnapshotPointer snapshot = state_->snapshots.find(id);
+Task<Result<disk::Register>> DirectoryStore::read_snapshot_register(disk::SnapshotId id,
+                                                                    std::string name) {
+  const StoredSnapshotPointer snapshot = state_->snapshots.find(id);
   if (!snapshot) co_return fail(state_->no_snapshot(id));
   const auto found = snapshot->registers.find(name);
   co_return found == snapshot->registers.end() ? disk::Register() : found->second;

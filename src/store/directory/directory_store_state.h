@@ -1,4 +1,4 @@
-// What the parts of HostStore share: the files of the store, and what is known of them.
+// What the parts of DirectoryStore share: the files of the store, and what is known of them.
 //
 // Threads  The executor's.
 #pragma once
@@ -33,8 +33,8 @@ inline std::uint64_t end_of(Address from, std::uint64_t length) {
   return from.offset > no_end - length ? no_end : from.offset + length;
 }
 
-struct HostStore::State {
-  State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o, StoreDirectory d,
+struct DirectoryStore::State {
+  State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o, ControlFiles d,
         SnapshotFiles s);
 
   // Asked before every change.
@@ -95,18 +95,19 @@ struct HostStore::State {
 
   void mark_dirty(const SegmentFilePointer& file);
   void file_made(Segment segment) {
-    dirty_folders[folder_of(segment)] = ++segments_version;
+    dirty_directories[directory_of(segment)] = ++segments_version;
     index.made(segment);
   }
   void file_gone(Segment segment) {
-    dirty_folders[folder_of(segment)] = ++segments_version;
+    dirty_directories[directory_of(segment)] = ++segments_version;
     dirty_files.erase(segment);
     index.removed(segment);
   }
 
-  void folder_is_durable(int folder, std::uint64_t version) {
-    const auto found = dirty_folders.find(folder);
-    if (found != dirty_folders.end() && found->second <= version) dirty_folders.erase(found);
+  void directory_is_durable(int dir, std::uint64_t version) {
+    const auto found = dirty_directories.find(dir);
+    if (found != dirty_directories.end() && found->second <= version)
+      dirty_directories.erase(found);
   }
 
   // After a failed sync nobody knows which acknowledged data the host has dropped.
@@ -130,7 +131,7 @@ struct HostStore::State {
   Task<Status> sync_dirty();
   Task<Status> sync_segments(std::vector<Segment> segments);
   Task<Status> sync_file(Segment segment);
-  Task<Status> sync_folder(int folder);
+  Task<Status> sync_segment_directory(int dir);
   Task<Status> persist_fences();
 
   // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
@@ -146,7 +147,7 @@ struct HostStore::State {
                                                     LeaseNumber lease);
   Task<Status> move_to_snapshot(Segment segment);
   Task<Status> write_snapshot_list(Bytes list);
-  Task<Status> free_unneeded(KeptSnapshotPointer deleted);
+  Task<Status> free_unneeded(StoredSnapshotPointer deleted);
   Task<Status> make_snapshot(std::string name, WallTime created);
   // Bytes that stay free for copies of logs and metadata while there are snapshots.
   std::uint64_t snapshot_reserve() const;
@@ -162,30 +163,33 @@ struct HostStore::State {
   }
 
   // Beyond the longest file of the host (store/directory/overflow_files.h). SnapshotId::none is the present.
-  using Runs = std::vector<FarParts::Run>;
-  Result<FarParts> far_parts_of(disk::SnapshotId id) const;
-  Task<Status> save_far_parts(HostStore& store, FarParts next, LeaseNumber lease);
-  Task<Result<Runs>> place_far(HostStore& store, Address from, std::uint64_t end,
-                               LeaseNumber lease);
-  Task<Status> write_far(HostStore& store, Address to, SharedBytes data, LeaseNumber lease);
-  Task<Status> preallocate_far(HostStore& store, Address from, std::uint64_t end,
-                               LeaseNumber lease);
+  using Runs = std::vector<OverflowFiles::Run>;
+  Result<OverflowFiles> overflow_files_of(disk::SnapshotId id) const;
+  Task<Status> save_overflow_files(DirectoryStore& store, OverflowFiles next, LeaseNumber lease);
+  Task<Result<Runs>> place_overflow(DirectoryStore& store, Address from, std::uint64_t end,
+                                    LeaseNumber lease);
+  Task<Status> write_overflow(DirectoryStore& store, Address to, SharedBytes data,
+                              LeaseNumber lease);
+  Task<Status> preallocate_overflow(DirectoryStore& store, Address from, std::uint64_t end,
+                                    LeaseNumber lease);
   // Leaves the segment's own file to the caller.
-  Task<Status> discard_far(HostStore& store, Address from, std::uint64_t end, LeaseNumber lease);
-  static Task<Result<Bytes>> read_runs(HostStore& store, disk::SnapshotId id, Runs runs,
+  Task<Status> discard_overflow(DirectoryStore& store, Address from, std::uint64_t end,
+                                LeaseNumber lease);
+  static Task<Result<Bytes>> read_runs(DirectoryStore& store, disk::SnapshotId id, Runs runs,
                                        std::uint64_t from, std::uint64_t length);
-  static Task<Result<std::optional<Extent>>> first_extent(HostStore& store, disk::SnapshotId id,
-                                                          Runs runs);
+  static Task<Result<std::optional<Extent>>> first_extent(DirectoryStore& store,
+                                                          disk::SnapshotId id, Runs runs);
 
   os::RealExecutor& executor;
   os::ThreadPool& pool;
   const std::string path;
   const Options options;
-  StoreDirectory directory;
+  ControlFiles directory;
   std::unique_ptr<HistoryFile> history;  // null if read-only
   SnapshotFiles snapshots;
   SharedSyncs<Segment> segment_syncs{executor, [this](Segment one) { return sync_file(one); }};
-  SharedSyncs<int> folder_syncs{executor, [this](int one) { return sync_folder(one); }};
+  SharedSyncs<int> directory_syncs{executor,
+                                   [this](int one) { return sync_segment_directory(one); }};
   SegmentFiles files;
   std::optional<Error> broken;
   std::function<void(const Error&)> broken_handler;
@@ -193,8 +197,8 @@ struct HostStore::State {
   std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
   bool too_many_dirty = false;                        // then of all files
   const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
-  std::map<int, std::uint64_t> dirty_folders;  // → segments_version of the last change
-  FarParts far;
+  std::map<int, std::uint64_t> dirty_directories;  // → segments_version of the last change
+  OverflowFiles far;
   std::uint64_t flushes_begun = 0, flushes_ended = 0;
   bool flushing = false;
   Event flush_ended{executor};

@@ -44,7 +44,8 @@ class TemporaryDirectory {
 class HostHarness final : public disk::ContractHarness {
  public:
   HostHarness() {
-    store_ = *HostStore::create(executor_, pool_, directory_ / "store",
+    store_ =
+        *DirectoryStore::create(executor_, pool_, directory_ / "store",
                                 {.open_files_max = 20});  // so that files are closed and reopened
   }
   disk::VirtualDisk& disk() override { return *store_; }
@@ -55,7 +56,7 @@ class HostHarness final : public disk::ContractHarness {
   TemporaryDirectory directory_;
   os::RealExecutor executor_;
   os::ThreadPool pool_{executor_, 3};
-  std::unique_ptr<HostStore> store_;
+  std::unique_ptr<DirectoryStore> store_;
 };
 
 // The store as `serve` uses it.
@@ -69,7 +70,8 @@ class NestedHarness final : public disk::ContractHarness {
   TemporaryDirectory directory_;
   os::RealExecutor outer_, inner_;
   os::ThreadPool pool_{inner_, 3};
-  std::unique_ptr<HostStore> store_ = *HostStore::create(inner_, pool_, directory_ / "store", {});
+  std::unique_ptr<DirectoryStore> store_ =
+      *DirectoryStore::create(inner_, pool_, directory_ / "store", {});
   os::NestedExecutor nested_{outer_, inner_};
   NestedDisk disk_{nested_, *store_};
 };
@@ -88,22 +90,22 @@ INSTANTIATE_TEST_SUITE_P(
 namespace plumeria::stores {
 namespace {
 
-class HostStoreTest : public testing::Test {
+class DirectoryStoreTest : public testing::Test {
  protected:
   template <class T>
   T wait(Task<T> task) {
     return executor.run_until_done(std::move(task));
   }
-  Result<std::unique_ptr<HostStore>> create(HostStore::Options options = {}) {
-    return HostStore::create(executor, pool, path, options);
+  Result<std::unique_ptr<DirectoryStore>> create(DirectoryStore::Options options = {}) {
+    return DirectoryStore::create(executor, pool, path, options);
   }
-  Result<std::unique_ptr<HostStore>> open(HostStore::Options options = {}) {
-    return HostStore::open(executor, pool, path, options);
+  Result<std::unique_ptr<DirectoryStore>> open(DirectoryStore::Options options = {}) {
+    return DirectoryStore::open(executor, pool, path, options);
   }
-  Status write(HostStore& store, Address to, Bytes data, LeaseNumber lease = me) {
+  Status write(DirectoryStore& store, Address to, Bytes data, LeaseNumber lease = me) {
     return wait(store.write(to, SharedBytes(std::move(data)), lease, disk::Durability::retain));
   }
-  std::unique_ptr<HostStore> create_with_me(HostStore::Options options = {}) {
+  std::unique_ptr<DirectoryStore> create_with_me(DirectoryStore::Options options = {}) {
     auto store = create(options);
     CHECK(store);
     CHECK(wait((*store)->admit(me)));
@@ -124,7 +126,7 @@ class HostStoreTest : public testing::Test {
   os::ThreadPool pool{executor, 2};
 };
 
-TEST_F(HostStoreTest, ListingReadsTheFoldersOnceAndPassesOverEmptyFiles) {
+TEST_F(DirectoryStoreTest, ListingReadsTheDirectoriesOnceAndPassesOverEmptyFiles) {
   const auto data = [](std::uint64_t number) { return Segment{(1ull << 63) + number}; };
   auto store = create_with_me();
   std::ofstream(segment_path(path, data(0))).flush();
@@ -132,24 +134,24 @@ TEST_F(HostStoreTest, ListingReadsTheFoldersOnceAndPassesOverEmptyFiles) {
   ASSERT_TRUE(write(*store, {data(2), 0}, Bytes(1)));
   EXPECT_EQ(wait(store->list_segments(data(0), 2)).value(), (std::vector{data(1), data(2)}));
 
-  std::ofstream(segment_path(path, data(3))) << "only who reads the folder finds this";
+  std::ofstream(segment_path(path, data(3))) << "only who reads the directory finds this";
   ASSERT_TRUE(write(*store, {data(4), 0}, Bytes(1)));
   ASSERT_TRUE(wait(store->discard({data(1), 0}, ~std::uint64_t{0}, me)));
   EXPECT_EQ(wait(store->list_segments(data(0), 9)).value(), (std::vector{data(2), data(4)}));
 }
 
-TEST_F(HostStoreTest, AFolderThatCouldNotBeListedIsReadTheNextTime) {
+TEST_F(DirectoryStoreTest, ADirectoryThatCouldNotBeListedIsReadTheNextTime) {
   const Segment segment{(1ull << 63) + 7};
-  const std::string folder = segment_folder(path, folder_of(segment));
+  const std::string dir = segment_directory(path, directory_of(segment));
   auto store = create_with_me();
   std::ofstream(segment_path(path, segment)) << "of an earlier life";
-  std::filesystem::rename(folder, directory / "away");
+  std::filesystem::rename(dir, directory / "away");
   EXPECT_FALSE(wait(store->list_segments(Segment{0}, 9)));
-  std::filesystem::rename(directory / "away", folder);
+  std::filesystem::rename(directory / "away", dir);
   EXPECT_EQ(wait(store->list_segments(Segment{0}, 9)).value(), std::vector{segment});
 }
 
-TEST_F(HostStoreTest, NewSegmentsShareTheRecordThatASnapshotHasNothingOfThem) {
+TEST_F(DirectoryStoreTest, NewSegmentsShareTheRecordThatASnapshotHasNothingOfThem) {
   const auto data = [](std::uint64_t number) { return Address{Segment{(1ull << 63) + number}, 0}; };
   const Bytes old(1, std::byte{1}), changed(1, std::byte{2});
   auto store = create_with_me();
@@ -159,13 +161,13 @@ TEST_F(HostStoreTest, NewSegmentsShareTheRecordThatASnapshotHasNothingOfThem) {
   for (std::uint64_t i = 0; i < 40; ++i) {
     ASSERT_TRUE(write(*store, data(i), changed));
     index_lengths.insert(
-        os::length_of(folder_of_snapshot(path + "/snapshots", id) + "/index").value());
+        os::length_of(directory_of_snapshot(path + "/snapshots", id) + "/index").value());
     EXPECT_EQ(wait(store->read_snapshot(id, data(i), 1)).value(), i == 20 ? old : Bytes(1));
   }
   EXPECT_EQ(index_lengths.size(), 3u);
 }
 
-TEST_F(HostStoreTest, ASnapshotListsItsSegmentsAmongManyNewerOnes) {
+TEST_F(DirectoryStoreTest, ASnapshotListsItsSegmentsAmongManyNewerOnes) {
   auto store = create_with_me();
   const std::vector old{Segment{1}, Segment{2000}, Segment{3000}};
   for (const Segment one : old) ASSERT_TRUE(write(*store, {one, 0}, Bytes(1, std::byte{1})));
@@ -175,7 +177,7 @@ TEST_F(HostStoreTest, ASnapshotListsItsSegmentsAmongManyNewerOnes) {
   EXPECT_EQ(wait(store->list_snapshot_segments(id, Segment{0}, 9)).value(), old);
 }
 
-TEST_F(HostStoreTest, EverythingSurvivesClosingAndOpening) {
+TEST_F(DirectoryStoreTest, EverythingSurvivesClosingAndOpening) {
   auto store = create_with_me();
   const std::uint64_t incarnation = store->incarnation(), identity = store->identity();
   ASSERT_TRUE(write(*store, {Segment{2}, 4096}, Bytes(100, std::byte{1})));
@@ -200,7 +202,7 @@ TEST_F(HostStoreTest, EverythingSurvivesClosingAndOpening) {
   EXPECT_EQ(wait(store->admit(LeaseNumber{2})).error().code, Errc::fenced);
 }
 
-TEST_F(HostStoreTest, AdmissionsAndFencesThatComeAtOnceAreAllDurable) {
+TEST_F(DirectoryStoreTest, AdmissionsAndFencesThatComeAtOnceAreAllDurable) {
   auto store = create_with_me();
   const auto is_fenced = [](std::uint64_t lease) { return lease % 3 == 0; };
   std::vector<Task<Status>> calls;
@@ -222,7 +224,7 @@ TEST_F(HostStoreTest, AdmissionsAndFencesThatComeAtOnceAreAllDurable) {
 }
 
 // So that the next syncs find their blocks written before.
-TEST_F(HostStoreTest, ARegionThatIsSyncedOftenIsFilledAheadWithZeros) {
+TEST_F(DirectoryStoreTest, ARegionThatIsSyncedOftenIsFilledAheadWithZeros) {
   const Segment log{1ull << 32};
   auto store = create_with_me();
   ASSERT_TRUE(wait(store->preallocate({log, 0}, 1u << 20, me)));
@@ -242,7 +244,7 @@ TEST_F(HostStoreTest, ARegionThatIsSyncedOftenIsFilledAheadWithZeros) {
   EXPECT_EQ(*wait(store->read({log, 100'100}, 100'000)), Bytes(100'000));
 }
 
-TEST_F(HostStoreTest, AStoreThatWasNotClosedIsNotClean) {
+TEST_F(DirectoryStoreTest, AStoreThatWasNotClosedIsNotClean) {
   auto store = create_with_me();
   const std::uint64_t incarnation = store->incarnation();
   store.reset();
@@ -254,7 +256,7 @@ TEST_F(HostStoreTest, AStoreThatWasNotClosedIsNotClean) {
   EXPECT_TRUE((*open())->was_clean());
 }
 
-TEST_F(HostStoreTest, NobodyUsesAStoreThatIsClosed) {
+TEST_F(DirectoryStoreTest, NobodyUsesAStoreThatIsClosed) {
   auto store = create_with_me();
   ASSERT_TRUE(wait(store->close()));
   EXPECT_EQ(write(*store, {Segment{2}, 0}, Bytes(1)).error().code, Errc::shut_down);
@@ -269,7 +271,7 @@ TEST(SlotFile, OneThatIsClosedDoesNotReplaceItsSuccessor) {
   EXPECT_EQ(SlotFile::open(directory.path(), "value", true)->take_value().size(), 2u);
 }
 
-TEST_F(HostStoreTest, ASecondOpenerIsToldWhoHoldsIt) {
+TEST_F(DirectoryStoreTest, ASecondOpenerIsToldWhoHoldsIt) {
   auto store = create();
   ASSERT_TRUE(store);
   const auto second = open();
@@ -284,11 +286,11 @@ TEST_F(HostStoreTest, ASecondOpenerIsToldWhoHoldsIt) {
   EXPECT_TRUE(open());
 }
 
-TEST_F(HostStoreTest, ADeadHolderIsNoHolder) {
+TEST_F(DirectoryStoreTest, ADeadHolderIsNoHolder) {
   create()->reset();
   const pid_t child = fork();
   if (child == 0) {
-    const auto held = StoreDirectory::open(path, false);
+    const auto held = ControlFiles::open(path, false);
     _exit(held ? 0 : 1);
   }
   int status = 0;
@@ -299,7 +301,7 @@ TEST_F(HostStoreTest, ADeadHolderIsNoHolder) {
   EXPECT_FALSE((*store)->was_clean());
 }
 
-TEST_F(HostStoreTest, ReadersShareItAndChangeNothing) {
+TEST_F(DirectoryStoreTest, ReadersShareItAndChangeNothing) {
   {
     auto store = create_with_me();
     ASSERT_TRUE(write(*store, {Segment{2}, 0}, Bytes(10, std::byte{5})));
@@ -314,7 +316,7 @@ TEST_F(HostStoreTest, ReadersShareItAndChangeNothing) {
   EXPECT_EQ(open().error().code, Errc::in_use);
 }
 
-TEST_F(HostStoreTest, AForeignDirectoryIsRefusedAndLeftAlone) {
+TEST_F(DirectoryStoreTest, AForeignDirectoryIsRefusedAndLeftAlone) {
   EXPECT_EQ(open().error().code, Errc::not_a_store);  // It does not exist.
   std::filesystem::create_directory(path);
   EXPECT_EQ(open().error().code, Errc::not_a_store);
@@ -331,14 +333,14 @@ TEST_F(HostStoreTest, AForeignDirectoryIsRefusedAndLeftAlone) {
   EXPECT_THAT(refused.error().message(), HasSubstr("precious"));
 }
 
-TEST_F(HostStoreTest, AnEmptyDirectoryBecomesAStore) {
+TEST_F(DirectoryStoreTest, AnEmptyDirectoryBecomesAStore) {
   std::filesystem::create_directory(path);
   std::filesystem::create_directory(path + "/lost+found");
   EXPECT_TRUE(create());
   EXPECT_EQ(create().error().code, Errc::exist);
 }
 
-TEST_F(HostStoreTest, AStoreOfANewerFormatIsRefusedByName) {
+TEST_F(DirectoryStoreTest, AStoreOfANewerFormatIsRefusedByName) {
   create()->reset();
   std::ofstream(path + "/store") << "plumeria store\nformat 99\nsomething new\n";
   const auto newer = open();
@@ -346,7 +348,7 @@ TEST_F(HostStoreTest, AStoreOfANewerFormatIsRefusedByName) {
   EXPECT_THAT(newer.error().message(), HasSubstr("99"));
 }
 
-TEST_F(HostStoreTest, EveryDamagedBitOfItsOwnFilesIsNoticed) {
+TEST_F(DirectoryStoreTest, EveryDamagedBitOfItsOwnFilesIsNoticed) {
   {
     auto store = create_with_me();
     ASSERT_TRUE(wait(store->write_register("view", 0, Bytes(100, std::byte{3}), me)));
@@ -382,7 +384,7 @@ TEST_F(HostStoreTest, EveryDamagedBitOfItsOwnFilesIsNoticed) {
   EXPECT_FALSE(open());
 }
 
-TEST_F(HostStoreTest, ADamagedStoreIsRefusedAgainAndAgain) {
+TEST_F(DirectoryStoreTest, ADamagedStoreIsRefusedAgainAndAgain) {
   {
     auto store = create_with_me();
     ASSERT_TRUE(wait(store->write_register("view", 0, Bytes(100, std::byte{3}), me)));
@@ -397,7 +399,7 @@ TEST_F(HostStoreTest, ADamagedStoreIsRefusedAgainAndAgain) {
   EXPECT_TRUE((*store)->was_clean());
 }
 
-TEST_F(HostStoreTest, ADamagedIncarnationIsNotUsedAgain) {
+TEST_F(DirectoryStoreTest, ADamagedIncarnationIsNotUsedAgain) {
   for (const std::streamoff slot : {0, 16384}) {
     std::set<std::uint64_t> used;
     for (int i = 0; i < 4; ++i) {
@@ -413,7 +415,7 @@ TEST_F(HostStoreTest, ADamagedIncarnationIsNotUsedAgain) {
   }
 }
 
-TEST_F(HostStoreTest, AStoreThatIsGoneFromItsPlaceIsNotWrittenAnyMore) {
+TEST_F(DirectoryStoreTest, AStoreThatIsGoneFromItsPlaceIsNotWrittenAnyMore) {
   for (const bool moved : {true, false}) {
     auto store = create_with_me();
     const Segment known{2}, other{3}, data{1ull << 63};
@@ -436,7 +438,7 @@ TEST_F(HostStoreTest, AStoreThatIsGoneFromItsPlaceIsNotWrittenAnyMore) {
   }
 }
 
-TEST_F(HostStoreTest, AFileFromBeforeABreakdownIsNotKeptOpen) {
+TEST_F(DirectoryStoreTest, AFileFromBeforeABreakdownIsNotKeptOpen) {
   auto store = create_with_me();
   ASSERT_TRUE(wait(store->write_register("a", 0, Bytes(1), me)));
   ASSERT_TRUE(wait(store->create_snapshot("a", WallTime{1}, me)));
@@ -452,15 +454,17 @@ TEST_F(HostStoreTest, AFileFromBeforeABreakdownIsNotKeptOpen) {
   EXPECT_EQ(descriptors(), with_no_segment);
 }
 
-class HistoryTest : public HostStoreTest {
+class HistoryTest : public DirectoryStoreTest {
  protected:
-  lock::StorePosition write_durably(HostStore& store) {
+  lock::StorePosition write_durably(DirectoryStore& store) {
     CHECK(write(store, {Segment{2}, 0}, Bytes(10, std::byte{1})).has_value());
     CHECK(wait(store.flush_segments({Segment{2}})).has_value());
     return store.position();
   }
   void make_copy() { std::filesystem::copy(path, copy, std::filesystem::copy_options::recursive); }
-  std::unique_ptr<HostStore> open_copy() { return *HostStore::open(executor, pool, copy, {}); }
+  std::unique_ptr<DirectoryStore> open_copy() {
+    return *DirectoryStore::open(executor, pool, copy, {});
+  }
   // Writes in place, as the host does.
   static void overwrite(const std::string& file, const std::string& with) {
     std::fstream(file, std::ios::in | std::ios::out) << std::ifstream(with).rdbuf();
@@ -543,7 +547,7 @@ TEST_F(HistoryTest, AnOlderCopyInItsPlaceIsNeitherWrittenNorReopened) {
   EXPECT_TRUE(wait(store->reopen()));
 }
 
-TEST_F(HostStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
+TEST_F(DirectoryStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
   {
     auto store = create_with_me();
     ASSERT_TRUE(wait(store->write_register("view", 0, Bytes(100, std::byte{3}), me)));
@@ -557,14 +561,14 @@ TEST_F(HostStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
   EXPECT_TRUE(open());  // It was repaired.
 }
 
-TEST_F(HostStoreTest, RefusedChangesAreCounted) {
+TEST_F(DirectoryStoreTest, RefusedChangesAreCounted) {
   auto store = create_with_me();
   const LeaseNumber late{5};
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(write(*store, {Segment{2}, 0}, Bytes(1), late));
   EXPECT_EQ(store->late_changes().at(late).refused, 3u);
 }
 
-TEST_F(HostStoreTest, DiscardingAWholeSegmentRemovesItsFile) {
+TEST_F(DirectoryStoreTest, DiscardingAWholeSegmentRemovesItsFile) {
   auto store = create_with_me();
   const Segment segment{(1ull << 63) | 0xab};
   ASSERT_TRUE(write(*store, {segment, 0}, Bytes(8192, std::byte{1})));
@@ -573,7 +577,7 @@ TEST_F(HostStoreTest, DiscardingAWholeSegmentRemovesItsFile) {
   EXPECT_FALSE(std::filesystem::exists(segment_path(path, segment)));
 }
 
-TEST_F(HostStoreTest, DiscardingAPartFreesItsSpace) {
+TEST_F(DirectoryStoreTest, DiscardingAPartFreesItsSpace) {
   auto store = create_with_me();
   const Segment segment{(1ull << 63) | 0xab};
   ASSERT_TRUE(write(*store, {segment, 0}, Bytes(1u << 20, std::byte{1})));
@@ -583,7 +587,7 @@ TEST_F(HostStoreTest, DiscardingAPartFreesItsSpace) {
   EXPECT_LE(status.st_blocks * 512, 8192);
 }
 
-TEST_F(HostStoreTest, AWriteBeyondWhatTheHostCanAddressIsAnError) {
+TEST_F(DirectoryStoreTest, AWriteBeyondWhatTheHostCanAddressIsAnError) {
   auto store = create_with_me();
   EXPECT_EQ(write(*store, {Segment{2}, 1ull << 63}, Bytes(1)).error().code, Errc::file_too_big);
   EXPECT_EQ(write(*store, {Segment{2}, ~std::uint64_t{0}}, Bytes(10)).error().code,
@@ -591,7 +595,7 @@ TEST_F(HostStoreTest, AWriteBeyondWhatTheHostCanAddressIsAnError) {
   EXPECT_TRUE(all_zero(*wait(store->read({Segment{2}, ~std::uint64_t{0} - 10}, 10))));
 }
 
-TEST_F(HostStoreTest, MoreSegmentsThanOpenFilesAreServed) {
+TEST_F(DirectoryStoreTest, MoreSegmentsThanOpenFilesAreServed) {
   auto store = create_with_me({.open_files_max = 16});
   for (std::uint64_t i = 0; i < 100; ++i) {
     ASSERT_TRUE(write(*store, {Segment{(1ull << 63) + i}, 0}, Bytes(8, std::byte(i + 1))));
@@ -615,7 +619,7 @@ TEST(RegisterNameTest, BecomesAFileNameAndBack) {
 }
 
 // A full host disk, on a file system of 4 MiB.
-class FullHostStoreTest : public HostStoreTest {
+class FullHostStoreTest : public DirectoryStoreTest {
  protected:
   void SetUp() override {
     std::filesystem::create_directory(path);
@@ -656,7 +660,7 @@ TEST_F(FullHostStoreTest, AStoreThatCannotBeMadeLeavesNothing) {
   for (std::uintmax_t room = 0; room < 200'000; room += 4096) {
     std::filesystem::resize_file(path + "/filler", (4u << 20) - room);
     const std::string inside = path + "/store";
-    auto made = HostStore::create(executor, pool, inside, {});
+    auto made = DirectoryStore::create(executor, pool, inside, {});
     if (made) return;
     EXPECT_EQ(made.error().code, Errc::no_space) << made.error().message();
     EXPECT_FALSE(std::filesystem::exists(inside));

@@ -1,4 +1,4 @@
-// The file `history` of a host store (docs/format.md, "History"): an id and a count of durable
+// The file `history` of a directory store (docs/format.md, "History"): an id and a count of durable
 // changes for each of its last incarnations. See lock/store_history.h for their use.
 //
 // The count is written with every flush, but synced only once a second, so that a flush does not

@@ -9,9 +9,9 @@ namespace plumeria::stores {
 using disk::Address;
 using disk::Segment;
 
-Result<FarParts> FarParts::decode(ByteView bytes) {
+Result<OverflowFiles> OverflowFiles::decode(ByteView bytes) {
   Reader reader(bytes);
-  FarParts table(reader.get<std::uint64_t>());
+  OverflowFiles table(reader.get<std::uint64_t>());
   table.next_ = reader.get<std::uint64_t>();
   bool good =
       table.reach_ > 0 && table.reach_ <= disk::segment_limit && is_stand_in(Segment{table.next_});
@@ -27,7 +27,7 @@ Result<FarParts> FarParts::decode(ByteView bytes) {
   return table;
 }
 
-Bytes FarParts::encode() const {
+Bytes OverflowFiles::encode() const {
   Writer writer;
   writer.put(reach_);
   writer.put(next_);
@@ -41,7 +41,8 @@ Bytes FarParts::encode() const {
   return writer.take();
 }
 
-std::vector<FarParts::Run> FarParts::far_runs(Address from, std::uint64_t end) const {
+std::vector<OverflowFiles::Run> OverflowFiles::overflow_runs(Address from,
+                                                             std::uint64_t end) const {
   std::vector<Run> found;
   const auto parts = parts_.find(from.segment);
   if (parts == parts_.end() || from.offset >= end) return found;
@@ -54,20 +55,20 @@ std::vector<FarParts::Run> FarParts::far_runs(Address from, std::uint64_t end) c
   return found;
 }
 
-std::vector<FarParts::Run> FarParts::runs(Address from, std::uint64_t end) const {
-  std::vector<Run> found = far_runs(from, end);
+std::vector<OverflowFiles::Run> OverflowFiles::runs(Address from, std::uint64_t end) const {
+  std::vector<Run> found = overflow_runs(from, end);
   if (from.offset < reach_) {
     found.insert(found.begin(), {from.offset, std::min(end, reach_) - from.offset, from});
   }
   return found;
 }
 
-bool FarParts::covers(Address from, std::uint64_t end) const {
+bool OverflowFiles::covers(Address from, std::uint64_t end) const {
   return runs(from, end).size() == (end - 1) / reach_ - from.offset / reach_ + 1;
 }
 
-std::vector<Segment> FarParts::visible(std::vector<Segment> with_files, Segment first,
-                                       std::size_t limit) const {
+std::vector<Segment> OverflowFiles::visible(std::vector<Segment> with_files, Segment first,
+                                            std::size_t limit) const {
   std::erase_if(with_files, [this](Segment one) { return is_stand_in(one) || has(one); });
   for (const auto& [segment, parts] : parts_) with_files.push_back(segment);
   std::sort(with_files.begin(), with_files.end());
@@ -76,14 +77,14 @@ std::vector<Segment> FarParts::visible(std::vector<Segment> with_files, Segment 
   return with_files;
 }
 
-void FarParts::add(Address from, std::uint64_t end) {
+void OverflowFiles::add(Address from, std::uint64_t end) {
   for (std::uint64_t start = std::max(from.offset / reach_ * reach_, reach_); start < end;
        start += reach_) {
     if (parts_[from.segment].emplace(start, Segment{next_}).second) ++next_;
   }
 }
 
-void FarParts::remove_from(Address from) {
+void OverflowFiles::remove_from(Address from) {
   auto& parts = parts_[from.segment];
   parts.erase(parts.lower_bound(from.offset), parts.end());
   if (parts.empty()) parts_.erase(from.segment);

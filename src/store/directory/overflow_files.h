@@ -1,5 +1,5 @@
-// Where a host store keeps what lies beyond the longest file of its host, which on ext4 has 16 TiB
-// (docs/format.md, "Far parts").
+// Where a directory store keeps what lies beyond the longest file of its host, which on ext4 has 16 TiB
+// (docs/format.md, "Overflow files").
 //
 // A segment is cut into parts of reach() bytes. Part 0 is the segment's own file. Each other part
 // that was written has a *stand-in*: a segment that nobody else sees, and that is written, synced
@@ -18,13 +18,13 @@
 
 namespace plumeria::stores {
 
-constexpr std::string_view far_parts_register = "far-parts";
+constexpr std::string_view overflow_register = "far-parts";
 constexpr std::uint64_t first_stand_in = std::uint64_t{0x7f} << 56;
 inline bool is_stand_in(disk::Segment segment) {
   return raw(segment) >> 56 == first_stand_in >> 56;
 }
 
-class FarParts {
+class OverflowFiles {
  public:
   // Bytes of a segment that lie in one file.
   struct Run {
@@ -32,13 +32,13 @@ class FarParts {
     disk::Address place;
   };
 
-  explicit FarParts(std::uint64_t reach = disk::segment_limit) : reach_(reach) {}
-  static Result<FarParts> decode(ByteView bytes);  // Errc::corrupt
+  explicit OverflowFiles(std::uint64_t reach = disk::segment_limit) : reach_(reach) {}
+  static Result<OverflowFiles> decode(ByteView bytes);  // Errc::corrupt
   Bytes encode() const;
 
   std::uint64_t reach() const { return reach_; }
   // What has a stand-in of the bytes from `from` up to `end`, ascending.
-  std::vector<Run> far_runs(disk::Address from, std::uint64_t end = disk::segment_limit) const;
+  std::vector<Run> overflow_runs(disk::Address from, std::uint64_t end = disk::segment_limit) const;
   // The same behind what lies in the segment's own file.
   std::vector<Run> runs(disk::Address from, std::uint64_t end) const;
   // Whether all of these bytes have a place.

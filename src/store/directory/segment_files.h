@@ -1,4 +1,4 @@
-// The open segment files of a host store: a bounded cache of descriptors, each with the length of
+// The open segment files of a directory store: a bounded cache of descriptors, each with the length of
 // its file, which only we change.
 //
 // Threads     The executor's; a SegmentFile that somebody holds may be read and written elsewhere.

@@ -13,8 +13,8 @@ using disk::Segment;
 
 namespace {
 
-Result<std::vector<Segment>> segments_in(const std::string& folder) {
-  TRY(const std::vector<std::string> names, os::names_in(folder));
+Result<std::vector<Segment>> segments_in(const std::string& dir) {
+  TRY(const std::vector<std::string> names, os::names_in(dir));
   std::vector<Segment> segments;
   for (const std::string& name : names) {
     std::uint64_t number = 0;
@@ -36,12 +36,12 @@ Result<std::vector<Segment>> not_empty(const std::string& store, const std::vect
 
 }  // namespace
 
-// Folder by folder, so that neither the executor nor a thread of the pool is kept for long.
+// Directory by directory, so that neither the executor nor a thread of the pool is kept for long.
 Task<Status> SegmentIndex::load() {
   const Mutex::Guard alone = co_await loading_.lock();
-  for (; folders_read_ < segment_folders; ++folders_read_) {
-    Task<Result<std::vector<Segment>>> reading =
-        pool_.run([folder = segment_folder(store_, folders_read_)] { return segments_in(folder); });
+  for (; directories_read_ < segment_directories; ++directories_read_) {
+    Task<Result<std::vector<Segment>>> reading = pool_.run(
+        [dir = segment_directory(store_, directories_read_)] { return segments_in(dir); });
     CO_TRY(const std::vector<Segment> found, co_await reading);
     segments_.insert(found.begin(), found.end());
   }
@@ -49,7 +49,7 @@ Task<Status> SegmentIndex::load() {
 }
 
 std::vector<Segment> SegmentIndex::candidates(Segment first, std::size_t limit) const {
-  CHECK(folders_read_ == segment_folders);
+  CHECK(directories_read_ == segment_directories);
   std::vector<Segment> found;
   for (auto at = segments_.lower_bound(first); at != segments_.end() && found.size() < limit;
        ++at) {

@@ -1,4 +1,4 @@
-// Which segments of a host store may have a file. Its folders are read once, when that is first
+// Which segments of a directory store may have a file. Its directories are read once, when that is first
 // asked: each mount lists some segments every few seconds, and there is a file for each large file.
 //
 // Threads: the executor's. Memory: about ten bytes for each file.
@@ -22,10 +22,10 @@ class SegmentIndex {
   void made(disk::Segment segment) { segments_.insert(segment); }
   void removed(disk::Segment segment) { segments_.erase(segment); }
 
-  // Reads the folders that have not been read.
+  // Reads the directories that have not been read.
   Task<Status> load();
-  // The first `limit` from `first` on, ascending, without stand-ins (far_parts.h). The file of one
-  // may be empty, or have gone while its folder was read. Requires: load() has succeeded.
+  // The first `limit` from `first` on, ascending, without stand-ins (overflow_files.h). The file of one
+  // may be empty, or have gone while its directory was read. Requires: load() has succeeded.
   std::vector<disk::Segment> candidates(disk::Segment first, std::size_t limit) const;
   // The same of those whose file is there and not empty; loads by itself.
   Task<Result<std::vector<disk::Segment>>> stored(disk::Segment first, std::size_t limit);
@@ -34,7 +34,7 @@ class SegmentIndex {
   os::ThreadPool& pool_;
   const std::string store_;
   Mutex loading_;
-  int folders_read_ = 0;
+  int directories_read_ = 0;
   absl::btree_set<disk::Segment> segments_;
 };
 

@@ -33,8 +33,8 @@ UNSURE, TRIES = 7, 3
 MAY_BE_SKIPPED = {"fiemap", "verity"}
 
 
-def start(stressors, folder, outside):
-    words = ["stress-ng", "--verify", "--timeout", f"{SECONDS}s", "--temp-path", str(folder)]
+def start(stressors, directory, outside):
+    words = ["stress-ng", "--verify", "--timeout", f"{SECONDS}s", "--temp-path", str(directory)]
     words += SMALLER
     for stressor in stressors:
         words += [f"--{stressor}", str(INSTANCES)]
@@ -48,11 +48,11 @@ def start(stressors, folder, outside):
 class StressNg(harness.Case):
     seconds = 1800 if harness.LONG else 240
 
-    def succeed(self, stressors, folders):
-        """Side by side, in all folders. Returns what was printed."""
+    def succeed(self, stressors, directories):
+        """Side by side, in all directories. Returns what was printed."""
         output = ""
         for _ in range(TRIES):
-            running = [start(stressors, folder, self.world.folder) for folder in folders]
+            running = [start(stressors, directory, self.world.directory) for directory in directories]
             output += "".join(one.communicate(timeout=SECONDS + 60)[0] for one in running)
             codes = {one.returncode for one in running}
             self.assertNotIn("fail:", output)
@@ -63,11 +63,11 @@ class StressNg(harness.Case):
 
     def stress(self, *mounts):
         skipped = set()
-        folders = [mount / "stress" for mount in mounts]  # of two mounts it is the same one
-        folders[0].mkdir()
+        directories = [mount / "stress" for mount in mounts]  # of two mounts it is the same one
+        directories[0].mkdir()
         for begin in range(0, len(STRESSORS), TOGETHER):
             stressors = STRESSORS[begin:begin + TOGETHER]
-            output = self.succeed(stressors, folders)
+            output = self.succeed(stressors, directories)
             skipped.update(re.findall(r"\[\d+\] ([\w-]+): .*skipping", output))
         print(f"{len(STRESSORS)} stressors, skipped: {', '.join(sorted(skipped)) or 'none'}",
               flush=True)

@@ -41,7 +41,7 @@ class Tools(harness.Case):
     @harness.slow
     def test_untar_through_one_build_through_the_other(self):
         self.world.watch(900)  # A busy machine compiles slowly.
-        archive = self.world.folder / "tree.tar"
+        archive = self.world.directory / "tree.tar"
         harness.run("tar", "cf", archive, "-C", SOURCE_TREE,
                     *(f"--exclude=./{name}" for name in NOT_SOURCE), ".")
         os.mkdir(self.a / "tree")

@@ -60,9 +60,9 @@ class Claims(harness.SharedCase):
         harness.together(work, count=count, seconds=self.seconds)
         return sum(sums)
 
-    def each_is_claimed_once(self, make, folder, replaces=False):
+    def each_is_claimed_once(self, make, directory, replaces=False):
         def step(side, i, wait):
-            old, new = f"job{i}", f"{folder}/taken{i}"
+            old, new = f"job{i}", f"{directory}/taken{i}"
             for name in (old, new)[:1 + replaces] if side == i % 2 else ():
                 make(name)
             wait()
@@ -71,7 +71,7 @@ class Claims(harness.SharedCase):
             wait()
             return is_renamed(old, new)
 
-        (self.a / folder).mkdir(exist_ok=True)
+        (self.a / directory).mkdir(exist_ok=True)
         self.assertEqual(self.in_rounds(step), ROUNDS)
 
     def test_a_file(self):
@@ -150,7 +150,7 @@ class Claims(harness.SharedCase):
                 for name in ("from/x", "from/y", "to"):
                     os.makedirs(f"{i}/{name}")
             wait()
-            folders = [os.open(f"{i}/from/{name}", os.O_PATH) for name in "xy"]
+            directories = [os.open(f"{i}/from/{name}", os.O_PATH) for name in "xy"]
             wait()
             if side == i % 2:
                 with contextlib.suppress(FileNotFoundError):  # The other came first.
@@ -158,12 +158,12 @@ class Claims(harness.SharedCase):
             else:
                 is_renamed(f"{i}/from/x", f"{i}/to/z")
             wait()
-            parents = [os.stat("..", dir_fd=folder).st_ino for folder in folders]
+            parents = [os.stat("..", dir_fd=directory).st_ino for directory in directories]
             moved, to = (os.stat(f"{i}/{name}").st_ino for name in ("to/z", "to"))
-            is_wrong = any((parent == to) != (os.fstat(folder).st_ino == moved)
-                           for folder, parent in zip(folders, parents))
-            for folder in folders:
-                os.close(folder)
+            is_wrong = any((parent == to) != (os.fstat(directory).st_ino == moved)
+                           for directory, parent in zip(directories, parents))
+            for directory in directories:
+                os.close(directory)
             return is_wrong
 
         self.assertEqual(self.in_rounds(step), 0)

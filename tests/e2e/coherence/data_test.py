@@ -76,7 +76,7 @@ class Data(harness.SharedCase):
         self.assertEqual(os.pread(fd, 10, len(content)), b"", what)
 
     def test_every_change_of_content_is_seen(self):
-        chance = harness.seeded()
+        rng = harness.seeded()
         held = []
         for number in range(4):
             (self.a / f"f{number}").touch()
@@ -84,11 +84,11 @@ class Data(harness.SharedCase):
         contents = [bytearray() for _ in held]
         for i, *_ in self.both_ways(12 * ROUNDS):
             one, other = i % 2, (i + 1) % 2
-            number = chance.randrange(len(held))
+            number = rng.randrange(len(held))
             name, content, fd = f"f{number}", contents[number], held[number][one]
-            data = bytes([1 + i % 255]) * chance.choice(SIZES)
-            start = chance.choice([0, len(content), chance.randrange(len(content) + 10_000)])
-            kind = chance.choice(["write", "write", "truncate", "append", "replace", "by name"])
+            data = bytes([1 + i % 255]) * rng.choice(SIZES)
+            start = rng.choice([0, len(content), rng.randrange(len(content) + 10_000)])
+            kind = rng.choice(["write", "write", "truncate", "append", "replace", "by name"])
             if kind in ("write", "append") and data:
                 if kind == "append":
                     start = len(content)
@@ -102,7 +102,7 @@ class Data(harness.SharedCase):
                 (self.sides[one] / name).write_bytes(data)
                 content[:] = data
             else:
-                size = chance.choice(SIZES)
+                size = rng.choice(SIZES)
                 target = fd if kind == "truncate" else self.sides[one] / name
                 os.truncate(target, size)
                 content[:] = content[:size].ljust(size, b"\0")
@@ -406,7 +406,7 @@ class Data(harness.SharedCase):
 class FreeSpace(harness.Case):
     @harness.alone
     def test_both_mounts_tell_the_same_free_space(self):
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
         harness.run("mount", "-t", "tmpfs", "-o", "size=400m", "none", disk)
         store = disk / "store"

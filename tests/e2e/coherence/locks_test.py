@@ -366,11 +366,11 @@ class Locks(harness.SharedCase):
         done = fork.RawArray("q", 3 * LOCKS)
 
         def work(side):
-            chance = random.Random(side)
+            rng = random.Random(side)
             fd = os.open(self.sides[side] / "f", os.O_RDWR)
             end = time.monotonic() + SECONDS
             while time.monotonic() < end:
-                record = chance.randrange(LOCKS)
+                record = rng.randrange(LOCKS)
                 fcntl.lockf(fd, EXCLUSIVE, 8, 8 * record)
                 os.pwrite(fd, struct.pack("q", number_at(fd, 8 * record) + 1), 8 * record)
                 fcntl.lockf(fd, UNLOCK, 8, 8 * record)
@@ -396,15 +396,15 @@ class Locks(harness.SharedCase):
                 counted[side] += 1
                 fcntl.lockf(fd, UNLOCK)
 
-        chance = harness.seeded()
+        rng = harness.seeded()
         workers = [fork.Process(target=work, args=(side,), daemon=True) for side in range(3)]
         for worker in workers:
             worker.start()
         kills = 0
         end = time.monotonic() + 2 * SECONDS
         while time.monotonic() < end:
-            time.sleep(chance.random() * 0.1)
-            victim = chance.randrange(3)
+            time.sleep(rng.random() * 0.1)
+            victim = rng.randrange(3)
             before = list(counted)
             workers[victim].kill()
             workers[victim].join(10)

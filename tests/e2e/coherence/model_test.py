@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Random calls, each on one of two mounts and on a twin, a folder of the local file system:
+"""Random calls, each on one of two mounts and on a twin, a directory of the local file system:
 the same results, the same errors, the same trees. PLUMERIA_SEED repeats a run."""
 import mmap
 import os
@@ -11,7 +11,7 @@ import time
 import harness
 
 SECONDS = 60 if harness.LONG else 6
-FOLDERS = ["", "d0", "d1", "d0/s", "d1/s"]
+DIRECTORIES = ["", "d0", "d1", "d0/s", "d1/s"]
 NAMES = ["f0", "f1", "f2", "f3", "d0", "d1", "s"]
 SIZES = [0, 1, 50, 3000, 3700, 4096, 5000, 20_000, 65_536, 70_000, 150_000]
 TARGETS = ["f0", "../f1", "d0", "../d1/f2", "s/f0", "nowhere"]
@@ -31,7 +31,7 @@ def attempt(function, *arguments):
 
 
 def attributes(found):
-    """What a mount and its twin have in common: not the sizes and links of folders."""
+    """What a mount and its twin have in common: not the sizes and links of directories."""
     if stat.S_ISDIR(found.st_mode):
         return oct(found.st_mode), found.st_uid
     return oct(found.st_mode), found.st_nlink, found.st_size, found.st_uid
@@ -80,9 +80,9 @@ def look(path):
 def tree(root):
     """{name: everything about it}"""
     seen = {"": attempt(look, root)}
-    for folder, folders, files in os.walk(root):
-        for name in folders + files:
-            path = os.path.join(folder, name)
+    for directory, directories, files in os.walk(root):
+        for name in directories + files:
+            path = os.path.join(directory, name)
             seen[os.path.relpath(path, root)] = attempt(look, path)
     return seen
 
@@ -98,10 +98,10 @@ class Handle:
 
 
 class Run:
-    """One random run over `sides` (folders of the mounts) and `twin`."""
+    """One random run over `sides` (directories of the mounts) and `twin`."""
 
     def __init__(self, sides, twin, seed):
-        self.sides, self.twin, self.chance = sides, twin, random.Random(seed)
+        self.sides, self.twin, self.rng = sides, twin, random.Random(seed)
         self.handles = []
         self.steps = []
         self.changed = [""]
@@ -112,10 +112,10 @@ class Run:
         }
 
     def name(self):
-        return os.path.join(self.chance.choice(FOLDERS), self.chance.choice(NAMES))
+        return os.path.join(self.rng.choice(DIRECTORIES), self.rng.choice(NAMES))
 
     def data(self):
-        return struct.pack("<I", len(self.steps)) * (self.chance.choice(SIZES) // 4 + 1)
+        return struct.pack("<I", len(self.steps)) * (self.rng.choice(SIZES) // 4 + 1)
 
     def same(self, what, real, twin):
         if real != twin:
@@ -129,7 +129,7 @@ class Run:
                                  "\n  ".join(self.steps[-40:]))
 
     def step(self):
-        kind = self.chance.choices(list(self.calls), list(self.calls.values()))[0]
+        kind = self.rng.choices(list(self.calls), list(self.calls.values()))[0]
         if kind in ("close", "pwrite", "write", "ftruncate", "pread", "fstat", "peek", "poke",
                     "fsync"):
             self.use_handle(kind)
@@ -139,13 +139,13 @@ class Run:
     def use_handle(self, kind):
         if not self.handles:
             return
-        handle = self.chance.choice(self.handles)
-        start = self.chance.choice([0, self.chance.randrange(100_000), 4096, 65_536])
+        handle = self.rng.choice(self.handles)
+        start = self.rng.choice([0, self.rng.randrange(100_000), 4096, 65_536])
         call = {
             "close": os.close,
             "pwrite": lambda fd, data=self.data(): os.pwrite(fd, data, start),
             "write": lambda fd, data=self.data(): os.write(fd, data),
-            "ftruncate": lambda fd, size=self.chance.choice(SIZES): os.ftruncate(fd, size),
+            "ftruncate": lambda fd, size=self.rng.choice(SIZES): os.ftruncate(fd, size),
             "pread": lambda fd: os.pread(fd, 10_000, start),
             "fstat": sizes,
             "peek": peek,
@@ -159,13 +159,13 @@ class Run:
             self.handles.remove(handle)
 
     def use_name(self, kind):
-        side = self.chance.randrange(len(self.sides))
+        side = self.rng.randrange(len(self.sides))
         name, other = self.name(), self.name()
         number = len(self.steps)
         self.changed = [name]
         self.steps.append(f"{kind} {name} ({other}) on {side}")
         if kind == "open":
-            flags = self.chance.choice(OPEN_FLAGS)
+            flags = self.rng.choice(OPEN_FLAGS)
             real = attempt(os.open, self.sides[side] / name, flags)
             twin = attempt(os.open, self.twin / name, flags)
             self.steps[-1] += f" flags {flags:o}"
@@ -177,7 +177,7 @@ class Run:
                     os.close(oldest.real)
                     os.close(oldest.twin)
             return
-        size, target = self.chance.choice(SIZES), self.chance.choice(TARGETS)
+        size, target = self.rng.choice(SIZES), self.rng.choice(TARGETS)
         data = self.data()
         call = {
             "unlink": lambda root: os.unlink(root / name),
@@ -197,8 +197,8 @@ class Run:
 
     def compare(self):
         """Looks at what was changed, at something else, at everything, or not at all."""
-        how = self.chance.random()
-        sides = self.chance.sample(self.sides, len(self.sides))
+        how = self.rng.random()
+        sides = self.rng.sample(self.sides, len(self.sides))
         if how < 0.1:
             return
         if how < 0.75:
@@ -210,7 +210,7 @@ class Run:
                 self.same(f"attributes of {name}", told[0], told[1])
         else:
             self.compare_all(sides if how > 0.9 else sides[:1])
-        for handle in self.chance.sample(self.handles, min(2, len(self.handles))):
+        for handle in self.rng.sample(self.handles, min(2, len(self.handles))):
             self.same(f"content by the {handle}", attempt(os.pread, handle.real, 300_000, 0),
                       attempt(os.pread, handle.twin, 300_000, 0))
             self.same(f"attributes by the {handle}", attributes(os.fstat(handle.real)),
@@ -238,18 +238,18 @@ class Model(harness.SharedCase):
     seconds = 60 + SECONDS
 
     def runs(self, sides, rounds):
-        """A few runs, each from an empty folder."""
+        """A few runs, each from an empty directory."""
         seed = harness.seeds()[0]
 
         def work(_):
             steps = 0
             for number in range(rounds):
-                folder = f"run{number}"
-                twin = self.world.folder / self._testMethodName / folder
+                directory = f"run{number}"
+                twin = self.world.directory / self._testMethodName / directory
                 os.makedirs(twin)
-                os.mkdir(sides[0] / folder)
-                os.chmod(sides[0] / folder, os.stat(twin).st_mode & 0o7777)
-                run = Run([side / folder for side in sides], twin, seed + number)
+                os.mkdir(sides[0] / directory)
+                os.chmod(sides[0] / directory, os.stat(twin).st_mode & 0o7777)
+                run = Run([side / directory for side in sides], twin, seed + number)
                 print(f"PLUMERIA_SEED={seed + number}", flush=True)
                 end = time.monotonic() + SECONDS / rounds
                 while time.monotonic() < end:

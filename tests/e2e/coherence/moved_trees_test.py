@@ -34,8 +34,8 @@ CALLS = {
 }
 
 
-def way(start, plain_folder):
-    return os.path.relpath(plain_folder, os.readlink(f"/proc/self/fd/{start[0]}"))
+def way(start, plain_directory):
+    return os.path.relpath(plain_directory, os.readlink(f"/proc/self/fd/{start[0]}"))
 
 
 class Trees:
@@ -46,10 +46,10 @@ class Trees:
         for top in tops[:2]:
             for path in ("a/a/a", "a/b", "b/a/b", "c/c"):
                 os.makedirs(top / path)
-        opened = [".", *dice.sample(self.folders(), dice.randrange(4))]
+        opened = [".", *dice.sample(self.directories(), dice.randrange(4))]
         self.open = [[os.open(top / path, os.O_RDONLY) for top in tops] for path in opened]
 
-    def folders(self):
+    def directories(self):
         return sorted(os.path.relpath(path, self.tops[0]) for path, _, _ in os.walk(self.tops[0]))
 
     def starts(self):
@@ -58,9 +58,9 @@ class Trees:
     def path(self):
         """The same for each of `tops`."""
         start = self.dice.choice(self.starts())
-        folder = way(start, self.tops[0] / self.dice.choice(self.folders()))
+        directory = way(start, self.tops[0] / self.dice.choice(self.directories()))
         name = self.dice.choice(NAMES)
-        return [f"/proc/self/fd/{descriptor}/{folder}/{name}" for descriptor in start]
+        return [f"/proc/self/fd/{descriptor}/{directory}/{name}" for descriptor in start]
 
     def walk_up(self, side):
         """From each open directory to the top."""
@@ -78,7 +78,7 @@ class MovedTrees(harness.SharedCase):
     def test_calls_in_turns(self):
         dice = harness.seeded()
         for number in range(TREES):
-            tops = [folder / str(number) for folder in (self.world.folder / "plain", *self.sides)]
+            tops = [directory / str(number) for directory in (self.world.directory / "plain", *self.sides)]
             with contextlib.closing(Trees(tops, dice)) as trees:
                 for step in range(STEPS):
                     call = dice.choice([*CALLS, *MOVES * 4])

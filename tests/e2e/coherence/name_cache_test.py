@@ -65,13 +65,13 @@ class NameCache(harness.Case):
 
     def test_nobody_gets_at_a_name_that_is_the_last_to_expire(self):
         self.pair("--name-cache", "always")
-        folder = self.open(self.a / "shared", os.O_RDONLY)
+        directory = self.open(self.a / "shared", os.O_RDONLY)
         for name in "xyz":
             self.look_for(10000)
             self.assertFalse((self.a / "shared" / name).exists())
             os.mknod(self.b / "shared" / name)
-            os.fstat(folder)  # These attributes let no path pass.
-            os.stat(name, dir_fd=folder)
+            os.fstat(directory)  # These attributes let no path pass.
+            os.stat(name, dir_fd=directory)
 
     def test_directories_are_found_that_were_moved_out_of_one_whose_names_expire(self):
         self.pair("--name-cache", "always")
@@ -125,10 +125,10 @@ class NameCache(harness.Case):
         self.assertFalse((self.a / "x").exists())
         os.mknod(self.b / "x")
         os.unlink(self.a / "x")
-        folder = self.open(self.a / "own", os.O_RDONLY)
+        directory = self.open(self.a / "own", os.O_RDONLY)
         before = self.a.replies()
         for file in files:
-            os.stat(file.name, dir_fd=folder)
+            os.stat(file.name, dir_fd=directory)
         self.assertLess(self.a.replies() - before, len(files) / 2)
         self.assertErrno(errno.EROFS, os.unlink, files[0])
 

@@ -280,7 +280,7 @@ class Names(harness.SharedCase):
         os.mkdir(self.a / "elsewhere")
         hands.do(os.chdir, self.b / "x/sub")
         held = hands.do(os.open, "f", os.O_RDWR)
-        folder = hands.do(os.open, ".", os.O_RDONLY)
+        directory = hands.do(os.open, ".", os.O_RDONLY)
         inode = os.stat(self.a / "x/sub/f").st_ino
         names = ["x", "y", "elsewhere/z", "x"]
         for i in range(3 * ROUNDS):
@@ -292,7 +292,7 @@ class Names(harness.SharedCase):
             self.assertErrno(errno.ENOENT, os.stat, self.b / old / "sub/f")
             self.assertEqual(os.stat(self.b / new / "sub/f").st_ino, inode)
             self.assertEqual(hands.do(os.listdir, "."), ["f"])
-            self.assertEqual(hands.do(os.listdir, folder), ["f"])
+            self.assertEqual(hands.do(os.listdir, directory), ["f"])
             hands.do(os.mkdir, "made")
             self.assertEqual(sorted(os.listdir(self.a / new / "sub")), ["f", "made"])
             os.rmdir(self.a / new / "sub/made")
@@ -329,8 +329,8 @@ class Names(harness.SharedCase):
         hands.do(os.chdir, self.b / "old/d/inner")
         for i in range(ROUNDS):
             os.makedirs(self.a / f"new{i}/deep")
-            for folder in (old.parent, self.a / f"new{i}/deep"):
-                (folder / "x").touch()
+            for directory in (old.parent, self.a / f"new{i}/deep"):
+                (directory / "x").touch()
             os.rename(old, self.a / f"new{i}/deep/d{i}")
             if i % 2:
                 hands.do(os.stat, "..")  # These attributes let no path pass.
@@ -444,8 +444,8 @@ class Names(harness.SharedCase):
         (self.a / "d/f").write_text("x")
         for path in (self.a, self.a / "d", self.mounts[0].path):
             os.chmod(path, 0o755)
-        os.chmod(self.world.folder, 0o755)
-        os.chmod(self.world.folder.parent, 0o755)
+        os.chmod(self.world.directory, 0o755)
+        os.chmod(self.world.directory.parent, 0o755)
         for _, one, other in self.both_ways():
             os.chmod(one / "d/f", 0o600)
             self.assertEqual(as_nobody(open_and_close, other / "d/f", os.O_RDONLY), errno.EACCES)
@@ -582,24 +582,24 @@ class Names(harness.SharedCase):
 
     def test_many_files(self):
         count = 150
-        for folder, one, other in (("d0", self.a, self.b), ("d1", self.b, self.a)):
-            os.mkdir(one / folder)
-            self.assertEqual(os.listdir(other / folder), [])
+        for directory, one, other in (("d0", self.a, self.b), ("d1", self.b, self.a)):
+            os.mkdir(one / directory)
+            self.assertEqual(os.listdir(other / directory), [])
             for i in range(count):
-                (one / folder / f"f{i}").write_text(str(i))
-            self.assertEqual(len(os.listdir(other / folder)), count)
+                (one / directory / f"f{i}").write_text(str(i))
+            self.assertEqual(len(os.listdir(other / directory)), count)
             for i in range(count):
-                self.assertEqual((other / folder / f"f{i}").read_text(), str(i))
+                self.assertEqual((other / directory / f"f{i}").read_text(), str(i))
             for i in range(0, count, 2):
-                os.unlink(one / folder / f"f{i}")
+                os.unlink(one / directory / f"f{i}")
             for i in range(count):
-                self.assertEqual((other / folder / f"f{i}").exists(), i % 2 == 1)
+                self.assertEqual((other / directory / f"f{i}").exists(), i % 2 == 1)
             for i in range(1, count, 2):
-                os.rename(other / folder / f"f{i}", other / folder / f"f{i - 1}")
+                os.rename(other / directory / f"f{i}", other / directory / f"f{i - 1}")
             for i in range(count):
-                self.assertEqual((one / folder / f"f{i}").exists(), i % 2 == 0)
+                self.assertEqual((one / directory / f"f{i}").exists(), i % 2 == 0)
                 if i % 2 == 0:
-                    self.assertEqual((one / folder / f"f{i}").read_text(), str(i + 1))
+                    self.assertEqual((one / directory / f"f{i}").read_text(), str(i + 1))
 
     def test_rename_ping_pong(self):
         os.mkdir(self.a / "x")

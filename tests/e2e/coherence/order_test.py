@@ -87,13 +87,13 @@ class Order(harness.SharedCase):
 
     def pause_daemons(self):
         """Now a mount, now the server stands still for a moment, far below a lease."""
-        chance = harness.seeded()
+        rng = harness.seeded()
         for _ in self.until_stopped():
-            daemon = chance.choice([*self.mounts, self.server])
+            daemon = rng.choice([*self.mounts, self.server])
             daemon.signal(signal.SIGSTOP)
-            time.sleep(chance.random() * 0.05)
+            time.sleep(rng.random() * 0.05)
             daemon.signal(signal.SIGCONT)
-            time.sleep(chance.random() * 0.05)
+            time.sleep(rng.random() * 0.05)
 
     def test_two_files_by_held_descriptors(self):
         self.numbers("x", "y")
@@ -401,7 +401,7 @@ class Order(harness.SharedCase):
     # Races that one wins.
 
     def race(self, attempt, rounds=100):
-        """attempt(side, folder, i) on all mounts at once: exactly one succeeds, each time."""
+        """attempt(side, directory, i) on all mounts at once: exactly one succeeds, each time."""
         won = [fork.RawArray("b", rounds) for _ in range(3)]
         barrier = fork.Barrier(3)
 
@@ -424,7 +424,7 @@ class Order(harness.SharedCase):
                 ("open", lambda p: os.close(os.open(p, os.O_CREAT | os.O_EXCL | os.O_WRONLY))),
                 ("mkdir", os.mkdir), ("symlink", lambda p: os.symlink("x", p)),
                 ("link", lambda p: os.link(p.parent / "target", p))):
-            self.race(lambda _, folder, i, k=kind, m=make: m(folder / f"{k}{i}"))
+            self.race(lambda _, directory, i, k=kind, m=make: m(directory / f"{k}{i}"))
         self.assertEqual(os.stat(self.c / "target").st_nlink, 101)
 
     def test_one_removes(self):
@@ -432,20 +432,20 @@ class Order(harness.SharedCase):
             (self.a / f"f{i}").touch()
             os.mkdir(self.a / f"d{i}")
             (self.a / f"r{i}").touch()
-        self.race(lambda _, folder, i: os.unlink(folder / f"f{i}"))
-        self.race(lambda _, folder, i: os.rmdir(folder / f"d{i}"))
-        self.race(lambda side, folder, i: os.rename(folder / f"r{i}", folder / f"to{side}-{i}"))
+        self.race(lambda _, directory, i: os.unlink(directory / f"f{i}"))
+        self.race(lambda _, directory, i: os.rmdir(directory / f"d{i}"))
+        self.race(lambda side, directory, i: os.rename(directory / f"r{i}", directory / f"to{side}-{i}"))
         self.assertEqual(len(os.listdir(self.c)), 100)
 
     def test_a_directory_is_removed_or_filled(self):
         for i in range(100):
             os.mkdir(self.a / f"d{i}")
 
-        def attempt(side, folder, i):
+        def attempt(side, directory, i):
             if side == 0:
-                os.rmdir(folder / f"d{i}")
+                os.rmdir(directory / f"d{i}")
             elif side == 1:
-                (folder / f"d{i}/f").touch()
+                (directory / f"d{i}/f").touch()
             else:
                 raise FileNotFoundError(errno.ENOENT, "only looks on")
 
@@ -493,7 +493,7 @@ class Order(harness.SharedCase):
                 if i % 3 == side:
                     try:
                         shutil.rmtree(self.sides[side] / "t", ignore_errors=True)
-                    except OSError as error:  # It had opened a folder that another removed.
+                    except OSError as error:  # It had opened a directory that another removed.
                         self.assertEqual(error.errno, errno.ESTALE)
 
         harness.together(work, count=3)

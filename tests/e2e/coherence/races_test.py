@@ -73,7 +73,7 @@ def read_directly(fd):
 
 class Races(harness.SharedCase):
     def stays_right(self, path, change):
-        for _ in os.sched_getaffinity(0):  # So replies wait for a processor.
+        for _ in os.sched_getaffinity(0):  # So replies wait for a CPU.
             self.hands().begin(compute)
         hear, tell = os.pipe()
         self.addCleanup(os.close, hear)

@@ -52,8 +52,8 @@ CALLS = {
 }
 
 
-def perform(folder, call, at=0):
-    os.chdir(folder)
+def perform(directory, call, at=0):
+    os.chdir(directory)
     os.umask(0)
     time.sleep(max(0, at - time.monotonic()))
     try:
@@ -64,24 +64,24 @@ def perform(folder, call, at=0):
         os.chdir("/")
 
 
-def prepare(folder, kinds):
-    os.makedirs(f"{folder}/d")
+def prepare(directory, kinds):
+    os.makedirs(f"{directory}/d")
     for number, (name, kind) in enumerate(zip(NAMES, kinds)):
-        path = f"{folder}/{name}"
+        path = f"{directory}/{name}"
         if kind == "file":
             os.mknod(path, 0o100 * (1 + number))
             os.truncate(path, 1)
-        elif kind == "link" and os.path.isfile(f"{folder}/x"):
-            os.link(f"{folder}/x", path)
+        elif kind == "link" and os.path.isfile(f"{directory}/x"):
+            os.link(f"{directory}/x", path)
         elif kind in ("directory", "full directory"):
             os.mkdir(path, 0o100 * (1 + number))
             if kind == "full directory":
                 os.mknod(f"{path}/inside")
 
 
-def state_of(folder):
-    state = [sorted(os.listdir(folder)), os.listdir(f"{folder}/d")]
-    for path in filter(os.path.lexists, (f"{folder}/{name}" for name in NAMES)):
+def state_of(directory):
+    state = [sorted(os.listdir(directory)), os.listdir(f"{directory}/d")]
+    for path in filter(os.path.lexists, (f"{directory}/{name}" for name in NAMES)):
         found = os.lstat(path)
         content = os.listdir(path) if stat.S_ISDIR(found.st_mode) else found.st_size
         state.append((stat.filemode(found.st_mode), found.st_nlink, content))
@@ -91,10 +91,10 @@ def state_of(folder):
 def is_explained(kinds, told, state):
     """`told`: for each call its result."""
     for order in itertools.permutations(told):
-        with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
-            prepare(folder, kinds)
-            if all(perform(folder, call) == told[call] for call in order):
-                if state_of(folder) == state:
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+            prepare(directory, kinds)
+            if all(perform(directory, call) == told[call] for call in order):
+                if state_of(directory) == state:
                     return True
     return False
 
@@ -107,39 +107,39 @@ def has_no_moment(call, result, company):
     return call[0] in (("link", "rename if free") if company == 2 else RENAMES)
 
 
-def choose(chance):
+def choose(rng):
     """What the names are at first, and the calls. Hard links only for two: see there."""
-    company = chance.randint(2, HANDS)
+    company = rng.randint(2, HANDS)
     kinds, calls = [None, "file", "file", "directory", "full directory"], [*CALLS, *RENAMES]
     if company == 2:
         kinds.append("link")
     else:
         calls.remove("link")
-    return chance.choices(kinds, k=len(NAMES)), [
-        (chance.choice(calls), *chance.sample(NAMES, 2), 0o700 + i) for i in range(company)]
+    return rng.choices(kinds, k=len(NAMES)), [
+        (rng.choice(calls), *rng.sample(NAMES, 2), 0o700 + i) for i in range(company)]
 
 
 class Serial(harness.SharedCase):
     seconds = SECONDS + 60
 
     def test_calls_at_once_have_an_order(self):
-        chance, hands = harness.seeded(), [self.hands() for _ in range(HANDS)]
+        rng, hands = harness.seeded(), [self.hands() for _ in range(HANDS)]
         end, rounds = time.monotonic() + SECONDS, 0
         while time.monotonic() < end:
             rounds += 1
-            folders = [side / str(rounds) for side in chance.sample(self.sides, 2)]
-            kinds, calls = choose(chance)
-            prepare(chance.choice(folders), kinds)
-            for folder in chance.sample(folders, chance.randint(0, 2)):
-                state_of(folder)  # So it is cached.
+            directories = [side / str(rounds) for side in rng.sample(self.sides, 2)]
+            kinds, calls = choose(rng)
+            prepare(rng.choice(directories), kinds)
+            for directory in rng.sample(directories, rng.randint(0, 2)):
+                state_of(directory)  # So it is cached.
             at = time.monotonic() + 0.002
             for i, call in enumerate(calls):
-                hands[i].begin(perform, folders[i % 2], call, at + chance.random() / 1000)
+                hands[i].begin(perform, directories[i % 2], call, at + rng.random() / 1000)
             results = [(call, one.result()) for call, one in zip(calls, hands)]
             told = dict(pair for pair in results if not has_no_moment(*pair, len(calls)))
             with self.subTest(at_first=kinds, results=results):
-                state = state_of(folders[0])
-                self.assertEqual(state, state_of(folders[1]))
+                state = state_of(directories[0])
+                self.assertEqual(state, state_of(directories[1]))
                 self.assertTrue(is_explained(kinds, told, state), state)
         print(f"{rounds} rounds")
 

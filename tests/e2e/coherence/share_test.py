@@ -30,11 +30,11 @@ class Share(harness.Case):
 
             def play(side, keep=held, count=rounds, stop=stopped):
                 mine, theirs = (("pa", "pb"), ("pb", "pa"))[side]
-                folder = self.sides[side]
-                fds = {name: os.open(folder / name, os.O_RDWR) for name in (mine, theirs)}
+                directory = self.sides[side]
+                fds = {name: os.open(directory / name, os.O_RDWR) for name in (mine, theirs)}
 
                 def read(name):
-                    fd = fds[name] if keep else os.open(folder / name, os.O_RDONLY)
+                    fd = fds[name] if keep else os.open(directory / name, os.O_RDONLY)
                     value = struct.unpack("q", os.pread(fd, 8, 0))[0]
                     if not keep:
                         os.close(fd)

@@ -180,13 +180,13 @@ class Sizes(harness.SharedCase):
         self.assertGreater(looks, 10)
 
     def test_new_mode_that_comes_with_a_new_size_counts_at_once(self):
-        folder = self.open(self.a, os.O_RDONLY)
+        directory = self.open(self.a, os.O_RDONLY)
         there = self.open(self.b / "f", os.O_RDWR | os.O_CREAT)
         for mode in (0o644, 0o600, 0o644, 0o600):
             os.write(there, b"more")
             os.fchmod(there, mode)
             with harness.nobody():
-                may_read = os.access("f", os.R_OK, dir_fd=folder, effective_ids=True)
+                may_read = os.access("f", os.R_OK, dir_fd=directory, effective_ids=True)
             self.assertEqual(may_read, mode == 0o644)
 
 

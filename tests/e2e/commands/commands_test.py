@@ -69,8 +69,8 @@ class LogDump(harness.Case):
         self.assertEqual(versions, sorted(set(versions)))
         self.assertEqual(history[0]["kind"], "image")
         for change in self.changes("--slot", slots[a], "-v"):
-            for piece in change.get("ranges", []):
-                self.assertEqual(len(piece["bytes"]), 2 * piece["length"])
+            for fragment in change.get("ranges", []):
+                self.assertEqual(len(fragment["bytes"]), 2 * fragment["length"])
 
         text = self.dump(self.store).stdout
         self.assertIn(f"log of slot {slots[a]}: in use, of lease", text)
@@ -106,32 +106,32 @@ class LogDump(harness.Case):
         self.assertEqual((done.returncode, "could not be written" in done.stderr), (1, True))
 
     def test_what_is_no_store(self):
-        empty = self.world.folder / "empty"
+        empty = self.world.directory / "empty"
         empty.mkdir()
         self.assertIn("not a Plumeria store", self.dump(empty, code=4).stderr)
-        self.assertIn("missing", self.dump(self.world.folder / "missing", code=1).stderr)
+        self.assertIn("missing", self.dump(self.world.directory / "missing", code=1).stderr)
         self.assertIn("inode:NUMBER", self.dump(empty, "--block", "file:1", code=2).stderr)
 
 
 class Bench(harness.Case):
     def test_a_mount_and_an_ordinary_directory(self):
         mount = self.world.mount(self.world.mkfs(), "m")
-        plain = self.world.folder / "plain"
+        plain = self.world.directory / "plain"
         plain.mkdir()
-        for folder in (mount.path, plain):
+        for directory in (mount.path, plain):
             small = ("--files", "40", "--size", "2M", "--threads", "2")
-            report = json.loads(run(PLUMERIA, "bench", folder, *small, "--json").stdout)
-            self.assertEqual((report["directory"], report["files"]), (str(folder), 40))
+            report = json.loads(run(PLUMERIA, "bench", directory, *small, "--json").stdout)
+            self.assertEqual((report["directory"], report["files"]), (str(directory), 40))
             self.assertEqual(len(report["figures"]), 14)
             for figure in report["figures"]:
                 for name in ("rate", "calls", "seconds", "median_us", "p99_us", "max_us"):
                     self.assertGreater(figure[name], 0, figure)
-            done = run(PLUMERIA, "bench", folder, "--quick")
+            done = run(PLUMERIA, "bench", directory, "--quick")
             for figure in report["figures"]:
                 name, unit = re.escape(figure["name"]), figure["unit"]
                 self.assertRegex(done.stdout, rf"(?m)^  {name} .* {unit} ")
             self.assertEqual(done.stderr, "", "no progress where there is no terminal")
-            self.assertEqual(os.listdir(folder), [])
+            self.assertEqual(os.listdir(directory), [])
         mount.umount()
 
     def test_interrupted_it_leaves_nothing(self):
@@ -149,7 +149,7 @@ class Bench(harness.Case):
         mount.umount()
 
     def test_errors(self):
-        for words, code, *arguments in (("missing", 1, self.world.folder / "missing"),
+        for words, code, *arguments in (("missing", 1, self.world.directory / "missing"),
                                         ("--files|0", 2, "/tmp", "--files", "0"),
                                         ("--size|1k|1048576", 2, "/tmp", "--size", "1k")):
             done = run(PLUMERIA, "bench", *arguments, check=False)
@@ -177,7 +177,7 @@ class Progress(harness.Case):
         store = self.world.mkfs()
         self.assertRegex(self.shown_by("fsck", store), r"\r[\w ]+: \d+.*\r\033\[K$")
         self.assertEqual(run(PLUMERIA, "fsck", store).stderr, "")
-        self.assertRegex(self.shown_by("bench", self.world.folder, "--files", "40", "--size", "1M"),
+        self.assertRegex(self.shown_by("bench", self.world.directory, "--files", "40", "--size", "1M"),
                          r", \d+ %.*\r\033\[K$")
 
     def test_a_check_can_be_stopped(self):
@@ -204,7 +204,7 @@ class Starting(harness.Case):
         store = self.world.mkfs()
         server = self.world.serve(store)
         server.status()  # By now it listens everywhere.
-        [address] = (self.world.folder / "run").glob("*.sock")
+        [address] = (self.world.directory / "run").glob("*.sock")
         server.stop()
         for start, end in ((self.world.serve, harness.Server.stop),
                            (lambda store: self.world.mount(store, "m"), harness.Mount.umount)):
@@ -217,11 +217,11 @@ class Starting(harness.Case):
                 end(daemon)
 
     def test_interrupted_it_does_not_go_on(self):
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         with socket.create_server(("127.0.0.1", 0)) as silent:  # accepts, and says nothing
             address = f"127.0.0.1:{silent.getsockname()[1]}"
-            log = self.world.folder / "log"
+            log = self.world.directory / "log"
             for command in (["mount", address, point],
                             ["lockd", "--store", address, "--listen", "127.0.0.1:0"]):
                 for how in (["--foreground"], ["--log", log]):
@@ -233,7 +233,7 @@ class Starting(harness.Case):
                     messages = starting.communicate(timeout=10)[1]
                     self.assertNotEqual(starting.returncode, 0)
                     self.assertIn("signal", messages)
-                    # A guardian ends just after its daemon. One that went on would stay for 60 s.
+                    # A watchdog ends just after its daemon. One that went on would stay for 60 s.
                     harness.wait_until(
                         lambda: not harness.run("pgrep", "-f", address, check=False).stdout,
                         2, "its processes end")

@@ -48,9 +48,9 @@ class Errors(harness.Case):
 
     def test_wrong_arguments(self):
         store = self.world.mkfs()
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
-        file = self.world.folder / "file"
+        file = self.world.directory / "file"
         file.touch()
         label = "l" * 64
         # What the message must name, and the command.
@@ -91,8 +91,8 @@ class Errors(harness.Case):
                 ("TARGET", "status"), ("extra", "version", "extra")):
             self.fails(2, "plumeria: |" + words, *command)
         for words, *command in (
-                ("missing", "mkfs", self.world.folder / "missing/x"), ("file", "mkfs", file),
-                ("missing", "mount", store, self.world.folder / "missing"),
+                ("missing", "mkfs", self.world.directory / "missing/x"), ("file", "mkfs", file),
+                ("missing", "mount", store, self.world.directory / "missing"),
                 ("file", "mount", store, file), ("file", "mount", file, point),
                 ("./none|mkfs makes a store", "mount", "./none", point),
                 ("/none/log", "mount", store, point, "--log", "/none/log"),
@@ -101,7 +101,7 @@ class Errors(harness.Case):
                 ("file", "fsck", file), ("file", "status", file),
                 ("unix:/none/s", "serve", store, "--listen", "unix:/none/s")):
             self.fails(1, "plumeria: |" + words, *command)
-        self.assertFalse((self.world.folder / "x").exists() or os.path.exists("x"))
+        self.assertFalse((self.world.directory / "x").exists() or os.path.exists("x"))
 
     def test_help_is_enough(self):
         for command in ("mkfs", "mount", "umount", "serve", "lockd", "fsck", "status", "lock",
@@ -129,7 +129,7 @@ class Errors(harness.Case):
     @harness.stops_daemons
     def test_mount_points(self):
         store = self.world.mkfs()
-        full = self.world.folder / "full"
+        full = self.world.directory / "full"
         full.mkdir()
         (full / "precious").touch()
         self.fails(1, "full|nonempty", "mount", store, full)
@@ -167,10 +167,10 @@ class Errors(harness.Case):
         self.assertEqual((b / "f").read_bytes(), b"kept")
 
     def test_stores_that_are_none(self):
-        foreign = self.world.folder / "foreign"
+        foreign = self.world.directory / "foreign"
         foreign.mkdir()
         (foreign / "precious").write_text("do not touch")
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         self.fails(1, "foreign|precious", "mkfs", foreign)
         for command in (["serve", foreign], ["mount", foreign, point], ["fsck", foreign],
@@ -178,13 +178,13 @@ class Errors(harness.Case):
             self.fails(4, "foreign|not a Plumeria store", *command)
         self.assertEqual(os.listdir(foreign), ["precious"])
         self.assertEqual((foreign / "precious").read_text(), "do not touch")
-        missing = self.world.folder / "missing"
+        missing = self.world.directory / "missing"
         for command in (["serve", missing], ["mount", missing, point], ["fsck", missing]):
             self.fails(1, "missing", *command)
         self.assertFalse(missing.exists())
         self.fails(1, "missing", "mount", self.world.mkfs(), missing)
 
-    def test_stores_of_another_version_or_in_pieces(self):
+    def test_stores_of_another_version_or_in_fragments(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
         (mount / "f").write_text("x")
@@ -220,17 +220,17 @@ class Errors(harness.Case):
             self.fails(4, f"{store}|format 7|up to 3", *command)
         (store / "store").write_bytes(identity)
         for name in ("state", "leases", "registers", "registers/view", "segments"):
-            os.rename(store / name, self.world.folder / "aside")
+            os.rename(store / name, self.world.directory / "aside")
             for command in (*commands[:3], ["fsck", "--repair", store]):
                 self.fails(4, f"{store}/{name}", *command)
-            os.rename(self.world.folder / "aside", store / name)
+            os.rename(self.world.directory / "aside", store / name)
         mount = self.world.mount(store, "m")
         self.assertEqual((mount / "f").read_text(), "x")
         mount.umount()
         self.world.fsck(store)
 
     def test_a_store_whose_path_ends_like_a_snapshot(self):
-        store = self.world.folder / "store@one"
+        store = self.world.directory / "store@one"
         run(PLUMERIA, "mkfs", store)
         mount = self.world.mount(store, "m")
         self.fails(2, "not snapshot", "mount", store, mount.path, "-o", "remount,snapshot=one")
@@ -238,14 +238,14 @@ class Errors(harness.Case):
 
     def test_names_that_are_no_text(self):
         odd = os.fsdecode(b"a@ \xe9")
-        store = self.world.folder / odd
+        store = self.world.directory / odd
         run(PLUMERIA, "mkfs", store, "--label", f"{odd}\n\033[2J", errors="replace")
         self.assertEqual(self.world.status(store)["store"]["label"], "a@ \ufffd\n\033[2J")
         self.assertIn("??[2J", run(PLUMERIA, "status", store, errors="replace").stdout)
         mount = self.world.mount(store, "m")
         run(PLUMERIA, "snapshot", "create", mount.path, "one", "--timeout", "20")
         self.assertIn("one", run(PLUMERIA, "snapshot", "list", mount.path, "--json").stdout)
-        past = self.world.folder / "past"
+        past = self.world.directory / "past"
         past.mkdir()
         run(PLUMERIA, "snapshot", "mount", mount.path, "one", past)
         self.fails(1, "snapshot", "mount", store, past, "-o", "remount,rw,snapshot=one")
@@ -262,7 +262,7 @@ class Errors(harness.Case):
     def test_a_store_in_use_names_its_holder(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
-        other = self.world.folder / "other"
+        other = self.world.directory / "other"
         other.mkdir()
         self.fails(3, f"{store}|{mount.popen.pid}", "serve", store)
         self.fails(3, f"{store}|{mount.popen.pid}", "mount", store, other)
@@ -275,7 +275,7 @@ class Errors(harness.Case):
         mount.umount()
 
     def test_nobody_at_the_address(self):
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         address = f"127.0.0.1:{harness.free_port()}"
         self.fails(5, address, "mount", address, point, "--timeout", "2")
@@ -291,17 +291,17 @@ class Errors(harness.Case):
 
     def test_who_waits_for_a_server_says_so_at_once(self):
         """And goes on as soon as it is there."""
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         port = harness.free_port()
         address = f"127.0.0.1:{port}"
         waiting = [subprocess.Popen([PLUMERIA, *command], stderr=subprocess.PIPE, text=True)
-                   for command in (("mount", address, point, "--log", self.world.folder / "log"),
+                   for command in (("mount", address, point, "--log", self.world.directory / "log"),
                                    ("lock", "shared", "n", "--store", address, "--", "true"))]
-        for process, patience in zip(waiting, ("30 s", "10 s")):
+        for process, timeout in zip(waiting, ("30 s", "10 s")):
             self.assertTrue(select.select([process.stderr], [], [], 5)[0], "nothing was said")
             line = process.stderr.readline()
-            for word in (address, "refused", "`plumeria serve` running", f"trying for {patience}"):
+            for word in (address, "refused", "`plumeria serve` running", f"trying for {timeout}"):
                 self.assertIn(word, line)
         server = self.world.serve(self.world.mkfs(), port=port)
         for process in waiting:
@@ -314,7 +314,7 @@ class Errors(harness.Case):
     def test_somebody_else_at_the_address(self):
         """Neither a web server, nor one who never answers, nor a server of another version. Where
         it is certain that it is the wrong one nobody tries for longer."""
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         newer = greeting(version=VERSION + 1)
         for answer, words, is_certain in (
@@ -398,7 +398,7 @@ class Errors(harness.Case):
     @harness.timed
     def test_garbage_on_the_port(self):
         server, a, b = self.world.served_pair()
-        chance = random.Random(7)
+        rng = random.Random(7)
         idle = []
         beginnings = (b"", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", b"\0" * 64, b"\xff" * 64,
                       greeting(), greeting(version=1), greeting(version=0), greeting()[:47])
@@ -407,7 +407,7 @@ class Errors(harness.Case):
                 with socket.create_connection(("127.0.0.1", server.port), 5) as peer:
                     peer.settimeout(5)
                     try:
-                        peer.sendall(first + chance.randbytes(length))
+                        peer.sendall(first + rng.randbytes(length))
                         if length > 64:
                             while peer.recv(65536):
                                 pass
@@ -423,7 +423,7 @@ class Errors(harness.Case):
         for at in range(0, len(spoken), max(1, len(spoken) // 50)):
             broken = bytearray(spoken)
             broken[at] ^= 0xff
-            for said in (bytes(broken) + chance.randbytes(500), spoken[:at]):
+            for said in (bytes(broken) + rng.randbytes(500), spoken[:at]):
                 with socket.create_connection(("127.0.0.1", server.port), 5) as peer:
                     peer.settimeout(0.2)
                     try:
@@ -457,7 +457,7 @@ class Errors(harness.Case):
 
     def record_greeting(self):
         """What a mount sends first."""
-        point = self.world.folder / "greeting"
+        point = self.world.directory / "greeting"
         point.mkdir()
         with socket.socket() as ear:
             ear.bind(("127.0.0.1", 0))
@@ -484,7 +484,7 @@ class Errors(harness.Case):
         """The server says so and waits for it; nothing is acknowledged meanwhile, nor lost."""
         server, a, b = self.world.served_pair(lease=2)
         (a / "dirty").write_text("dirty")
-        aside = self.world.folder / "aside"
+        aside = self.world.directory / "aside"
         os.rename(server.store, aside)
         synced = fork.RawArray("i", 2)
 
@@ -534,7 +534,7 @@ class Errors(harness.Case):
         self.assertEqual(mount.wait(), 1)
 
     def test_a_read_only_host_directory(self):
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=100m", "none", disk)
         store = disk / "store"
@@ -560,25 +560,25 @@ class Errors(harness.Case):
 
     def small_disk(self, kind):
         """A host file system of 96 MiB."""
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
         if kind == "tmpfs":
             run("mount", "-t", "tmpfs", "-o", "size=96m", "none", disk)
         else:
-            image = self.world.folder / "image"
+            image = self.world.directory / "image"
             with open(image, "wb") as file:
                 file.truncate(96 << 20)
             run("mkfs.ext4", "-q", "-F", image)
             run("mount", "-o", "loop", image, disk)
         return disk
 
-    def fill(self, folder, size):
+    def fill(self, directory, size):
         """Writes files with fsync until ENOSPC; {name: content} of those whose fsync returned."""
         kept = {}
         for i in range(2000):
-            name, content = f"{folder.path.name}-{size}-{i}", os.urandom(size)
+            name, content = f"{directory.path.name}-{size}-{i}", os.urandom(size)
             try:
-                fd = os.open(folder / name, os.O_CREAT | os.O_WRONLY | os.O_EXCL, 0o644)
+                fd = os.open(directory / name, os.O_CREAT | os.O_WRONLY | os.O_EXCL, 0o644)
                 try:
                     left = content
                     while left:

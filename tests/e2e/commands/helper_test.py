@@ -36,15 +36,15 @@ class Helper(harness.Case):
     def setUp(self):
         super().setUp()
         self.store = self.world.mkfs()
-        self.point = self.world.folder / "mnt"
+        self.point = self.world.directory / "mnt"
         self.point.mkdir()
-        self.log = self.world.folder / "log"
+        self.log = self.world.directory / "log"
         self.world.cleanups.append(self.end_daemons)
 
     def end_daemons(self):
         """Those that a test has left."""
-        for pid in harness.processes_of(self.world.folder):
-            with contextlib.suppress(ProcessLookupError):  # A guardian ends with its daemon.
+        for pid in harness.processes_of(self.world.directory):
+            with contextlib.suppress(ProcessLookupError):  # A watchdog ends with its daemon.
                 os.kill(pid, signal.SIGKILL)
 
     def helper(self, *arguments, code=0, name="mount.fuse.plumeria", **environment):
@@ -64,7 +64,7 @@ class Helper(harness.Case):
         return None
 
     def test_mount_and_umount(self):
-        pid_file = self.world.folder / "pid"
+        pid_file = self.world.directory / "pid"
         self.helper(self.store, self.point, "-n", "-o",
                     f"rw,noexec,_netdev,nofail,x-systemd.automount,relatime,user=u,log={self.log},"
                     f"cache-size=16M,nice=3,pid-file={pid_file}")
@@ -133,14 +133,14 @@ class Helper(harness.Case):
         self.use_fstab("nosyncfs")
 
     def use_fstab(self, option):
-        fstab = self.world.folder / "fstab"
+        fstab = self.world.directory / "fstab"
         fstab.write_text(f"{self.store} {self.point} fuse.plumeria nofail,noexec,log={self.log},"
                          f"{option},x-systemd.requires=network.target 0 0\n")
         environment = {"env": {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}}
         for _ in range(2):  # The second time everything is mounted already.
             run("mount", "-a", **environment)
             self.assertIn("noexec", self.options())
-        self.assertEqual(len(harness.mounts_below(self.world.folder)), 1)
+        self.assertEqual(len(harness.mounts_below(self.world.directory)), 1)
         if option == "nosyncfs":
             self.assertFalse(self.world.status(self.point)["syncfs"])
         (self.point / "f").write_text("x")
@@ -159,7 +159,7 @@ class Helper(harness.Case):
 
     def mount_by_fstab(self, source, options):
         """Returns the environment in which the line counts."""
-        fstab = self.world.folder / "fstab"
+        fstab = self.world.directory / "fstab"
         fstab.write_text(f"{source} {self.point} fuse.plumeria {options},log={self.log} 0 0\n")
         environment = {**os.environ, "LIBMOUNT_FSTAB": str(fstab)}
         run("mount", "-a", env=environment)
@@ -196,8 +196,8 @@ class Helper(harness.Case):
         pid_file, = re.findall(r"(?m)^PIDFile=(.*)$", unit)
         address = f"127.0.0.1:{harness.free_port()}"
         example = (TREE / "share/example.conf").read_text()
-        conf = self.world.folder / "home.conf"
-        authority, tls = self.world.folder / "ca", self.world.folder / "tls"
+        conf = self.world.directory / "home.conf"
+        authority, tls = self.world.directory / "ca", self.world.directory / "tls"
         run(PLUMERIA, "cert", "init", authority)
         run(PLUMERIA, "cert", "issue", authority, tls, "127.0.0.1")
         conf.write_text(example.replace("/srv/store", str(self.store))
@@ -205,7 +205,7 @@ class Helper(harness.Case):
                         .replace("/etc/plumeria/tls", str(tls)))
 
         def placed(text):
-            return text.replace("%i", "home").replace("/run/", f"{self.world.folder}/")
+            return text.replace("%i", "home").replace("/run/", f"{self.world.directory}/")
 
         words = shlex.split(placed(command))
         values = dict(line.split("=", 1) for line in conf.read_text().splitlines()

@@ -72,7 +72,7 @@ class Locks(harness.Case):
         return run(PLUMERIA, "lock", *words, env=self.environment, timeout=timeout, check=False)
 
     def test_one_at_a_time_with_growing_fences(self):
-        counter, fences = self.world.folder / "counter", self.world.folder / "fences"
+        counter, fences = self.world.directory / "counter", self.world.directory / "fences"
         counter.write_text("0")
         script = (f'i=0; while [ $i -lt 5 ]; do {PLUMERIA} lock exclusive counter -- sh -c '
                   f"'n=$(cat {counter}); sleep 0.01; echo $((n + 1)) >{counter}; "
@@ -133,7 +133,7 @@ class Locks(harness.Case):
         self.assertGreater(int(waiter.stdout.readline()), back.fence)
         self.assertIsNone(back.poll())
 
-    def test_patience(self):
+    def test_timeout(self):
         holder = self.holder("exclusive", "n")
         began = time.monotonic()
         done = self.run_lock("shared", "n", "--timeout", "0.5", "--", "true")
@@ -167,7 +167,7 @@ class Locks(harness.Case):
         self.assertEqual(self.run_lock("shared", "x" * 4097, "--", "true").returncode, 2)
 
     @harness.timed
-    def test_the_store_by_its_folder(self):
+    def test_the_store_by_its_directory(self):
         del self.environment["PLUMERIA_STORE"]
         done = self.run_lock("exclusive", "n", "--store", self.server.store, "--", "true")
         self.assertEqual((done.returncode, done.stderr), (0, ""))
@@ -192,7 +192,7 @@ class Locks(harness.Case):
 
     @harness.slow
     def test_a_killed_holder(self):
-        mark = self.world.folder / "mark"
+        mark = self.world.directory / "mark"
         holder = self.holder("exclusive", "n", f"sh -c 'echo $$ >{mark}; exec sleep 100'")
         self.eventually(lambda: mark.exists() and mark.read_text().strip(), 10, "it runs")
         waiter = self.waiter("exclusive", "n", "true")
@@ -222,7 +222,7 @@ class Locks(harness.Case):
         self.assertIsNone(unasked.poll())
 
     def test_a_lost_lease_ends_the_command(self):
-        ended = self.world.folder / "ended"
+        ended = self.world.directory / "ended"
         holder = self.holder("exclusive", "n", f"sh -c 'trap \"touch {ended}; exit 0\" TERM; "
                                                "while :; do sleep 0.1; done'")
         holder.send_signal(signal.SIGSTOP)
@@ -235,7 +235,7 @@ class Locks(harness.Case):
         self.assertTrue(ended.exists())
 
     def test_a_lost_lease_ends_all_that_was_started(self):
-        mark = self.world.folder / "marks"
+        mark = self.world.directory / "marks"
         deaf = f"(trap '' TERM; setsid sh -c 'echo $$ >>{mark}; exec sleep 100')"
         holder = self.holder("exclusive", "n", f"sh -c \"{deaf} & {deaf} & wait\"")
         self.eventually(lambda: mark.exists() and len(mark.read_text().split()) == 2, 10,
@@ -252,7 +252,7 @@ class Locks(harness.Case):
         return run("ps", "-o", "state=", "-p", pid, check=False).stdout.strip()
 
     def test_a_command_that_ended_after_its_lease_has_not_succeeded(self):
-        go = self.world.folder / "go"
+        go = self.world.directory / "go"
         holder = self.holder("exclusive", "n",
                              f"sh -c 'echo $$; until [ -e {go} ]; do sleep 0.05; done'")
         command = int(holder.stdout.readline())
@@ -275,7 +275,7 @@ class Locks(harness.Case):
         self.assertEqual(self.state_of(command), "")
 
     def test_what_a_command_leaves_running_is_not_left_stopped(self):
-        go = self.world.folder / "go"
+        go = self.world.directory / "go"
         holder = self.holder("exclusive", "n", "sh -c 'sleep 100 >/dev/null 2>&1 & echo $!; "
                                                f"until [ -e {go} ]; do sleep 0.01; done'")
         left = int(holder.stdout.readline())

@@ -20,7 +20,7 @@ HANDLER = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int)
 
 class Request(ctypes.Structure):
     _fields_ = [("name", ctypes.c_char_p), ("table", ctypes.c_char_p), ("mode", ctypes.c_int),
-                ("patience_ms", ctypes.c_int), ("stop", ctypes.c_void_p), ("handler", HANDLER),
+                ("timeout_ms", ctypes.c_int), ("stop", ctypes.c_void_p), ("handler", HANDLER),
                 ("context", ctypes.c_void_p), ("forget", ctypes.c_void_p),
                 ("offset", ctypes.c_uint64), ("length", ctypes.c_uint64)]
 

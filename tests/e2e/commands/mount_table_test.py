@@ -14,7 +14,7 @@ class MountTable(harness.Case):
     def setUp(self):
         super().setUp()
         self.store = self.world.mkfs()
-        self.other = self.world.folder / "other"
+        self.other = self.world.directory / "other"
         self.other.mkdir()
 
     def survives_a_kill(self, mount, name):
@@ -52,8 +52,8 @@ class MountTable(harness.Case):
         run(PLUMERIA, "fsck", "--repair", self.store)
 
     def test_a_daemon_does_not_keep_the_lock_of_the_job_that_started_it(self):
-        job = ["flock", "--nonblock", self.world.folder / "job.lock", PLUMERIA]
-        run(*job, "mount", self.store, self.other, "--log", self.world.folder / "log")
+        job = ["flock", "--nonblock", self.world.directory / "job.lock", PLUMERIA]
+        run(*job, "mount", self.store, self.other, "--log", self.world.directory / "log")
         run(*job, "umount", self.other)
 
     def test_umount_of_one_of_two_writes_everything_and_the_other_goes_on(self):
@@ -130,7 +130,7 @@ class MountTable(harness.Case):
     @harness.stops_daemons
     def test_a_daemon_that_still_writes_back_leaves_its_successor_alone(self):
         server = self.world.serve(self.world.mkfs("served"))
-        pid_file = self.world.folder / "pid"
+        pid_file = self.world.directory / "pid"
         first = self.world.mount(server, "m", "--pid-file", pid_file)
         (first / "f").write_text("data")
         server.signal(signal.SIGSTOP)
@@ -148,10 +148,10 @@ class MountTable(harness.Case):
     def test_a_daemon_leaves_its_process_group_when_it_has_mounted(self):
         """Before that, autofs would not let it get at the mount point."""
         server = self.world.serve(self.store)
-        pid_file = self.world.folder / "pid"
+        pid_file = self.world.directory / "pid"
         server.signal(signal.SIGSTOP)
         with subprocess.Popen([PLUMERIA, "mount", server.address, self.other, "--pid-file",
-                               pid_file, "--log", self.world.folder / "log"]) as command:
+                               pid_file, "--log", self.world.directory / "log"]) as command:
             try:
                 self.eventually(lambda: pid_file.exists() and pid_file.read_text(), 10, "started")
                 daemon = int(pid_file.read_text())

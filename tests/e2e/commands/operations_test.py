@@ -120,7 +120,7 @@ class Unmounting(harness.Case):
         def end():
             try:
                 with open(f"/proc/{pid}/cmdline", encoding="utf-8") as file:
-                    if str(self.world.folder) in file.read():
+                    if str(self.world.directory) in file.read():
                         os.kill(pid, signal.SIGKILL)
             except OSError:
                 pass
@@ -131,9 +131,9 @@ class Unmounting(harness.Case):
     def test_a_daemon_that_ends_leaves_alone_what_is_mounted_there_by_then(self):
         store = self.world.mkfs()
         server = self.world.serve(store)
-        point = self.world.folder / "point"
+        point = self.world.directory / "point"
         point.mkdir()
-        run(PLUMERIA, "mount", server.address, point, "--log", self.world.folder / "old.log")
+        run(PLUMERIA, "mount", server.address, point, "--log", self.world.directory / "old.log")
         user = subprocess.Popen(["sleep", "600"], cwd=point)
         old = self.daemon_of(point)
         try:
@@ -151,9 +151,9 @@ class Unmounting(harness.Case):
     def test_the_next_mount_at_a_place_is_asked_itself(self):
         store = self.world.mkfs()
         server = self.world.serve(store)
-        point = self.world.folder / "point"
+        point = self.world.directory / "point"
         point.mkdir()
-        log = self.world.folder / "log"
+        log = self.world.directory / "log"
         run(PLUMERIA, "mount", server.address, point, "--log", log)
         old = self.daemon_of(point)
         user = subprocess.Popen(["sleep", "600"], cwd=point)
@@ -174,9 +174,9 @@ class Unmounting(harness.Case):
     def test_a_store_is_waited_for_whose_holder_ends(self):
         """umount(8) does not wait for the daemon."""
         store = self.world.mkfs()
-        point = self.world.folder / "point"
+        point = self.world.directory / "point"
         point.mkdir()
-        log = self.world.folder / "log"
+        log = self.world.directory / "log"
         for _ in range(5):
             run(PLUMERIA, "mount", store, point, "--log", log)
             (point / "file").write_bytes(os.urandom(4 << 20))
@@ -209,7 +209,7 @@ class Unmounting(harness.Case):
         self.assertEqual(asked.returncode, 2)
         self.assertIn(f"is a part of what is mounted at {mount.path}", asked.stderr)
         begun = time.monotonic()
-        refused = run(PLUMERIA, "mount", "nostore.invalid", self.world.folder, check=False)
+        refused = run(PLUMERIA, "mount", "nostore.invalid", self.world.directory, check=False)
         self.assertIn("there is no directory of this name", refused.stderr)
         self.assertLess(time.monotonic() - begun, harness.limit(10))
         unknown = run(PLUMERIA, "foo", check=False)
@@ -221,16 +221,16 @@ class Unmounting(harness.Case):
 
 class Setup(harness.Case):
     def test_logs_pid_files_and_priorities_of_daemons(self):
-        store, point = self.world.folder / "store", self.world.folder / "mnt"
+        store, point = self.world.directory / "store", self.world.directory / "mnt"
         point.mkdir()
-        log = self.world.folder / "log"
+        log = self.world.directory / "log"
         run(PLUMERIA, "mkfs", store)
         run(PLUMERIA, "mount", store, point, "--log", log)
         (point / "f").write_text("x")
         self.assertIn("lease", run(PLUMERIA, "status", point).stdout)
         run(PLUMERIA, "umount", point)
         address = f"127.0.0.1:{harness.free_port()}"
-        pid_file, its_pid = self.world.folder / "pid", self.world.folder / "its-pid"
+        pid_file, its_pid = self.world.directory / "pid", self.world.directory / "its-pid"
         run(PLUMERIA, "serve", store, "--listen", address, "--log", log, "--pid-file", pid_file)
         pid = int(pid_file.read_text())
         ours = os.getpriority(os.PRIO_PROCESS, 0)  # What nice(1) has set stays.
@@ -268,7 +268,7 @@ class Setup(harness.Case):
         os.unlink(mount / "large")
         self.eventually(lambda: used() < before + (1 << 20), 10, "a deletion gives space back")
         mount.umount()
-        copy = self.world.folder / "copy"
+        copy = self.world.directory / "copy"
         run("cp", "-a", "--sparse=always", store, copy)
         self.world.fsck(copy)
         mount = self.world.mount(copy, "m")
@@ -451,7 +451,7 @@ class Failures(harness.Case):
         server, a, b = self.world.served_pair(lease=LEASE)
         (a / "dirty").write_text("dirty")
         server.kill()
-        elsewhere = self.world.folder / "elsewhere"
+        elsewhere = self.world.directory / "elsewhere"
         os.rename(server.store, elsewhere)
         time.sleep(LEASE)
         server = self.world.serve(elsewhere, lease=LEASE, port=server.port)

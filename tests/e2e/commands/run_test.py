@@ -7,7 +7,7 @@ from harness import TREE
 from harness.throwaway import Machine, blocks, section
 
 DEMO = "/var/tmp/plumeria-demo"
-LEASE, REPLAY = 10, 10  # seconds; the second one is patience with a busy machine
+LEASE, REPLAY = 10, 10  # seconds; the second one is timeout with a busy machine
 # The build, what plumeria(1) names under FILES, and what mount(8) has for itself.
 STAYS = (f"{TREE}/build/", "/run/plumeria", "/var/log/plumeria.log", "/run/mount")
 

@@ -18,7 +18,7 @@ from harness.host_disk import SHUTDOWN, WITHOUT_FLUSH, HostDisk
 
 KIB, MIB = 1 << 10, 1 << 20
 PAUSE_MAX = 1000 * harness.limit(0.2)  # ms
-SYNCS_IN_PAUSE = 12  # in a row: data, log, the snapshot's own files and folders, the list
+SYNCS_IN_PAUSE = 12  # in a row: data, log, the snapshot's own files and directories, the list
 fork = multiprocessing.get_context("fork")
 # Once the file $CRASH_AT is there the process dies at the change of a file that it tells; and the
 # HostDisk at $POWER_OF, if there is one, loses its power at that moment.
@@ -90,23 +90,23 @@ def kept(target, name):
             json.loads(snapshot("list", target, "--json").stdout)}[name]
 
 
-def describe(folder):
+def describe(directory):
     """Everything that a tree shows."""
     found = {}
-    for path in sorted(pathlib.Path(folder).rglob("*")):
+    for path in sorted(pathlib.Path(directory).rglob("*")):
         status = path.lstat()
         what = [oct(status.st_mode), status.st_uid, status.st_nlink, status.st_mtime_ns]
         if path.is_symlink():
             what.append(os.readlink(path))
         elif path.is_file():
             what += [status.st_size, hashlib.sha256(path.read_bytes()).hexdigest()]
-        found[str(path.relative_to(folder))] = what
+        found[str(path.relative_to(directory))] = what
     return found
 
 
-def space_of(folder):
+def space_of(directory):
     """Bytes of disk space. What is being removed does not count."""
-    return int(run("du", "-s", "--block-size=1", folder, check=False).stdout.split()[0])
+    return int(run("du", "-s", "--block-size=1", directory, check=False).stdout.split()[0])
 
 
 def bytes_moved_by(process):
@@ -115,9 +115,9 @@ def bytes_moved_by(process):
         return sum(int(line.split()[1]) for line in counts if line.startswith(("rchar", "wchar")))
 
 
-def fsync_all(folder):
+def fsync_all(directory):
     """sync(2) does not reach the daemon."""
-    for path in [folder, *pathlib.Path(folder).rglob("*")]:
+    for path in [directory, *pathlib.Path(directory).rglob("*")]:
         if path.is_symlink():
             continue
         fd = os.open(path, os.O_RDONLY)
@@ -125,32 +125,32 @@ def fsync_all(folder):
         os.close(fd)
 
 
-def make_tree(folder, chance):
-    (folder / "d").mkdir()
+def make_tree(directory, rng):
+    (directory / "d").mkdir()
     for i in range(40):
-        (folder / "d" / f"small{i}").write_bytes(chance.randbytes(chance.randrange(3000)))
-    (folder / "middle").write_bytes(chance.randbytes(40 * KIB))
-    (folder / "large").write_bytes(chance.randbytes(5 * MIB))
-    (folder / "also large").write_bytes(chance.randbytes(3 * MIB))
-    (folder / "link").symlink_to("large")
-    os.link(folder / "middle", folder / "d" / "other name")
+        (directory / "d" / f"small{i}").write_bytes(rng.randbytes(rng.randrange(3000)))
+    (directory / "middle").write_bytes(rng.randbytes(40 * KIB))
+    (directory / "large").write_bytes(rng.randbytes(5 * MIB))
+    (directory / "also large").write_bytes(rng.randbytes(3 * MIB))
+    (directory / "link").symlink_to("large")
+    os.link(directory / "middle", directory / "d" / "other name")
 
 
-def change_everything(folder, chance):
+def change_everything(directory, rng):
     for i in range(0, 40, 2):
-        (folder / "d" / f"small{i}").unlink()
+        (directory / "d" / f"small{i}").unlink()
     for i in range(1, 40, 2):
-        (folder / "d" / f"small{i}").write_bytes(chance.randbytes(100))
-    os.truncate(folder / "middle", 5000)
-    with open(folder / "large", "r+b") as file:
+        (directory / "d" / f"small{i}").write_bytes(rng.randbytes(100))
+    os.truncate(directory / "middle", 5000)
+    with open(directory / "large", "r+b") as file:
         for _ in range(30):
-            file.seek(chance.randrange(5 * MIB))
-            file.write(chance.randbytes(chance.randrange(20000)))
-    (folder / "also large").unlink()
-    (folder / "link").unlink()
-    os.rename(folder / "d", folder / "e")
-    (folder / "new").write_bytes(chance.randbytes(2 * MIB))
-    fsync_all(folder)
+            file.seek(rng.randrange(5 * MIB))
+            file.write(rng.randbytes(rng.randrange(20000)))
+    (directory / "also large").unlink()
+    (directory / "link").unlink()
+    os.rename(directory / "d", directory / "e")
+    (directory / "new").write_bytes(rng.randbytes(2 * MIB))
+    fsync_all(directory)
 
 
 class Snapshots(harness.Case):
@@ -178,14 +178,14 @@ class Snapshots(harness.Case):
 
     @harness.timed
     def test_one_machine(self):
-        chance = random.Random(1)
+        rng = random.Random(1)
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
-        make_tree(mount.path, chance)
+        make_tree(mount.path, rng)
         before = describe(mount.path)
         self.assertLess(create(mount.path, "monday"), PAUSE_MAX)
         self.assertEqual((store / "store").read_text().splitlines()[1], "format 2")
-        change_everything(mount.path, chance)
+        change_everything(mount.path, rng)
         tuesday = describe(mount.path)
         create(store, "tuesday")  # The store names the same.
         shutil.rmtree(mount / "e")
@@ -194,25 +194,25 @@ class Snapshots(harness.Case):
         self.assertEqual(self.look(store, "tuesday"), tuesday)
 
         # A single file is brought back, beside the store in use.
-        folder = self.world.folder / "past"
-        folder.mkdir()
-        snapshot("mount", mount.path, "monday", folder, "--log", self.world.folder / "past.log")
-        shutil.copy(folder / "also large", mount / "back")
-        self.assertEqual((mount / "back").read_bytes(), (folder / "also large").read_bytes())
-        for change in (lambda: (folder / "large").write_bytes(b"x"), (folder / "large").unlink,
-                       (folder / "x").mkdir):
+        directory = self.world.directory / "past"
+        directory.mkdir()
+        snapshot("mount", mount.path, "monday", directory, "--log", self.world.directory / "past.log")
+        shutil.copy(directory / "also large", mount / "back")
+        self.assertEqual((mount / "back").read_bytes(), (directory / "also large").read_bytes())
+        for change in (lambda: (directory / "large").write_bytes(b"x"), (directory / "large").unlink,
+                       (directory / "x").mkdir):
             with self.assertRaises(OSError) as caught:
                 change()
             self.assertEqual(caught.exception.errno, errno.EROFS)
-        self.fails(2, "is a snapshot itself", "create", folder, "x")
-        self.assertIn("snapshot monday of", self.world.status(folder)["what"])
+        self.fails(2, "is a snapshot itself", "create", directory, "x")
+        self.assertIn("snapshot monday of", self.world.status(directory)["what"])
         refused = run(PLUMERIA, "umount", mount.path, check=False)  # `past` would hang.
         self.assertEqual(refused.returncode, 3)
-        self.assertIn(str(folder), refused.stderr)
+        self.assertIn(str(directory), refused.stderr)
         mount.kill()
         run(PLUMERIA, "umount", mount.path)  # Nothing is read through it any more.
         mount = self.world.mount(store, "m")
-        run(PLUMERIA, "umount", folder)
+        run(PLUMERIA, "umount", directory)
 
         # They are there for the next mount, and without one.
         mount.umount()
@@ -238,13 +238,13 @@ class Snapshots(harness.Case):
         self.fails(1, "snapshot two", "delete", mount.path, "two")
         (mount / "d").mkdir()
         self.fails(2, "is a part of what is mounted", "list", mount / "d")
-        done = run(PLUMERIA, "mount", store, self.world.folder / "m", "-o", "snapshot=two",
+        done = run(PLUMERIA, "mount", store, self.world.directory / "m", "-o", "snapshot=two",
                    check=False)
         self.assertNotEqual(done.returncode, 0)
-        past = self.world.folder / "past"
+        past = self.world.directory / "past"
         past.mkdir()
         done = run(PLUMERIA, "snapshot", "mount", store, "two", past, "--log",
-                   self.world.folder / "past.log", check=False)
+                   self.world.directory / "past.log", check=False)
         self.assertEqual(done.returncode, 1)
         self.assertIn("snapshot two", done.stderr)
 
@@ -253,10 +253,10 @@ class Snapshots(harness.Case):
         store = self.world.mkfs()
         server = self.world.serve(store, lease=2)
         mount = self.world.mount(server, "m")
-        chance = random.Random(5)
-        make_tree(mount.path, chance)
+        rng = random.Random(5)
+        make_tree(mount.path, rng)
         create(server.address, "monday")
-        change_everything(mount.path, chance)
+        change_everything(mount.path, rng)
 
         def fsck(target):
             done = run(PLUMERIA, "fsck", target, "--snapshot", "monday", check=False)
@@ -303,23 +303,23 @@ class Snapshots(harness.Case):
         self.world.fsck(store)
 
     def test_deletion_frees_the_space(self):
-        chance = random.Random(4)
+        rng = random.Random(4)
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
-        (mount / "f").write_bytes(chance.randbytes(32 * MIB))
-        (mount / "g").write_bytes(chance.randbytes(16 * MIB))
+        (mount / "f").write_bytes(rng.randbytes(32 * MIB))
+        (mount / "g").write_bytes(rng.randbytes(16 * MIB))
         fsync_all(mount.path)
         empty = space_of(store)
         create(mount.path, "one")
         self.assertLess(space_of(store) - empty, MIB)
         with open(mount / "f", "r+b") as file:
-            file.write(chance.randbytes(32 * MIB))
+            file.write(rng.randbytes(32 * MIB))
             os.fsync(file.fileno())
         (mount / "g").unlink()
         self.eventually(lambda: kept(mount.path, "one") > 47 * MIB, 20, "both are kept")
         create(mount.path, "two")
         with open(mount / "f", "r+b") as file:
-            file.write(chance.randbytes(32 * MIB))
+            file.write(rng.randbytes(32 * MIB))
             os.fsync(file.fileno())
         # The one in the middle goes: what only it needs is free.
         create(mount.path, "three")
@@ -331,7 +331,7 @@ class Snapshots(harness.Case):
 
     def small_store(self):
         """On a disk of 200 MiB."""
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=200m", "none", disk)
         self.world.cleanups.append(lambda: run("umount", "-l", disk, check=False))
@@ -373,19 +373,19 @@ class Snapshots(harness.Case):
     def test_a_full_disk(self):
         """Writing over what a snapshot needs is refused before it is lost; deleting works; the
         space comes back with the snapshot."""
-        chance = random.Random(5)
+        rng = random.Random(5)
         store = self.small_store()
         mount = self.world.mount(store, "m")
         for i in range(500):
             (mount / f"small{i}").write_bytes(bytes(100))
         fd = os.open(mount / "large", os.O_CREAT | os.O_RDWR)
         for i in range(100):
-            os.write(fd, chance.randbytes(MIB))
+            os.write(fd, rng.randbytes(MIB))
         os.fsync(fd)
         create(mount.path, "one")
         with self.assertRaises(OSError) as caught:
             for i in range(100):
-                os.pwrite(fd, chance.randbytes(MIB), i * MIB)
+                os.pwrite(fd, rng.randbytes(MIB), i * MIB)
                 os.fsync(fd)
         self.assertEqual(caught.exception.errno, errno.ENOSPC)
         for i in range(500):
@@ -403,9 +403,9 @@ class Snapshots(harness.Case):
     def test_the_disk_is_filled_from_outside(self):
         """Then not even logs can be written that a snapshot needs as they were: everything says
         ENOSPC, nothing is half done, and it is the snapshot that can always be deleted."""
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
-        image = self.world.folder / "image"
+        image = self.world.directory / "image"
         with open(image, "wb") as file:
             file.truncate(96 * MIB)
         run("mkfs.ext4", "-q", "-F", image)
@@ -461,17 +461,17 @@ class Snapshots(harness.Case):
             self.world.fsck(store)
 
     @harness.timed
-    def test_the_barrier_stops_all_mounts(self):
+    def test_the_freeze_lock_stops_all_mounts(self):
         """Two processes make files by turns, each on a mount of its own: a snapshot never has a
         file without the one that was made before it, nor one without its content."""
         server, a, b = self.world.served_pair()
         turn = fork.RawValue("i", 0)
 
-        def work(side, folder):
+        def work(side, directory):
             while True:
                 while turn.value % 2 != side:
                     time.sleep(0)
-                (folder / f"f{turn.value}").write_bytes(b"x" * 100)
+                (directory / f"f{turn.value}").write_bytes(b"x" * 100)
                 turn.value += 1
 
         workers = [fork.Process(target=work, args=(i, m.path), daemon=True)
@@ -555,7 +555,7 @@ class Snapshots(harness.Case):
         def sync_pages():
             """What the disk alone takes beside all that for as many syncs, in ms."""
             begun = time.monotonic()
-            with open(self.world.folder / "pages", "wb") as file:
+            with open(self.world.directory / "pages", "wb") as file:
                 for _ in range(SYNCS_IN_PAUSE):
                     file.write(bytes(4096))
                     file.flush()
@@ -581,12 +581,12 @@ class Snapshots(harness.Case):
 
     def to_crash(self):
         """The environment of a process that dies at the change which `crash_at` tells."""
-        source, library = self.world.folder / "crash.c", self.world.folder / "crash.so"
+        source, library = self.world.directory / "crash.c", self.world.directory / "crash.so"
         if not library.exists():
             source.write_text(CRASH_AT)
             run("cc", "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl",
                 f"-DSHUTDOWN={SHUTDOWN}u", f"-DWITHOUT_FLUSH={WITHOUT_FLUSH}")
-        return {"LD_PRELOAD": str(library), "CRASH_AT": str(self.world.folder / "crash_at"),
+        return {"LD_PRELOAD": str(library), "CRASH_AT": str(self.world.directory / "crash_at"),
                 "POWER_OF": str(self.disk.path) if self.disk else ""}
 
     def mount_to_crash(self, store):
@@ -596,7 +596,7 @@ class Snapshots(harness.Case):
     def killed_at(self, when, mount, *command):
         """Runs a command during which the daemon dies at its change number `when` of a file.
         False: it did not come to that."""
-        told = self.world.folder / "crash_at"
+        told = self.world.directory / "crash_at"
         told.write_text(str(when))
         done = snapshot(*command, check=False)
         told.unlink()
@@ -672,7 +672,7 @@ class Snapshots(harness.Case):
                 run("cp", "-a", whole, store)
                 (store / "snapshots" / damaged).write_bytes(b"noise" * 100)
                 run("sync", "-f", store)
-                (self.world.folder / "crash_at").write_text(str(when))
+                (self.world.directory / "crash_at").write_text(str(when))
                 done = run(PLUMERIA, "fsck", "--repair", store, check=False,
                            env=os.environ | self.to_crash())
                 killed = done.returncode == -signal.SIGKILL
@@ -695,9 +695,9 @@ class Snapshots(harness.Case):
     def crash_at_every_step(self, store):
         """Of creation and of deletion: the snapshot is whole or not there, the store is sound."""
         self.world.watch(600)
-        chance = random.Random(6)
+        rng = random.Random(6)
         mount = self.mount_to_crash(store)
-        make_tree(mount.path, chance)
+        make_tree(mount.path, rng)
 
         def to_create(mount):
             fsync_all(mount.path)
@@ -707,7 +707,7 @@ class Snapshots(harness.Case):
         def to_delete(mount):
             shown = describe(mount.path)
             create(mount.path, "one")
-            (mount / "large").write_bytes(chance.randbytes(5 * MIB))
+            (mount / "large").write_bytes(rng.randbytes(5 * MIB))
             (mount / "link").unlink()
             (mount / "link").symlink_to("d")
             fsync_all(mount.path)

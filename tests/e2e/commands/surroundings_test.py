@@ -60,14 +60,14 @@ def listen_in_another_version(paths, point, listening, written):
 class Surroundings(harness.Case):
     def setUp(self):
         super().setUp()
-        self.point, self.log = self.world.folder / "m", self.world.folder / "log"
+        self.point, self.log = self.world.directory / "m", self.world.directory / "log"
         self.point.mkdir()
 
     def mount_through(self, target, *wrapper, **options):
         return run(*wrapper, PLUMERIA, "mount", target, self.point, "--log", self.log, **options)
 
     def test_sighup_opens_the_log_again(self):
-        point, log, pid = (self.world.folder / name for name in ("point", "log", "pid"))
+        point, log, pid = (self.world.directory / name for name in ("point", "log", "pid"))
         point.mkdir()
         run(PLUMERIA, "mount", self.world.mkfs("rotated"), point, "--log", log, "--pid-file", pid)
         log.unlink()
@@ -77,12 +77,12 @@ class Surroundings(harness.Case):
         self.assertIn("unmounted", log.read_text())
 
     def test_a_mount_does_not_ask_itself_for_its_log(self):
-        point, pid = (self.world.folder / name for name in ("point", "pid"))
+        point, pid = (self.world.directory / name for name in ("point", "pid"))
         point.mkdir()
         log = self.open(point / "log", os.O_CREAT)
         run(PLUMERIA, "mount", self.world.mkfs("covers"), point, "--log", point / "log",
             "--pid-file", pid, "-o", "nonempty")
-        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.world.folder / "run"))
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.world.directory / "run"))
         os.kill(int(pid.read_text()), signal.SIGHUP)
         self.eventually(lambda: b"info signal" in os.pread(log, 9999, 0), 20, "it goes on")
         self.assertIn(b"is not opened again", os.pread(log, 9999, 0))
@@ -105,7 +105,7 @@ class Surroundings(harness.Case):
 
     def test_umount_waits_for_a_daemon_of_another_version(self):
         mount = self.world.mount(self.world.mkfs("old"), "a")
-        sockets = list(self.world.folder.glob("run/*.sock"))
+        sockets = list(self.world.directory.glob("run/*.sock"))
         listening, written = harness.fork.Event(), harness.fork.Event()
         harness.fork.Process(target=listen_in_another_version, daemon=True,
                              args=(sockets, mount.path, listening, written)).start()
@@ -144,12 +144,12 @@ class Surroundings(harness.Case):
         self.assertTrue(mount.alive())
 
     def test_a_bench_that_cannot_make_its_threads_says_so_and_leaves_nothing(self):
-        folder = self.world.folder / "bench"
-        folder.mkdir()
+        dir_path = self.world.directory / "bench"
+        dir_path.mkdir()
         done = run("prlimit", f"--stack={1024 * MIB}", f"--as={12_000 * MIB}", PLUMERIA, "bench",
-                   folder, "--quick", "--threads", 64, check=False)
+                   dir_path, "--quick", "--threads", 64, check=False)
         self.assertIn("ask for fewer", done.stderr)
-        self.assertEqual((done.returncode, os.listdir(folder)), (1, []))
+        self.assertEqual((done.returncode, os.listdir(dir_path)), (1, []))
 
     def test_a_lock_waits_while_no_thread_can_be_made(self):
         resource.setrlimit(resource.RLIMIT_STACK,

@@ -17,9 +17,9 @@ class ThinDisk:
     written, although it says that there is space."""
 
     def __init__(self, world):
-        self.pool = world.folder / "pool"
+        self.pool = world.directory / "pool"
         self.pool.mkdir()
-        self.path = world.folder / "disk"
+        self.path = world.directory / "disk"
         self.path.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=400m", "none", self.pool)
         image = self.pool / "image"

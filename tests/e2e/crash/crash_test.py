@@ -20,15 +20,15 @@ ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
 # What the others may wait is the lease of the dead from its death on, the replay of its log, and
 # this for everything else: finding out, locks, their own work.
 REACTION = 1.0
-PATIENCE = 60  # for what has no time of its own
+TIMEOUT = 60  # for what has no time of its own
 fork = multiprocessing.get_context("fork")
 
 
 class Load:
     """A process that works on a mount, and keeps count outside of what is tested."""
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, directory):
+        self.directory = directory
         self.done = fork.RawValue("q", 0)
         self.longest = fork.RawValue("d", 0)
         self.error = fork.RawValue("i", 0)
@@ -37,7 +37,7 @@ class Load:
 
     def work(self):
         try:
-            os.makedirs(self.folder, exist_ok=True)
+            os.makedirs(self.directory, exist_ok=True)
             self.prepare()
             while True:
                 start = time.monotonic()
@@ -54,8 +54,8 @@ class Load:
         """Does number `i`, durably when it returns."""
         raise NotImplementedError
 
-    def check(self, folder):
-        """Everything whose fsync returned is there, seen from `folder`. Returns how much it is."""
+    def check(self, directory):
+        """Everything whose fsync returned is there, seen from `directory`. Returns how much it is."""
         raise NotImplementedError
 
     def stop(self):
@@ -73,26 +73,26 @@ def write_synced(path, content, flags=os.O_CREAT | os.O_EXCL):
 class FsyncLoad(Load):
     """Creates files and fsyncs each."""
 
-    def __init__(self, folder, size=4096):
+    def __init__(self, directory, size=4096):
         self.size = size
-        super().__init__(folder)
+        super().__init__(directory)
 
     @staticmethod
     def content(i, size):
         return (b"%08d" % i) * (size // 8)
 
     def step(self, i):
-        write_synced(self.folder / f"f{i:06d}", self.content(i, self.size))
+        write_synced(self.directory / f"f{i:06d}", self.content(i, self.size))
 
-    def check(self, folder):
+    def check(self, directory):
         for i in range(self.done.value):
-            data = (folder / f"f{i:06d}").read_bytes()
+            data = (directory / f"f{i:06d}").read_bytes()
             assert data == self.content(i, self.size), f"f{i:06d}: {len(data)} bytes, or wrong ones"
         return self.done.value
 
 
 class ReplaceLoad(Load):
-    """Replaces one file as editors do: new content aside, fsync, rename over it, fsync the folder;
+    """Replaces one file as editors do: new content aside, fsync, rename over it, fsync the directory;
     and each time writes into one that stays."""
 
     @staticmethod
@@ -100,26 +100,26 @@ class ReplaceLoad(Load):
         return b"%08d" % i * (1 + i * 997 % 12000)
 
     def prepare(self):
-        self.whole = os.open(self.folder, os.O_RDONLY)
-        self.stays = os.open(self.folder / "stays", os.O_CREAT | os.O_RDWR, 0o644)
+        self.whole = os.open(self.directory, os.O_RDONLY)
+        self.stays = os.open(self.directory / "stays", os.O_CREAT | os.O_RDWR, 0o644)
 
     def step(self, i):
-        new = self.folder / "file.new"
+        new = self.directory / "file.new"
         write_synced(new, self.content(i), os.O_CREAT | os.O_TRUNC)
-        os.rename(new, self.folder / "file")
+        os.rename(new, self.directory / "file")
         os.fsync(self.whole)
         os.pwrite(self.stays, b"%08d" % i, 8 * i)
         os.fsync(self.stays)
 
-    def check(self, folder):
+    def check(self, directory):
         done = self.done.value
         if done == 0:
             return 0
-        data = (folder / "file").read_bytes()
+        data = (directory / "file").read_bytes()
         i = int(data[:8])
         assert done - 1 <= i <= done, f"the file is number {i}, {done} were durable"
         assert data == self.content(i), f"number {i} has {len(data)} bytes, or wrong ones"
-        stays = (folder / "stays").read_bytes()
+        stays = (directory / "stays").read_bytes()
         for k in range(done):
             assert stays[8 * k:8 * k + 8] == b"%08d" % k, f"record {k} of {done} is missing"
         assert stays[8 * done:] in (b"", b"%08d" % done), "more than was ever written"
@@ -134,16 +134,16 @@ class AppendLoad(Load):
         return b"%08d" % i + bytes([i % 256]) * (i * 641 % 9000)
 
     def prepare(self):
-        self.file = os.open(self.folder / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o644)
+        self.file = os.open(self.directory / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o644)
 
     def step(self, i):
         os.write(self.file, self.record(i))
         os.fdatasync(self.file)
 
-    def check(self, folder):
+    def check(self, directory):
         if self.done.value == 0:
             return 0
-        data = (folder / "log").read_bytes()
+        data = (directory / "log").read_bytes()
         wanted = b"".join(self.record(i) for i in range(self.done.value + 1))
         durable = len(wanted) - len(self.record(self.done.value))
         assert len(data) >= durable, f"{len(data)} of {durable} bytes"
@@ -151,13 +151,13 @@ class AppendLoad(Load):
         return self.done.value
 
 
-def read_all(folder):
+def read_all(directory):
     """Reads every byte of a tree; the number of files."""
     def fail(error):
         raise error
 
     files = 0
-    for path, _, names in os.walk(folder, onerror=fail):
+    for path, _, names in os.walk(directory, onerror=fail):
         for name in names:
             with open(os.path.join(path, name), "rb") as file:
                 file.read()
@@ -210,7 +210,7 @@ class Crash(harness.Case):
 
     def check_all(self, loads, mount):
         """What the loads have made durable is there on `mount`."""
-        kept = [load.check(mount / load.folder.name) for load in loads]
+        kept = [load.check(mount / load.directory.name) for load in loads]
         print(f"{kept} durable steps are there")
 
     def go_on_alone(self, what):
@@ -222,7 +222,7 @@ class Crash(harness.Case):
             status = self.server.status()["server"]
             self.assertEqual(status["replay_errors"], 0)
             return (status["expired"], status["recovered"]) == (1, 1)
-        self.eventually(recovered, PATIENCE, "the log of the dead mount is replayed")
+        self.eventually(recovered, TIMEOUT, "the log of the dead mount is replayed")
 
     def rounds(self, one_round, served=True):
         """one_round(chance) a few times, or many with PLUMERIA_LONG, each with a seed and a new
@@ -238,7 +238,7 @@ class Crash(harness.Case):
         """A tar of some thousand files, enough for seconds: what is older than a second is durable
         when a mount dies in the middle, what is younger is not. (Its path, {name: bytes})"""
         members = {}
-        archive = self.world.folder / "tree.tar"
+        archive = self.world.directory / "tree.tar"
         with tarfile.open(archive, "w") as out:
             for path in sorted(UNTAR_SOURCE.rglob("*")):
                 if path.is_file() and not path.is_symlink() and len(members) < 6000:
@@ -249,16 +249,16 @@ class Crash(harness.Case):
                     out.addfile(info, io.BytesIO(members[name]))
         return archive, members
 
-    def kill_in_untar(self, mount, archive, members, chance):
+    def kill_in_untar(self, mount, archive, members, rng):
         """Kills a mount somewhere in the middle of an untar, with a load beside it (the result)."""
         untar = subprocess.Popen(["tar", "xvf", archive, "-C", mount.path],
                                  stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         load = FsyncLoad(mount / "beside")
-        last = chance.randrange(len(members) // 20, len(members) * 19 // 20)
+        last = rng.randrange(len(members) // 20, len(members) * 19 // 20)
         start = time.monotonic()
         for _ in range(last):
             untar.stdout.readline()
-        time.sleep(chance.random() * 0.01)
+        time.sleep(rng.random() * 0.01)
         self.kill(mount)
         load.stop()
         print(f"killed after {last} of {len(members)} files in {time.monotonic() - start:.1f} s")
@@ -285,9 +285,9 @@ class Crash(harness.Case):
         archive, members = self.make_archive()
         kept = []
 
-        def one_round(chance):
+        def one_round(rng):
             (self.b / "of-b").write_text("b")
-            load = self.kill_in_untar(self.a, archive, members, chance)
+            load = self.kill_in_untar(self.a, archive, members, rng)
             self.go_on_alone("an untar")
             kept.append(self.check_untarred(self.b, members))
             self.check_all([load], self.b)
@@ -302,10 +302,10 @@ class Crash(harness.Case):
         archive, members = self.make_archive()
         kept = []
 
-        def one_round(chance):
+        def one_round(rng):
             store = self.world.mkfs()
             mount = self.world.mount(store, "m")
-            load = self.kill_in_untar(mount, archive, members, chance)
+            load = self.kill_in_untar(mount, archive, members, rng)
             start = time.monotonic()
             mount = self.world.mount(store, "m")
             print(f"usable again after {time.monotonic() - start:.2f} s")
@@ -319,10 +319,10 @@ class Crash(harness.Case):
 
     @harness.timed
     def test_kill_a_mount_under_fsyncs(self):
-        def one_round(chance):
+        def one_round(rng):
             ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
-            self.let_work(*ours, *others, steps=chance.randrange(1, 100))
-            time.sleep(chance.random() * 0.05)
+            self.let_work(*ours, *others, steps=rng.randrange(1, 100))
+            time.sleep(rng.random() * 0.05)
             self.kill(self.a)
             self.go_on_alone("loads on both")
             for load in ours:
@@ -353,13 +353,13 @@ class Crash(harness.Case):
         self.finish(self.b)
 
     def test_kill_the_embedded_mount(self):
-        def one_round(chance):
+        def one_round(rng):
             store = self.world.mkfs()
             for life in range(3):
                 mount = self.world.mount(store, "m")
                 loads = self.loads(mount, f"life{life}")
-                self.let_work(*loads, steps=chance.randrange(1, 150))
-                time.sleep(chance.random() * 0.05)
+                self.let_work(*loads, steps=rng.randrange(1, 150))
+                time.sleep(rng.random() * 0.05)
                 mount.kill()
                 for load in loads:
                     load.stop()
@@ -393,16 +393,16 @@ class Crash(harness.Case):
             self.assertEqual((status["rejoins"], status["files"]["lost"]), (0, 0))
 
     def test_kill_the_server(self):
-        def one_round(chance):
+        def one_round(rng):
             loads = self.loads(self.a, "a") + self.loads(self.b, "b")
             for _ in range(3):
                 self.let_work(*loads, steps=min(l.done.value for l in loads) +
-                              chance.randrange(1, 50))
-                dirty = os.urandom(chance.randrange(1, 200_000))
+                              rng.randrange(1, 50))
+                dirty = os.urandom(rng.randrange(1, 200_000))
                 (self.a / "dirty").write_bytes(dirty)
-                time.sleep(chance.random() * 0.05)
+                time.sleep(rng.random() * 0.05)
                 self.server.kill()
-                self.restart_server(chance.choice((0, 0, LEASE * 1.5)))
+                self.restart_server(rng.choice((0, 0, LEASE * 1.5)))
                 self.assertFalse(self.server.status()["server"]["was_clean"])
                 self.assertEqual((self.b / "dirty").read_bytes(), dirty)  # not fsynced, not lost
             self.loads_go_on(*loads)
@@ -416,13 +416,13 @@ class Crash(harness.Case):
 
     @harness.timed
     def test_kill_the_server_and_a_mount_together(self):
-        def one_round(chance):
+        def one_round(rng):
             ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
-            self.let_work(*ours, *others, steps=chance.randrange(1, 60))
-            dirty = os.urandom(chance.randrange(1, 200_000))
+            self.let_work(*ours, *others, steps=rng.randrange(1, 60))
+            dirty = os.urandom(rng.randrange(1, 200_000))
             (self.b / "dirty").write_bytes(dirty)
             victims = [self.a, self.server]
-            chance.shuffle(victims)
+            rng.shuffle(victims)
             for victim in victims:
                 victim.signal(signal.SIGKILL)
             for victim in victims:
@@ -446,11 +446,11 @@ class Crash(harness.Case):
 
     @harness.timed
     def test_kill_everything_together(self):
-        def one_round(chance):
+        def one_round(rng):
             loads = self.loads(self.a, "a") + self.loads(self.b, "b")
-            self.let_work(*loads, steps=chance.randrange(1, 60))
+            self.let_work(*loads, steps=rng.randrange(1, 60))
             victims = [self.a, self.b, self.server]
-            chance.shuffle(victims)
+            rng.shuffle(victims)
             for victim in victims:
                 victim.signal(signal.SIGKILL)
             for victim in victims:
@@ -509,15 +509,15 @@ class Crash(harness.Case):
     def test_a_mount_frozen_past_its_lease_writes_nothing_afterwards(self):
         tried = []
 
-        def one_round(chance):
+        def one_round(rng):
             (self.a / "f").write_bytes(b"o" * 200_000)
             write_synced(self.a / "clean", b"clean")
             fd = os.open(self.a / "f", os.O_RDWR)
             os.fsync(fd)
             loads = self.loads(self.a, "a") + [FsyncLoad(self.a / f"large{i}", 1_000_000)
                                                for i in range(3)]
-            self.let_work(*loads, steps=chance.randrange(1, 20))
-            time.sleep(chance.random() * 0.05)
+            self.let_work(*loads, steps=rng.randrange(1, 20))
+            time.sleep(rng.random() * 0.05)
             os.pwrite(fd, b"d" * 100_000, 0)  # dirty in the memory of a
             self.died = time.monotonic()
             self.a.signal(signal.SIGSTOP)

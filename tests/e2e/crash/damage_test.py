@@ -17,7 +17,7 @@ import harness
 from harness import PLUMERIA, run
 
 MAGIC = b"PLMB"  # docs/format.md, "Block header"
-KINDS = {1: "superblock", 2: "piece", 3: "inode", 4: "directory leaf", 5: "directory inner block",
+KINDS = {1: "superblock", 2: "allocation group", 3: "inode", 4: "directory leaf", 5: "directory inner block",
          6: "orphan list", 7: "log header", 8: "extended attributes"}
 BLOCK = 4096
 OWN_FILES = ("store", "state", "leases", "registers/view", "registers/server")
@@ -116,29 +116,29 @@ class Damage(harness.Case):
         yield "left in peace", store
 
     def test_damaged_blocks(self):
-        chance = harness.seeded()
+        rng = harness.seeded()
         seen = set()
         for name, store in self.stores():
             for kind, blocks in sorted(blocks_by_kind(store).items()):
                 seen.add(kind)
                 for i in range(ROUNDS):
-                    self.damage_once(name, store, kind, blocks, chance, is_served=i % 2 == 1)
+                    self.damage_once(name, store, kind, blocks, rng, is_served=i % 2 == 1)
         self.assertEqual(seen, {*KINDS.values(), "log chunk"})
 
-    def damage_once(self, name, store, kind, blocks, chance, is_served):
-        copy = self.world.folder / "copy"
+    def damage_once(self, name, store, kind, blocks, rng, is_served):
+        copy = self.world.directory / "copy"
         run("cp", "-a", "--sparse=always", store, copy)
-        path, offset = chance.choice(blocks)
+        path, offset = rng.choice(blocks)
         damaged = copy / os.path.relpath(path, store)
-        way = chance.choice(("bit", "bit", "bit", "zeros", "noise"))
+        way = rng.choice(("bit", "bit", "bit", "zeros", "noise"))
         with open(damaged, "r+b") as file:
             file.seek(offset)
             block = bytearray(file.read(BLOCK))
             if way == "bit":
-                at = chance.randrange(BLOCK)
-                block[at] ^= 1 << chance.randrange(8)
+                at = rng.randrange(BLOCK)
+                block[at] ^= 1 << rng.randrange(8)
             else:
-                block[:] = bytes(BLOCK) if way == "zeros" else chance.randbytes(BLOCK)
+                block[:] = bytes(BLOCK) if way == "zeros" else rng.randbytes(BLOCK)
             file.seek(offset)
             file.write(block)
         with self.subTest(store=name, kind=kind, file=str(damaged), offset=offset, way=way,
@@ -222,7 +222,7 @@ class Damage(harness.Case):
         self.assertEqual(done.returncode, 6, done.stdout + done.stderr)
         return done.stdout, self.world.mount(store, "m")
 
-    def test_a_copy_without_the_empty_folders(self):
+    def test_a_copy_without_the_empty_directories(self):
         store, _ = self.store_left_in_peace()
         run(PLUMERIA, "snapshot", "create", store, "kept")
         run("find", store, "-type", "d", "-empty", "-delete")
@@ -262,26 +262,26 @@ class Damage(harness.Case):
         self.assertEqual(found.read_bytes().rstrip(b"\0"), b"l" * 300_000)
 
     def test_repair(self):
-        chance = harness.seeded()
+        rng = harness.seeded()
         for name, store in self.stores():
             for kind, blocks in sorted(blocks_by_kind(store).items()):
                 for _ in range(ROUNDS):
                     with self.subTest(store=name, kind=kind):
-                        self.repair_once(store, kind, blocks, chance)
+                        self.repair_once(store, kind, blocks, rng)
 
-    def repair_once(self, store, kind, blocks, chance):
-        copy = self.world.folder / "copy"
+    def repair_once(self, store, kind, blocks, rng):
+        copy = self.world.directory / "copy"
         run("cp", "-a", "--sparse=always", store, copy)
-        path, offset = chance.choice(blocks)
+        path, offset = rng.choice(blocks)
         with open(copy / os.path.relpath(path, store), "r+b") as file:
             file.seek(offset)
-            file.write(chance.choice((bytes(BLOCK), chance.randbytes(BLOCK))))
+            file.write(rng.choice((bytes(BLOCK), rng.randbytes(BLOCK))))
         repair = [PLUMERIA, "fsck", "--repair", copy]
         # Killed or stopped somewhere, it is begun again.
         for end in (signal.SIGINT, signal.SIGKILL):
             stopped = subprocess.Popen(repair, stdout=subprocess.DEVNULL,
                                        stderr=subprocess.PIPE, text=True)
-            time.sleep(chance.random() * 0.05)
+            time.sleep(rng.random() * 0.05)
             stopped.send_signal(end)
             said = stopped.communicate(timeout=60)[1]
             self.assertIn(stopped.returncode, (0, 1, 6, -end), said)
@@ -304,16 +304,16 @@ class Damage(harness.Case):
             self.assertGreaterEqual(names, {"d", "inline", "small", "large", "link"})
             self.assertEqual(len(os.listdir(mount / "d")), NAMES)
         (mount / "new").write_text("x")
-        for folder, _, files in os.walk(mount.path):
+        for directory, _, files in os.walk(mount.path):
             for name in files:
-                os.lstat(os.path.join(folder, name))
+                os.lstat(os.path.join(directory, name))
         mount.umount()
         self.world.fsck(copy)
         print(f"{kind}: {done.stdout.splitlines()[-2]}")
         shutil.rmtree(copy)
 
     def test_damaged_files_of_the_store_itself(self):
-        chance = random.Random(5)
+        rng = random.Random(5)
         store = self.world.mkfs("store", "--log-size", "1M")
         mount = self.world.mount(store, "m")
         self.make_tree(mount)
@@ -327,8 +327,8 @@ class Damage(harness.Case):
                           range(slot, slot + 32 + struct.unpack_from("<Q", whole, slot + 16)[0])]
             for _ in range(4 * ROUNDS):
                 damaged = bytearray(whole)
-                at = chance.choice(places)
-                damaged[at] ^= 1 << chance.randrange(8)
+                at = rng.choice(places)
+                damaged[at] ^= 1 << rng.randrange(8)
                 (store / name).write_bytes(damaged)
                 with self.subTest(file=name, at=at):
                     checked = run(PLUMERIA, "fsck", store, check=False)

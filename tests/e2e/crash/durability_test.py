@@ -45,8 +45,8 @@ class Durability(harness.Case):
     seconds = 180
 
     def test_a_program_that_a_stranger_has_changed_is_not_set_user_id(self):
-        store_folder = self.world.mkfs()
-        mount = self.world.mount(store_folder, "m")
+        store_directory = self.world.mkfs()
+        mount = self.world.mount(store_directory, "m")
         fd = os.open(mount / "program", CREATE)
         os.write(fd, DATA * 1024)
         os.fchmod(fd, 0o4777)
@@ -56,22 +56,22 @@ class Durability(harness.Case):
         os.close(fd)
         mount.kill()
         mount.detach()
-        mount = self.world.mount(store_folder, "m")
+        mount = self.world.mount(store_directory, "m")
         self.assertEqual((mount / "program").stat().st_mode & 0o7777, 0o777)
 
     def test_writes_that_are_durable_by_themselves(self):
         for call, flags in DURABLE_WRITES:
             with self.subTest(call=call.__name__, flags=oct(flags)):
-                store_folder = self.world.mkfs(f"{call.__name__}-{flags:o}")
-                mount = self.world.mount(store_folder, "m")
+                store_directory = self.world.mkfs(f"{call.__name__}-{flags:o}")
+                mount = self.world.mount(store_directory, "m")
                 name = f"{call.__name__}-{flags:o}"
                 call(mount / name, flags)
                 mount.kill()
                 mount.detach()
-                mount = self.world.mount(store_folder, "m")
+                mount = self.world.mount(store_directory, "m")
                 self.assertEqual((mount / name).read_bytes(), DATA)
                 mount.umount()
-                self.world.fsck(store_folder)
+                self.world.fsck(store_directory)
 
     def test_the_same_through_a_server(self):
         server = self.world.serve(self.world.mkfs(), lease=LEASE)
@@ -91,20 +91,20 @@ class Durability(harness.Case):
     def test_what_another_mount_has_synced(self):
         server, a, b = self.world.served_pair(lease=LEASE)
         (a / "file").write_bytes(bytes(len(DATA)))
-        os.mkdir(a / "folder")
-        (a / "folder/old").write_bytes(DATA)
-        file, folder = os.open(b / "file", os.O_RDWR), os.open(b / "folder", os.O_RDONLY)
+        os.mkdir(a / "directory")
+        (a / "directory/old").write_bytes(DATA)
+        file, directory = os.open(b / "file", os.O_RDWR), os.open(b / "directory", os.O_RDONLY)
         with open(a / "file", "r+b", buffering=0) as same:
             same.write(DATA)
         os.fsync(file)
-        os.rename(a / "folder/old", a / "folder/new")
-        os.fsync(folder)
+        os.rename(a / "directory/old", a / "directory/new")
+        os.fsync(directory)
         a.kill()
         self.assertEqual((b / "file").read_bytes(), DATA)
-        self.assertEqual(os.listdir(b / "folder"), ["new"])
+        self.assertEqual(os.listdir(b / "directory"), ["new"])
         a.detach()
         os.close(file)
-        os.close(folder)
+        os.close(directory)
         b.umount()
         server.stop()
         self.world.fsck(server.store)

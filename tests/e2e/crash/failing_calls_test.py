@@ -88,7 +88,7 @@ class FailingCalls(harness.Case):
 
     def test_umount_of_one_of_two_whose_sync_fails(self):
         store = self.world.mkfs()
-        mount, other = self.world.mount(store, "m"), self.world.folder / "other"
+        mount, other = self.world.mount(store, "m"), self.world.directory / "other"
         other.mkdir()
         run("mount", "--bind", mount.path, other)
         self.is_told_that_nothing_is_durable(mount, store, "umount", mount.path)
@@ -110,12 +110,12 @@ class FailingCalls(harness.Case):
                 file.close()
         self.assertLess(cached_pages(data), 32)
 
-    def test_a_folder_that_cannot_be_listed_is_not_empty(self):
+    def test_a_directory_that_cannot_be_listed_is_not_empty(self):
         store = self.world.mkfs()
         run(PLUMERIA, "snapshot", "create", store, "one")
-        for folder in ("registers", "segments/regions", "snapshots/0000000000000001/segments"):
-            with self.subTest(folder):
-                self.command("getdents64", store / folder, "fsck", store)
+        for directory in ("registers", "segments/regions", "snapshots/0000000000000001/segments"):
+            with self.subTest(directory):
+                self.command("getdents64", store / directory, "fsck", store)
 
     def test_a_superblock_that_cannot_be_read_is_replaced(self):
         store = self.world.mkfs()
@@ -135,7 +135,7 @@ class FailingCalls(harness.Case):
             self.world.fsck(store)
 
     def test_mkfs_leaves_nothing(self):
-        store = self.world.folder / "store"
+        store = self.world.directory / "store"
         self.command("pread64", store / "leases", "mkfs", store)
         run(PLUMERIA, "mkfs", store)
 

@@ -17,7 +17,7 @@ import harness
 
 LEASE = 1.5  # seconds
 # What others may wait: the lease, as the lock server counts it, the replay, and a busy machine.
-PATIENCE = LEASE + 6
+TIMEOUT = LEASE + 6
 PAGE = 4096
 MAPPED = 16 * PAGE
 ROUNDS = 6 if harness.LONG else 1 if harness.QUICK else 2
@@ -116,11 +116,11 @@ def fsync_again(fd):
 def tree(root):
     """{name: (kind, links, content)}"""
     seen = {}
-    for folder, folders, files in os.walk(root):
-        for name in folders:
-            seen[os.path.relpath(os.path.join(folder, name), root)] = "folder"
+    for directory, directories, files in os.walk(root):
+        for name in directories:
+            seen[os.path.relpath(os.path.join(directory, name), root)] = "directory"
         for name in files:
-            path = os.path.join(folder, name)
+            path = os.path.join(directory, name)
             with open(path, "rb") as file:
                 seen[os.path.relpath(path, root)] = os.stat(path).st_nlink, file.read()
     return seen
@@ -137,15 +137,15 @@ class Dirty:
             write_synced(mount / name, b"old " * 5000)
         for name in self.MAPPINGS:
             write_synced(mount / f"mapped-{name}", b"o" * MAPPED)
-        os.mkdir(mount / "folder")
-        write_synced(mount / "folder/durable", b"durable")
+        os.mkdir(mount / "directory")
+        write_synced(mount / "directory/durable", b"durable")
         self.hands = {name: test.hands() for name in
                       ("main", "fcntl", "flock", *self.MAPPINGS)}
         main = self.hands["main"]
         self.fd = {name: main.do(os.open, mount / name, os.O_RDWR) for name in
                    ("data", "unlinked", "clean")}
         self.fd["appended"] = main.do(os.open, mount / "appended", os.O_WRONLY | os.O_APPEND)
-        self.fd["folder"] = main.do(os.open, mount / "folder", os.O_RDONLY)
+        self.fd["directory"] = main.do(os.open, mount / "directory", os.O_RDONLY)
         for name in self.MAPPINGS:
             self.fd[name] = self.hands[name].do(open_and_map, mount / f"mapped-{name}")
             self.hands[name].do(peek, self.fd[name])
@@ -168,9 +168,9 @@ class Dirty:
                 self.hands[name].do(poke, self.fd[name], page * PAGE + 7, b"dirty")
         main.do(os.write, self.fd["appended"], b"dirty" * 1000)
         main.do(os.pwrite, self.fd["data"], b"dirty" * 20_000, 1000)
-        main.do(os.mkdir, self.mount / "folder/made")
-        main.do(os.rename, self.mount / "renamed", self.mount / "folder/moved")
-        (self.mount / "folder/new").write_bytes(b"dirty")
+        main.do(os.mkdir, self.mount / "directory/made")
+        main.do(os.rename, self.mount / "renamed", self.mount / "directory/moved")
+        (self.mount / "directory/new").write_bytes(b"dirty")
 
     def mapped(self):
         content = bytearray(b"o" * MAPPED)
@@ -187,10 +187,10 @@ class Dirty:
             self.test.assertEqual((mount / "data").read_bytes(), data)
             self.test.assertEqual((mount / "appended").read_bytes(),
                                   b"old " * 5000 + b"dirty" * 1000)
-            self.test.assertEqual(sorted(os.listdir(mount / "folder")),
+            self.test.assertEqual(sorted(os.listdir(mount / "directory")),
                                   ["durable", "made", "moved", "new"])
-            self.test.assertEqual((mount / "folder/new").read_bytes(), b"dirty")
-            self.test.assertEqual((mount / "folder/moved").read_bytes(), b"old " * 5000)
+            self.test.assertEqual((mount / "directory/new").read_bytes(), b"dirty")
+            self.test.assertEqual((mount / "directory/moved").read_bytes(), b"old " * 5000)
             self.test.assertFalse((mount / "renamed").exists())
             for name in self.MAPPINGS:
                 self.test.assertEqual((mount / f"mapped-{name}").read_bytes(), self.mapped())
@@ -240,12 +240,12 @@ class Lease(harness.Case):
             with open(self.b / name, "r+b") as file:
                 file.write(b"of b" * 10)
         print(f"the other waited {time.monotonic() - began:.2f} s")
-        self.assertLess(time.monotonic() - began, harness.limit(PATIENCE))
+        self.assertLess(time.monotonic() - began, harness.limit(TIMEOUT))
         for name, waiter in waiters.items():
             waiter.result(5)
             (self.b / name).write_bytes(b"locked by b")
             waiter.kill()
-        for name in ("folder/made", "folder/new", "folder/of b"):
+        for name in ("directory/made", "directory/new", "directory/of b"):
             if not os.path.isdir(self.b / name):
                 (self.b / name).write_bytes(b"of b")
         if (self.b / "renamed").exists():
@@ -266,7 +266,7 @@ class Lease(harness.Case):
             self.one_freeze(random.Random(seed))
             self.world.end_round()
 
-    def one_freeze(self, chance):
+    def one_freeze(self, rng):
         self.pair()
         dirty = Dirty(self, self.a)
         # Also frozen: an fsync in the middle of its writes, and calls that came too late.
@@ -275,7 +275,7 @@ class Lease(harness.Case):
         for _ in range(8):
             busy.do(os.write, fd, b"b" * (1 << 20))
         busy.begin(os.fsync, fd)
-        time.sleep(chance.random() * 0.01)
+        time.sleep(rng.random() * 0.01)
         self.a.signal(signal.SIGSTOP)
         late.begin(os.mkdir, self.a / "called while frozen")
         truth = self.other_goes_on(dirty)
@@ -334,7 +334,7 @@ class Lease(harness.Case):
         # Both are as good as new, for the files that were lost too.
         self.assertEqual(dirty.hands["main"].do(os.pread, dirty.fd["clean"], 4, 0), b"old ")
         for name in truth:
-            if truth[name] != "folder":
+            if truth[name] != "directory":
                 with open(self.a / name, "r+b") as file:
                     file.write(b"of a")
                     file.flush()
@@ -382,7 +382,7 @@ class Lease(harness.Case):
         """What b left is what is there: on b, and on a where nothing open was lost."""
         for mount in (self.b, self.a):
             for name, value in truth.items():
-                if value == "folder":
+                if value == "directory":
                     self.assertTrue((mount / name).is_dir(), name)
                     continue
                 try:
@@ -402,7 +402,7 @@ class Lease(harness.Case):
         dirty = Dirty(self, self.a)
         self.a.signal(signal.SIGSTOP)
         waiting = self.hands()
-        waiting.begin(os.listdir, self.b / "folder")
+        waiting.begin(os.listdir, self.b / "directory")
         time.sleep(LEASE / 4)
         self.assertFalse(waiting.is_done())
         self.a.signal(signal.SIGCONT)
@@ -423,14 +423,14 @@ class Lease(harness.Case):
         reader = self.hands()
         for name in ("mapped", "held", "gone", "renamed"):
             write_synced(self.a / name, name.encode() * 1000)
-        os.makedirs(self.a / "folder/below")
+        os.makedirs(self.a / "directory/below")
         whole = os.open(self.a.path, os.O_RDONLY)
         os.fsync(whole)
         os.close(whole)
         mapped = reader.do(open_and_map, self.a / "mapped")
         held = {name: reader.do(os.open, self.a / name, os.O_RDONLY)
                 for name in ("held", "gone", "renamed")}
-        reader.do(os.chdir, self.a / "folder/below")
+        reader.do(os.chdir, self.a / "directory/below")
         for warm in range(2):
             self.assertEqual(reader.do(peek, mapped), b"mapped" * 1000)
             tree(self.a.path)
@@ -441,8 +441,8 @@ class Lease(harness.Case):
             file.write(b"HELD")
         (self.b / "absent").write_text("there")
         os.unlink(self.b / "gone")
-        os.rename(self.b / "renamed", self.b / "folder/renamed")
-        os.chmod(self.b / "folder", 0o700)
+        os.rename(self.b / "renamed", self.b / "directory/renamed")
+        os.chmod(self.b / "directory", 0o700)
         self.a.signal(signal.SIGCONT)
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] >= 1, 30, "a joins again")
         self.assertEqual(reader.do(peek, mapped), b"MAPPED" * 1000)
@@ -450,9 +450,9 @@ class Lease(harness.Case):
         self.assertEqual(reader.do(os.pread, held["renamed"], 7, 0), b"renamed")
         self.assertEqual((self.a / "absent").read_text(), "there")
         self.assertFalse((self.a / "gone").exists())
-        self.assertEqual(os.stat(self.a / "folder").st_mode & 0o777, 0o700)
+        self.assertEqual(os.stat(self.a / "directory").st_mode & 0o777, 0o700)
         reader.do(os.mkdir, "made")
-        self.assertEqual(os.listdir(self.b / "folder/below"), ["made"])
+        self.assertEqual(os.listdir(self.b / "directory/below"), ["made"])
         try:
             self.assertEqual(reader.do(os.pread, held["gone"], 4, 0), b"gone")
         except OSError as error:  # Nobody knew any more that it was open.
@@ -543,7 +543,7 @@ class Lease(harness.Case):
             frozen.signal(signal.SIGSTOP)
             began = time.monotonic()
             self.assertIn((other / "f").read_bytes(), (b"durable %d" % i, b"dirty %d" % i, b""))
-            self.assertLess(time.monotonic() - began, PATIENCE)
+            self.assertLess(time.monotonic() - began, TIMEOUT)
             (other / "f").write_bytes(b"after %d" % i)
             seen = sorted(os.listdir(other.path))
             frozen.signal(signal.SIGCONT)
@@ -573,7 +573,7 @@ class Lease(harness.Case):
                 reader.begin(os.pread, fds[reader], PAGE, 40 * PAGE)
                 return not (reader.is_done(1) and reader.result())
 
-            self.eventually(waits, PATIENCE, "the page that was cached is asked for")
+            self.eventually(waits, TIMEOUT, "the page that was cached is asked for")
         finally:
             server.signal(signal.SIGCONT)
         self.assertEqual(waiter.result(), content[20 * PAGE:21 * PAGE])
@@ -597,7 +597,7 @@ class Lease(harness.Case):
             for hands, call, fd, _ in users:
                 hands.begin(call, fd)
             for _, call, _, looked_at in users:
-                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, PATIENCE,
+                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, TIMEOUT,
                                 f"the pages go in spite of {call.__name__}")
         finally:
             server.signal(signal.SIGCONT)
@@ -624,10 +624,10 @@ class Lease(harness.Case):
             users["disk"][0].begin(cut_in_half, users["disk"][1])
             reader.begin(os.pread, read, 1, 99 * MAPPED)
             users["read"][0].begin(cut_in_half, users["read"][1])
-            self.eventually(lambda: "cannot be renewed" in a.messages(), PATIENCE, "suspended")
+            self.eventually(lambda: "cannot be renewed" in a.messages(), TIMEOUT, "suspended")
             users["lease"][0].begin(cut_in_half, users["lease"][1])
             for name, (_, _, looked_at) in users.items():
-                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, PATIENCE,
+                self.eventually(lambda fd=looked_at: looker.do(pages_cached, fd) == 0, TIMEOUT,
                                 f"the pages of {name} go")
         finally:
             server.signal(signal.SIGCONT)
@@ -642,7 +642,7 @@ class Lease(harness.Case):
         self.a.signal(signal.SIGSTOP)
         self.server.signal(signal.SIGCONT)
         try:
-            self.eventually(lambda: self.server.status()["server"]["recovered"] > 0, PATIENCE,
+            self.eventually(lambda: self.server.status()["server"]["recovered"] > 0, TIMEOUT,
                             "the lease of a is over")
             meanwhile()
         finally:
@@ -674,7 +674,7 @@ class Lease(harness.Case):
             self.lose_lease_of_a(
                 lambda: [write_synced(self.b / name, b"n" * 2 * MAPPED) for name in names])
         self.assertEqual(answered, [], "answered without a lease")
-        self.assertEqual(Counter(hands.do(results_of_threads, PATIENCE + 10)),
+        self.assertEqual(Counter(hands.do(results_of_threads, TIMEOUT + 10)),
                          {b"n": 2 * len(names), 2 * MAPPED: len(names)})
 
     def test_a_write_that_fails_is_not_seen(self):
@@ -685,7 +685,7 @@ class Lease(harness.Case):
         hands.do(os.pwrite, fd, b"o", 0)
         hands.do(fcntl.flock, fd, fcntl.LOCK_EX)  # So the file fails after the lease.
         self.lose_lease_of_a(lambda: None)
-        self.eventually(lambda: self.a.status()["mount"]["rejoins"] > 0, PATIENCE, "joined again")
+        self.eventually(lambda: self.a.status()["mount"]["rejoins"] > 0, TIMEOUT, "joined again")
         self.assertErrno(errno.EIO, hands.do, os.pwrite, fd, b"n" * 2 * PAGE, PAGE)
         self.assertErrno(errno.EIO, hands.do, os.pread, fd, PAGE, PAGE)
 
@@ -718,7 +718,7 @@ class Lease(harness.Case):
             else:
                 self.server.stop()
             waiting, writing = self.hands(), self.hands()
-            waiting.begin(os.listdir, self.b / "folder")
+            waiting.begin(os.listdir, self.b / "directory")
             fd = writing.do(os.open, self.a / "data", os.O_RDWR) if way == "frozen" else None
             if fd is not None:
                 writing.begin(os.fsync, fd)
@@ -731,7 +731,7 @@ class Lease(harness.Case):
             else:
                 self.server = self.world.serve(self.server.store, lease=LEASE,
                                                port=self.server.port)
-            self.assertIn("new", waiting.result(PATIENCE + 10))
+            self.assertIn("new", waiting.result(TIMEOUT + 10))
             if fd is not None:
                 writing.result()
             dirty.check_all_kept(self.b)

@@ -24,10 +24,10 @@ def wait_for_shares(server, *others):
     harness.wait_until(lambda: set(shares(server)) == wanted, 30, f"lock servers {wanted}")
 
 
-def count_up(side, folders, rounds):
+def count_up(side, directories, rounds):
     """Each file has a number, which both sides count up under a file of that name with .lock."""
     for i in range(rounds):
-        path = folders[side] / f"f{i % FILES}"
+        path = directories[side] / f"f{i % FILES}"
         while True:
             try:
                 made = os.open(f"{path}.lock", os.O_CREAT | os.O_EXCL)
@@ -143,7 +143,7 @@ class Lockd(harness.Case):
     def test_locks_of_programs_go_on(self):
         first = self.start("first")
         self.has_share(first)
-        counter = self.world.folder / "counter"
+        counter = self.world.directory / "counter"
         counter.write_text("0")
         command = [PLUMERIA, "lock", "exclusive", "n", "--store", self.server.address, "--", "sh",
                    "-c", f"echo $(($(cat {counter}) + 1)) >{counter}"]
@@ -154,8 +154,8 @@ class Lockd(harness.Case):
         run(*command)
         self.assertEqual(counter.read_text().strip(), "3")
 
-    def test_the_store_by_its_folder_and_a_unix_socket(self):
-        address = f"unix:{self.world.folder}/lockd"
+    def test_the_store_by_its_directory_and_a_unix_socket(self):
+        address = f"unix:{self.world.directory}/lockd"
         lockd = subprocess.Popen([PLUMERIA, "lockd", "--store", self.server.store, "--listen",
                                   address, "--foreground"], stderr=subprocess.DEVNULL)
         self.addCleanup(lockd.wait, 20)

@@ -107,13 +107,13 @@ def be_client(who, path, name):
         library.plumeria_lock_free(lock)
 
 
-def count_in_files(who, folder, path, end):
+def count_in_files(who, directory, path, end):
     """Each file has a number, which all count up, one at a time."""
     history = History(path)
     for i in itertools.count():
         if end.is_set():
             return
-        with open(folder / f"f{i % FILES}", "r+b", buffering=0) as file:
+        with open(directory / f"f{i % FILES}", "r+b", buffering=0) as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             number = int(file.read())
             os.pwrite(file.fileno(), str(number + 1).encode(), 0)
@@ -128,7 +128,7 @@ class NetworkCase(harness.Case):
         super().setUp()
         self.network = machines.Network()
         self.world.cleanups.append(self.network.close)
-        self.history = History(self.world.folder / "history")
+        self.history = History(self.world.directory / "history")
         self.waits = {}  # what had happened: [seconds]
         self.server_machine = self.network.machine()
         with self.server_machine:
@@ -271,9 +271,9 @@ class Programs(ProgramsCase):
                                      ["is killed", "stands still", "is cut off"]),
                   *itertools.product([self.lose_the_server],
                                      ["was killed", "stood still", "was cut off"])]
-        chance = harness.seeded()
+        rng = harness.seeded()
         for _ in range(2 * ROUNDS):
-            for lose, how in chance.sample(faults, len(faults)):
+            for lose, how in rng.sample(faults, len(faults)):
                 lose(how)
         self.finish()
 

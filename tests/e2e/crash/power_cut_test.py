@@ -21,8 +21,8 @@ NAMES = 12
 SNAPSHOTS_MAX = 3
 
 
-def tree_of(folder):
-    return {path.name: path.read_bytes() for path in folder.iterdir() if path.name != "new"}
+def tree_of(directory):
+    return {path.name: path.read_bytes() for path in directory.iterdir() if path.name != "new"}
 
 
 def sync(path):
@@ -36,40 +36,40 @@ def sync(path):
 class Promises:
     """Changes files and snapshots, one at a time, and knows what must be there afterwards."""
 
-    def __init__(self, chance):
-        self.chance = chance
+    def __init__(self, rng):
+        self.rng = rng
         self.files, self.snapshots = {}, {}
         self.unsure_file = self.unsure_snapshot = None  # of the step that is under way
         self.steps = 0
         self.command = None  # the last `plumeria snapshot`
 
-    def replace(self, folder, name):
-        content = self.chance.randbytes(self.chance.choice(SIZES))
+    def replace(self, directory, name):
+        content = self.rng.randbytes(self.rng.choice(SIZES))
         self.unsure_file = name, content
-        (folder / "new").write_bytes(content)
-        sync(folder / "new")
-        os.rename(folder / "new", folder / name)
-        sync(folder)
+        (directory / "new").write_bytes(content)
+        sync(directory / "new")
+        os.rename(directory / "new", directory / name)
+        sync(directory)
         self.files[name] = content
 
-    def write_over(self, folder, name):
+    def write_over(self, directory, name):
         """One sector, so that it is whole or not there."""
         old = self.files[name]
-        at = self.chance.randrange(len(old)) // 512 * 512
-        part = self.chance.randbytes(min(512, len(old) - at))
+        at = self.rng.randrange(len(old)) // 512 * 512
+        part = self.rng.randbytes(min(512, len(old) - at))
         self.unsure_file = name, old[:at] + part + old[at + len(part):]
-        with open(folder / name, "r+b", buffering=0) as file:
+        with open(directory / name, "r+b", buffering=0) as file:
             os.pwrite(file.fileno(), part, at)
             os.fdatasync(file.fileno())
         self.files[name] = self.unsure_file[1]
 
-    def change_snapshots(self, folder):
+    def change_snapshots(self, directory):
         deletes = len(self.snapshots) >= SNAPSHOTS_MAX
-        name = self.chance.choice(sorted(self.snapshots)) if deletes else f"s{self.steps}"
+        name = self.rng.choice(sorted(self.snapshots)) if deletes else f"s{self.steps}"
         self.unsure_snapshot = name
         self.snapshots.setdefault(name, dict(self.files))
         self.command = subprocess.Popen(
-            [PLUMERIA, "snapshot", "delete" if deletes else "create", folder, name],
+            [PLUMERIA, "snapshot", "delete" if deletes else "create", directory, name],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         said = self.command.communicate()[1]
         if self.command.returncode != 0:
@@ -77,18 +77,18 @@ class Promises:
         if deletes:
             del self.snapshots[name]
 
-    def work_until_it_fails(self, folder):
+    def work_until_it_fails(self, directory):
         with contextlib.suppress(OSError):
             while True:
                 self.unsure_file = self.unsure_snapshot = None
                 self.steps += 1
-                name = f"f{self.chance.randrange(NAMES)}"
+                name = f"f{self.rng.randrange(NAMES)}"
                 if self.steps % 10 == 0:
-                    self.change_snapshots(folder)
-                elif name in self.files and self.chance.random() < 0.5:
-                    self.write_over(folder, name)
+                    self.change_snapshots(directory)
+                elif name in self.files and self.rng.random() < 0.5:
+                    self.write_over(directory, name)
                 else:
-                    self.replace(folder, name)
+                    self.replace(directory, name)
 
     def settle(self, files, snapshots):
         """The last step has happened or not."""

@@ -16,18 +16,18 @@ class Replay(harness.Case):
     seconds = 600
 
     def fill(self, mount, wanted, make):
-        """`make(path)`s files on two processors until `wanted` bytes of the log are used; the
+        """`make(path)`s files on two CPUs until `wanted` bytes of the log are used; the
         number."""
         go_on = harness.fork.RawValue("b", 1)
         made = harness.fork.RawArray("q", 2)
 
         def create(side):
-            folder = mount / f"d{side}"
-            os.mkdir(folder)
+            directory = mount / f"d{side}"
+            os.mkdir(directory)
             while go_on.value:
-                make(folder / f"f{made[side]}")
+                make(directory / f"f{made[side]}")
                 made[side] += 1
-            whole = os.open(folder, os.O_RDONLY)
+            whole = os.open(directory, os.O_RDONLY)
             os.fsync(whole)
 
         workers = [harness.fork.Process(target=create, args=(side,), daemon=True)
@@ -70,9 +70,9 @@ class Replay(harness.Case):
         self.assertLess(took, REPLAY_MAX)
         mount = self.world.mount(replayer, "m") if served else replayer
         for side in range(2):
-            folder = mount / f"d{side}"
-            self.assertEqual(len(os.listdir(folder)), made[side])
-            self.assertEqual((folder / f"f{made[side] - 1}").read_bytes(), content)
+            directory = mount / f"d{side}"
+            self.assertEqual(len(os.listdir(directory)), made[side])
+            self.assertEqual((directory / f"f{made[side] - 1}").read_bytes(), content)
         mount.umount()
         if served:
             replayer.stop()

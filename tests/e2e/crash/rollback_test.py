@@ -53,7 +53,7 @@ class RollbackCase(harness.Case):
         return self.world.mkfs(name, "--lease", LEASE, "--log-size", "4M")
 
     def copy_of(self, store):
-        copy = self.world.folder / "copy"
+        copy = self.world.directory / "copy"
         run("cp", "-a", "--sparse=always", store, copy)
         return copy
 
@@ -259,7 +259,7 @@ class CopyInUse(RollbackCase):
 class Embedded(RollbackCase):
     def test_it_does_not_reopen_a_copy_but_the_store_when_that_is_back(self):
         store = self.make_store()
-        copy, aside = self.copy_of(store), self.world.folder / "aside"
+        copy, aside = self.copy_of(store), self.world.directory / "aside"
         mount = self.world.mount(store, "a")
         write_durably(mount / "old", b"old")
         with stopped(mount):
@@ -283,27 +283,27 @@ class Document(RollbackCase):
         """The indented blocks of a section, with this test's paths and address."""
         text = (TREE / "docs/operations.md").read_text()
         section = text.split(f"\n# {title}\n")[1].split("\n# ")[0]
-        section = re.sub(r"/(srv|backup|run|mnt)\b", rf"{self.world.folder}/\1", section)
+        section = re.sub(r"/(srv|backup|run|mnt)\b", rf"{self.world.directory}/\1", section)
         return re.findall(r"(?m)(?<=\n\n)(?:^ {4,}\S.*\n)+",
                           section.replace("127.0.0.1:7411", self.address))
 
     def type(self, commands):
-        logged = f'case $1 in serve|mount) set -- "$@" --log {self.world.folder}/log;; esac'
+        logged = f'case $1 in serve|mount) set -- "$@" --log {self.world.directory}/log;; esac'
         script = f'plumeria() {{ {logged}; "{PLUMERIA}" "$@"; }}\n{commands}'
         run("bash", "-euc", script)
 
     def end_daemons(self):
-        harness.unmount_below(self.world.folder)
-        for pid in harness.processes_of(self.world.folder):
+        harness.unmount_below(self.world.directory)
+        for pid in harness.processes_of(self.world.directory):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
 
     def test_restoring_a_backup(self):
-        folder, port = self.world.folder, harness.free_port()
+        directory, port = self.world.directory, harness.free_port()
         self.address = f"{harness.LOOPBACK}:{port}"
         self.addCleanup(self.end_daemons)
         for name in "srv", "backup", "run":
-            (folder / name).mkdir()
+            (directory / name).mkdir()
         store = self.make_store("srv/store")
         mount = self.world.mount(store, "mnt")
         write_durably(mount / "old", b"old")
@@ -312,7 +312,7 @@ class Document(RollbackCase):
         self.type(back_up)
 
         server = self.world.serve(store, port=port,
-                                  options=("--pid-file", folder / "run/plumeria-serve.pid"))
+                                  options=("--pid-file", directory / "run/plumeria-serve.pid"))
         mount, forgotten = (self.world.mount(server, name) for name in ("mnt", "forgotten"))
         write_durably(mount / "new", b"new")
         (mount / "old").unlink()
@@ -323,13 +323,13 @@ class Document(RollbackCase):
         for step in rest:
             self.type(step)
 
-        self.assertEqual(os.listdir(folder / "mnt"), ["old"])
-        self.assertEqual((folder / "mnt/old").read_bytes(), b"old")
+        self.assertEqual(os.listdir(directory / "mnt"), ["old"])
+        self.assertEqual((directory / "mnt/old").read_bytes(), b"old")
         self.assert_refuses(forgotten)
         self.assert_unmounts(forgotten)
         self.type(unmount + stop)
         self.world.fsck(store)
-        self.assertEqual(os.listdir(self.world.mount(folder / "srv/store.replaced", "a").path),
+        self.assertEqual(os.listdir(self.world.mount(directory / "srv/store.replaced", "a").path),
                          ["new"])
 
 

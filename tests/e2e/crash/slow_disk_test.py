@@ -30,7 +30,7 @@ class SlowDisk(harness.Case):
     @contextlib.contextmanager
     def held_up(self, server, call):
         """Yields a function that tells whether the server has entered the call."""
-        trace = self.world.folder / f"{call}.trace"
+        trace = self.world.directory / f"{call}.trace"
         command = ["strace", "-f", "-o", trace, "-p", str(server.popen.pid), "-e", f"trace={call}",
                    "-e", f"inject={call}:delay_enter={self.seconds}s"]
         with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:

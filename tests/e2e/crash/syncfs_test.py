@@ -190,7 +190,7 @@ class Syncfs(harness.Case):
 
     def test_mounts_that_start_together_all_get_syncfs(self):
         server = self.world.serve(self.store, lease=10)
-        points = [self.world.folder / f"m{number}" for number in range(6)]
+        points = [self.world.directory / f"m{number}" for number in range(6)]
         for point in points:
             point.mkdir()
             harness.Process(self.world, point.name, "mount", server.address, point, "--foreground")
@@ -200,7 +200,7 @@ class Syncfs(harness.Case):
             self.assertEqual(self.world.status(point)["syncfs"], CAN_SYNCFS)
 
     def in_namespace(self, script):
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
         return ["unshare", "-m", "sh", "-ec", script, "sh", PLUMERIA, self.store, point]
 

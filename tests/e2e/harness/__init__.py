@@ -2,7 +2,7 @@
 
 A test derives from Case and uses self.world. Whatever happens, at its end every process that it
 started is gone, every mount is unmounted (a hung one by aborting its FUSE connection) and its
-folder is removed. A watchdog does the same when a test takes too long, so that a hang in the kernel
+directory is removed. A watchdog does the same when a test takes too long, so that a hang in the kernel
 is a failure and not the end of the machine. If the test program itself is killed, a second process
 that waits for its end (the janitor) does it.
 
@@ -13,7 +13,7 @@ Environment: PLUMERIA (the program; else the release build's), PLUMERIA_QUICK=1 
 ./test: no slow tests, shorter loads, and time limits that only catch hangs), PLUMERIA_TIMED (1:
 only the tests that need the machine for themselves; 0: only the others),
 PLUMERIA_LONG=1 (longer loads, and other random choices each time), PLUMERIA_SEED (that of one run,
-to repeat it), PLUMERIA_KEEP=1 (keep folders of failed tests), PLUMERIA_NAME_CACHE (`--name-cache`
+to repeat it), PLUMERIA_KEEP=1 (keep directories of failed tests), PLUMERIA_NAME_CACHE (`--name-cache`
 of the mounts of a SharedCase, in turns; else "auto,always": with auto a directory that keeps
 changing hands has no cached names).
 """
@@ -46,8 +46,8 @@ LOOPBACK = "127.0.0.1"
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 fork = multiprocessing.get_context("fork")
-# All folders of this program lie below it, and each command that it starts has it in PLUMERIA_RUN.
-base_folder = None
+# All directories of this program lie below it, and each command that it starts has it in PLUMERIA_RUN.
+base_directory = None
 
 
 class Hung(Exception):
@@ -128,14 +128,14 @@ def listen_at(address):
     return ["--listen", address, *([] if address.startswith(LOOPBACK) else ["--insecure"])]
 
 
-def mounts_below(folder):
+def mounts_below(directory):
     """[(mount point, kind of file system, device number)], in the order of mounting. The number
     is encoded as in the kernel, and names a FUSE connection in FUSE_CONNECTIONS."""
     mounts = []
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as table:
         for line in table:
             fields = line.split()
-            if fields[4].startswith(f"{str(folder).rstrip('/')}/"):
+            if fields[4].startswith(f"{str(directory).rstrip('/')}/"):
                 kind = fields[fields.index("-") + 1]
                 major, minor = map(int, fields[2].split(":"))
                 mounts.append((fields[4], kind, major << 20 | minor))
@@ -157,17 +157,17 @@ def abort_connection(connection):
         pass
 
 
-def unmount_below(folder):
-    """Takes everything that is mounted below a folder out of the tree; nothing of it can hang."""
-    for point, kind, connection in reversed(mounts_below(folder)):
+def unmount_below(directory):
+    """Takes everything that is mounted below a directory out of the tree; nothing of it can hang."""
+    for point, kind, connection in reversed(mounts_below(directory)):
         if kind in MOUNT_TYPES:
             abort_connection(connection)
         subprocess.run(["umount", "-l", point], check=False, capture_output=True)
 
 
-def processes_of(folder):
-    """Those that were started with PLUMERIA_RUN at or below this folder."""
-    mark = f"PLUMERIA_RUN={folder}".encode()
+def processes_of(directory):
+    """Those that were started with PLUMERIA_RUN at or below this directory."""
+    mark = f"PLUMERIA_RUN={directory}".encode()
     found = []
     for name in os.listdir("/proc"):
         if not name.isdigit() or int(name) == os.getpid():
@@ -182,36 +182,36 @@ def processes_of(folder):
     return found
 
 
-def clean_up_after_death(folder):
+def clean_up_after_death(directory):
     """Ends everything that a killed test program has left."""
     for _ in range(100):
-        processes = processes_of(folder)
+        processes = processes_of(directory)
         for pid in processes:
             try:
                 os.kill(pid, signal.SIGKILL)
             except ProcessLookupError:
                 pass
-        unmount_below(folder)
+        unmount_below(directory)
         if not processes:
             break
         time.sleep(0.1)
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
-def be_janitor(folder, test):
+def be_janitor(directory, test):
     """Waits for the end of the test program (which ends us if it comes to its own end)."""
     descriptor = os.pidfd_open(test)
     print("ready", flush=True)
     select.select([descriptor], [], [])
-    clean_up_after_death(folder)
+    clean_up_after_death(directory)
 
 
 def start_janitor():
     """Returns its process, when it watches."""
-    global base_folder
-    base_folder = tempfile.mkdtemp(prefix="plumeria-e2e-")
+    global base_directory
+    base_directory = tempfile.mkdtemp(prefix="plumeria-e2e-")
     janitor = subprocess.Popen(
-        [sys.executable, __file__, "--janitor", base_folder, str(os.getpid())],
+        [sys.executable, __file__, "--janitor", base_directory, str(os.getpid())],
         start_new_session=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL)
     janitor.stdout.readline()
@@ -227,7 +227,7 @@ class Process:
 
     def __init__(self, world, name, *arguments):
         self.world = world
-        self.log = world.folder / f"{name}.log"
+        self.log = world.directory / f"{name}.log"
         with open(self.log, "ab") as log:
             self.popen = subprocess.Popen([PLUMERIA, *map(str, arguments)],
                                           stdin=subprocess.DEVNULL, stdout=log, stderr=log,
@@ -304,7 +304,7 @@ class Server(Process):
 
 class Mount(Process):
     def __init__(self, world, target, name, *options):
-        self.path = world.folder / name
+        self.path = world.directory / name
         self.connection = None
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
@@ -366,8 +366,8 @@ def stops_daemons(test):
 class World:
     def __init__(self, seconds, mount_options=()):
         self.mount_options = mount_options
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="test-", dir=base_folder))
-        os.environ["PLUMERIA_RUN"] = str(self.folder / "run")
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="test-", dir=base_directory))
+        os.environ["PLUMERIA_RUN"] = str(self.directory / "run")
         self.processes = []
         self.cleanups = []
         self.hung = False
@@ -388,7 +388,7 @@ class World:
         self.end_processes()
 
     def mkfs(self, name="store", *options):
-        store = self.folder / name
+        store = self.directory / name
         run(PLUMERIA, "mkfs", store, *options)
         return store
 
@@ -421,7 +421,7 @@ class World:
             if process.alive():
                 process.popen.send_signal(signal.SIGCONT)
                 process.popen.kill()
-        for point, kind, connection in reversed(mounts_below(self.folder)):
+        for point, kind, connection in reversed(mounts_below(self.directory)):
             if kind in MOUNT_TYPES:
                 abort_connection(connection)  # Unmounting fuseblk waits for a daemon that lives.
                 subprocess.run(["umount", "-l", point], check=False, capture_output=True)
@@ -432,8 +432,8 @@ class World:
         for process in self.processes:
             process.popen.wait(20)
         self.processes.clear()
-        unmount_below(self.folder)
-        for entry in self.folder.iterdir():
+        unmount_below(self.directory)
+        for entry in self.directory.iterdir():
             if entry.is_dir() and not entry.is_symlink():
                 shutil.rmtree(entry)
 
@@ -447,11 +447,11 @@ class World:
                 print(f"{process.popen.args} cannot be killed", file=sys.stderr)
         for cleanup in reversed(self.cleanups):
             cleanup()
-        unmount_below(self.folder)
+        unmount_below(self.directory)
         if keep:
-            print(f"kept: {self.folder}", file=sys.stderr)
+            print(f"kept: {self.directory}", file=sys.stderr)
         else:
-            shutil.rmtree(self.folder, ignore_errors=True)
+            shutil.rmtree(self.directory, ignore_errors=True)
 
 
 def together(work, *arguments, count=2, seconds=90):
@@ -569,7 +569,7 @@ class AnyCase(unittest.TestCase):
 
 
 class SharedCase(AnyCase):
-    """Tests that share a store, its server and its mounts, each in a folder of its own. `seconds`
+    """Tests that share a store, its server and its mounts, each in a directory of its own. `seconds`
     is the watchdog's, for one test. At the end all is unmounted, and the store is whole."""
     mount_count = 2
     seconds = 90
@@ -699,7 +699,7 @@ def main():
     finally:
         janitor.kill()
         try:
-            os.rmdir(base_folder)  # What is kept for people stays.
+            os.rmdir(base_directory)  # What is kept for people stays.
         except OSError:
             pass
 

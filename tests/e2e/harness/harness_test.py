@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A test program that is ended early leaves nothing: no process, no mount, no folder."""
+"""A test program that is ended early leaves nothing: no process, no mount, no directory."""
 import os
 import pathlib
 import signal
@@ -10,7 +10,7 @@ import unittest
 import harness
 
 
-def folder_of(test):
+def directory_of(test):
     """Where this test program works: its janitor has been told."""
     for name in os.listdir("/proc"):
         try:
@@ -28,13 +28,13 @@ class EndedEarly(unittest.TestCase):
         for number in (signal.SIGKILL, signal.SIGTERM):
             test = subprocess.Popen([sys.executable, program, "Crash.test_kill_the_server"],
                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            folder, _ = harness.wait_until(lambda: folder_of(test.pid), 60, "a test that runs")
-            harness.wait_until(lambda: len(harness.mounts_below(folder)) == 2, 60, "two mounts")
+            directory, _ = harness.wait_until(lambda: directory_of(test.pid), 60, "a test that runs")
+            harness.wait_until(lambda: len(harness.mounts_below(directory)) == 2, 60, "two mounts")
             test.send_signal(number)
             test.wait(20)
-            harness.wait_until(lambda: not os.path.exists(folder) and
-                               not harness.mounts_below(folder) and
-                               not harness.processes_of(folder), 30, f"nothing is left in {folder}")
+            harness.wait_until(lambda: not os.path.exists(directory) and
+                               not harness.mounts_below(directory) and
+                               not harness.processes_of(directory), 30, f"nothing is left in {directory}")
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 class HostDisk:
     def __init__(self, world, size="1G"):
-        self.image, self.path = world.folder / "image", world.folder / "disk"
+        self.image, self.path = world.directory / "image", world.directory / "disk"
         self.path.mkdir()
         run("mkfs.ext4", "-q", "-F", self.image, size)
         run("mount", "-o", "loop", self.image, self.path)

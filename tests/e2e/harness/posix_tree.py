@@ -122,11 +122,11 @@ def wait_for_tick():
 
 
 class Tree:
-    """One folder, reached by one path or by several that take turns (the same turns for the same
+    """One directory, reached by one path or by several that take turns (the same turns for the same
     seed). Names are relative to it: each call works from inside."""
 
-    def __init__(self, folders, seed=1):
-        self.roots = [os.open(folder, os.O_RDONLY | os.O_DIRECTORY) for folder in folders]
+    def __init__(self, directories, seed=1):
+        self.roots = [os.open(directory, os.O_RDONLY | os.O_DIRECTORY) for directory in directories]
         self.random = random.Random(seed)
         self.said = []
         self.fds = []

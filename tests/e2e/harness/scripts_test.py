@@ -25,22 +25,22 @@ exec env -i PATH="$PATH" $kept "$@"
 }
 
 
-def install(folder, programs):
-    folder.mkdir(parents=True)
+def install(directory, programs):
+    directory.mkdir(parents=True)
     for name, text in programs.items():
-        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
-        (folder / name).chmod(0o755)
+        (directory / name).write_text(f"#!/bin/sh\n{text}\n")
+        (directory / name).chmod(0o755)
 
 
 class Test(harness.Case):
     def told_to_the_tests(self, user, *arguments):
         """The variables that ctest gets from ./test when this user starts it."""
-        tree = self.world.folder / f"of-{user}"
+        tree = self.world.directory / f"of-{user}"
         install(tree / "bin", PROGRAMS)
         shutil.copy(TREE / "test", tree)
         shutil.copytree(TREE / "tools", tree / "tools")
-        for folder in (tree, tree.parent, tree.parent.parent):
-            folder.chmod(0o711)
+        for directory in (tree, tree.parent, tree.parent.parent):
+            directory.chmod(0o711)
         os.chown(tree, user, user)
         said = run(tree / "test", *arguments, user=user, group=user, extra_groups=[],
                    env={**os.environ, "PATH": f"{tree}/bin:{os.environ['PATH']}",
@@ -59,17 +59,17 @@ class Test(harness.Case):
 class Stress(harness.Case):
     def ends_with(self, asleep):
         """tests/stress/run.sh, if a thread is in state D at each $look for which this holds."""
-        folder = self.world.folder / "bin"
-        install(folder, {
+        directory = self.world.directory / "bin"
+        install(directory, {
             "plumeria-fake-mounts": "trap '' USR1; echo ready; exec sleep 60",
             "plumeria-coherence-stress": "exit 0",
             "ps": f"""
 [ "$1" = -L ] || {{ echo 1; exit; }}
-echo >>{folder}/looks
-look=$(wc -l <{folder}/looks)
+echo >>{directory}/looks
+look=$(wc -l <{directory}/looks)
 if [ {asleep} ]; then echo 77 D sleeper; fi"""})
-        return run(TREE / "tests/stress/run.sh", folder, "1", check=False,
-                   env={**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"})
+        return run(TREE / "tests/stress/run.sh", directory, "1", check=False,
+                   env={**os.environ, "PATH": f"{directory}:{os.environ['PATH']}"})
 
     def test_a_thread_that_stays_asleep_is_named(self):
         ended = self.ends_with("$look -gt 0")

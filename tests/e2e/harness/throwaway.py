@@ -34,10 +34,10 @@ def blocks(text):
 
 class Machine:
     def __init__(self, world, name="machine"):
-        self.folder = world.folder / name
-        self.folder.mkdir()
+        self.directory = world.directory / name
+        self.directory.mkdir()
         self.first = subprocess.Popen(
-            ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", SETUP, self.folder,
+            ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", SETUP, self.directory,
              TREE], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         world.cleanups.append(self.close)
         assert self.first.stdout.readline() == b"ready\n"
@@ -50,7 +50,7 @@ class Machine:
         """Runs lines of bash on it until a command fails; returns what they print, errors too."""
         with subprocess.Popen(
                 ["nsenter", "--target", self.pid, "--mount", "--net", "--pid", "chroot",
-                 self.folder / "root", *SHELL], env=self.variables, text=True,
+                 self.directory / "root", *SHELL], env=self.variables, text=True,
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as shell:
             try:
                 said = shell.communicate(script, timeout)[0]
@@ -70,20 +70,20 @@ class Machine:
 
     def changes(self):
         """Files that are there but not outside, or are not what they are outside."""
-        roots = {str(self.folder / "upper"): pathlib.Path("/"), str(self.folder / "tree"): TREE}
-        roots |= {f"{self.folder}/root{path}": pathlib.Path(path) for path in EMPTY}
+        roots = {str(self.directory / "upper"): pathlib.Path("/"), str(self.directory / "tree"): TREE}
+        roots |= {f"{self.directory}/root{path}": pathlib.Path(path) for path in EMPTY}
         listed = subprocess.run(
             ["nsenter", "--target", self.pid, "--mount", "find", *roots, "-xdev", "-mindepth", "1",
              "-printf", "%y %H %P\\0"],
             stdout=subprocess.PIPE, check=True, timeout=60).stdout.decode().split("\0")
         found = []
         for line in filter(None, listed):
-            kind, folder, name = line.split(" ", 2)
-            path = roots[folder] / name
+            kind, directory, name = line.split(" ", 2)
+            path = roots[directory] / name
             if path in (TREE, *TREE.parents):  # It may lie below one of those that are empty.
                 continue
-            # A folder has a layer, too, when something in it has changed.
-            if kind != "d" or str(roots[folder]) in EMPTY or not path.is_dir():
+            # A directory has a layer, too, when something in it has changed.
+            if kind != "d" or str(roots[directory]) in EMPTY or not path.is_dir():
                 found.append(str(path))
         return sorted(found)
 

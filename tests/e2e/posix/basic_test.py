@@ -207,9 +207,9 @@ class Embedded(harness.Case):
 
     def test_the_command_returns_when_the_mount_is_usable(self):
         store = self.world.mkfs()
-        point = self.world.folder / "m"
+        point = self.world.directory / "m"
         point.mkdir()
-        log = self.world.folder / "daemon.log"
+        log = self.world.directory / "daemon.log"
         harness.run(harness.PLUMERIA, "mount", store, point, "--log", log)
         self.world.cleanups.append(
             lambda: harness.run("umount", "-l", point, check=False))

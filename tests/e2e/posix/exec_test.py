@@ -9,8 +9,8 @@ import signal
 import harness
 
 
-def list_first_part(folder):
-    ctypes.CDLL(None).getdents64(os.open(folder, os.O_RDONLY), ctypes.create_string_buffer(99), 99)
+def list_first_part(directory):
+    ctypes.CDLL(None).getdents64(os.open(directory, os.O_RDONLY), ctypes.create_string_buffer(99), 99)
 
 
 @harness.stops_daemons

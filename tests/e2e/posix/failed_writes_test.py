@@ -54,7 +54,7 @@ def append_until_refused(fd, record):
 @harness.stops_daemons
 class FailedWrites(harness.Case):
     def pair(self, size):
-        self.host = self.world.folder / "host"
+        self.host = self.world.directory / "host"
         self.host.mkdir()
         run("mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.host)
         server = self.world.serve(self.world.mkfs("host/store", "--log-size", "4M"))

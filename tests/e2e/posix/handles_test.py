@@ -10,7 +10,7 @@ import harness
 
 AT_FDCWD, AT_EMPTY_PATH = -100, 0x1000
 MAX_HANDLE_SZ = 128
-INODES_PER_PIECE = 8192  # docs/format.md, "Allocation"
+INODES_PER_ALLOC_GROUP = 8192  # docs/format.md, "Allocation"
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -110,7 +110,7 @@ class Handles(harness.SharedCase):
         fd = self.open(self.a / "f", os.O_PATH)
         number = os.stat(self.a / "f").st_ino
         os.unlink(self.a / "f")
-        for _ in range(INODES_PER_PIECE + 100):
+        for _ in range(INODES_PER_ALLOC_GROUP + 100):
             os.close(os.open(self.a / "g", os.O_CREAT | os.O_EXCL | os.O_RDWR))
             self.assertNotEqual(os.stat(self.a / "g").st_ino, number)
             os.unlink(self.a / "g")
@@ -125,7 +125,7 @@ class Handles(harness.SharedCase):
             numbers.add(os.stat(self.a / f"f{i}").st_ino)
         for i in range(50):
             os.unlink(self.a / f"f{i}")
-        for i in range(INODES_PER_PIECE):
+        for i in range(INODES_PER_ALLOC_GROUP):
             new = f"new{i}"
             (self.a / new).touch()
             if os.stat(self.a / new).st_ino in numbers:

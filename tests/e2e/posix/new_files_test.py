@@ -58,9 +58,9 @@ class NewFiles(harness.SharedCase):
         content = CONTENT
         reader = self.open(self.a / "f", os.O_RDONLY)
         with mmap.mmap(reader, 0, prot=mmap.PROT_READ) as mapping:
-            for folder in (self.a, self.a, self.b, self.a):
+            for directory in (self.a, self.a, self.b, self.a):
                 self.assertEqual(mapping[:], CONTENT)
-                with open(folder / "f", "ab", buffering=0) as file:
+                with open(directory / "f", "ab", buffering=0) as file:
                     for part in (b"first", b"second"):
                         file.write(part)
                         content += part
@@ -78,22 +78,22 @@ class NewFiles(harness.SharedCase):
         self.both_show(CONTENT[:9000] + bytes(1000))
 
     def test_others_follow_while_it_is_written(self):
-        chance = random.Random(1)
+        rng = random.Random(1)
         wanted = bytearray(CONTENT)
         with self.being_made() as made:
             others = [self.open(side / "f") for side in self.sides]
             mapping = mmap.mmap(others[0], len(CONTENT))
             for _ in range(300):
-                at = chance.randrange(len(wanted) + 3000)
-                data = chance.randbytes(chance.randrange(1, 6000))
-                if chance.random() < 0.2 and at + len(data) <= len(CONTENT):
+                at = rng.randrange(len(wanted) + 3000)
+                data = rng.randbytes(rng.randrange(1, 6000))
+                if rng.random() < 0.2 and at + len(data) <= len(CONTENT):
                     mapping[at:at + len(data)] = data
                 else:
-                    os.pwrite(chance.choice([made, made, made, others[1]]), data, at)
+                    os.pwrite(rng.choice([made, made, made, others[1]]), data, at)
                 wanted.extend(bytes(max(0, at - len(wanted))))
                 wanted[at:at + len(data)] = data
                 self.assertEqual(mapping[:], wanted[:len(CONTENT)])
-                self.assertEqual(os.pread(chance.choice(others), 1 << 20, 0), wanted)
+                self.assertEqual(os.pread(rng.choice(others), 1 << 20, 0), wanted)
             mapping.close()
         self.both_show(wanted)
 
@@ -110,9 +110,9 @@ class NewFiles(harness.SharedCase):
 
     def test_a_write_by_its_maker_takes_the_set_user_id_bit(self):
         os.chmod(self.a, 0o777)
-        folder = self.open(self.a, os.O_RDONLY)
+        directory = self.open(self.a, os.O_RDONLY)
         with harness.nobody():
-            fd = os.open("f", os.O_WRONLY | os.O_CREAT, 0o4700, dir_fd=folder)
+            fd = os.open("f", os.O_WRONLY | os.O_CREAT, 0o4700, dir_fd=directory)
             self.assertEqual(os.fstat(fd).st_mode & 0o7777, 0o4700)
             os.write(fd, b"x")
             os.close(fd)

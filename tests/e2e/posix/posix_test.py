@@ -424,10 +424,10 @@ def sticky_directories(t):
                         t.unlink("s/f")
                         t.rmdir("s/f")
                         t.rename2("s/f", "s/g", EXCHANGE)
-                    for folder in ("s", "mine"):
-                        for name in t.list(folder):
-                            remove(t, kind, f"{folder}/{name}")
-                        t.rmdir(folder)
+                    for dir_path in ("s", "mine"):
+                        for name in t.list(dir_path):
+                            remove(t, kind, f"{dir_path}/{name}")
+                        t.rmdir(dir_path)
 
 
 def permissions(t):
@@ -860,18 +860,18 @@ class Posix(harness.SharedCase):
     def tearDownClass(cls):
         try:
             cls.embedded.umount()
-            cls.world.fsck(cls.world.folder / "alone")
+            cls.world.fsck(cls.world.directory / "alone")
         finally:
             super().tearDownClass()
 
-    def told(self, script, folders):
-        with Tree(folders) as tree:
+    def told(self, script, directories):
+        with Tree(directories) as tree:
             script(tree)
         return tree.said
 
     def compare(self, script):
         """Runs the script on the host, on the embedded mount, on one of the others, on both."""
-        host = self.world.folder / f"host-{script.__name__}" / "tree"
+        host = self.world.directory / f"host-{script.__name__}" / "tree"
         host.mkdir(parents=True)
         expected = self.told(script, [host])
         different = []
@@ -879,9 +879,9 @@ class Posix(harness.SharedCase):
                              ("two mounts", self.mounts)):
             if len(mounts) > 1 and script in OF_ONE_KERNEL:
                 continue
-            folders = [mount / self.sides[0].name / name / "tree" for mount in mounts]
-            folders[0].mkdir(parents=True)
-            said = self.told(script, folders)
+            directories = [mount / self.sides[0].name / name / "tree" for mount in mounts]
+            directories[0].mkdir(parents=True)
+            said = self.told(script, directories)
             for number, (ours, theirs) in enumerate(zip(said, expected)):
                 if ours != theirs:
                     before = "\n    ".join(expected[max(0, number - 3):number])

@@ -50,27 +50,27 @@ def used_by(store):
 class Scale(harness.Case):
     seconds = 14400 if harness.LONG else 300
 
-    def entries(self, store, folder, count):
+    def entries(self, store, directory, count):
         """Makes a directory of hard links to some files, and looks at it. {what: microseconds}"""
         mount = self.world.mount(store, "m")
         targets = [mount / f"target{i}" for i in range(100)]
         for target in targets:
             target.touch()
-        whole = mount / folder
+        whole = mount / directory
         whole.mkdir()
         costs = {}
         taken = spread(count, lambda i: os.link(targets[i % 100], whole / f"name-{i}"))
         costs["create"] = taken / count
         mount.umount()
         mount = self.world.mount(store, "m")  # with nothing in any cache
-        whole = mount / folder
+        whole = mount / directory
         start = time.monotonic()
         with os.scandir(whole) as listed:
             found = sum(1 for _ in listed)
         costs["list"] = (time.monotonic() - start) / count
         self.assertEqual(found, count)
-        chance = random.Random(1)
-        names = [whole / f"name-{chance.randrange(count)}" for _ in range(LOOKUPS)]
+        rng = random.Random(1)
+        names = [whole / f"name-{rng.randrange(count)}" for _ in range(LOOKUPS)]
         mount.umount()
         mount = self.world.mount(store, "m")
         start = time.monotonic()
@@ -114,15 +114,15 @@ class Scale(harness.Case):
     def come_and_go(self, store, mount):
         rounds = []
         for number in range(3):
-            folders = [mount / f"round{number}-{i}" for i in range(100)]
-            for folder in folders:
-                folder.mkdir()
-            made = spread(FILES, lambda i: os.mknod(folders[i % 100] / f"file-{i}"))
+            directories = [mount / f"round{number}-{i}" for i in range(100)]
+            for directory in directories:
+                directory.mkdir()
+            made = spread(FILES, lambda i: os.mknod(directories[i % 100] / f"file-{i}"))
             memory = resident(mount)
-            gone = spread(FILES, lambda i: os.unlink(folders[i % 100] / f"file-{i}"))
-            for folder in folders:
-                folder.rmdir()
-            harness.run("sync", "-f", self.world.folder, timeout=600)
+            gone = spread(FILES, lambda i: os.unlink(directories[i % 100] / f"file-{i}"))
+            for directory in directories:
+                directory.rmdir()
+            harness.run("sync", "-f", self.world.directory, timeout=600)
             whole = os.open(mount.path, os.O_RDONLY)
             os.fsync(whole)
             os.close(whole)

@@ -47,19 +47,19 @@ class Space(harness.SharedCase):
 
     def test_each_kind_on_files_of_each_size(self):
         """Against a plain bytearray, seen through the other mount after each step."""
-        chance = random.Random(5)
+        rng = random.Random(5)
         for size in (0, 10, 3000, PAGE, 40 * KIB, 64 * KIB, 200 * KIB, 3 * MIB):
             name = f"f{size}"
-            model = bytearray(chance.randbytes(size))
+            model = bytearray(rng.randbytes(size))
             (self.a / name).write_bytes(model)
             fds = [self.open(side / name) for side in self.sides]
             for step in range(40):
                 fd = fds[step % 2]
-                offset = chance.choice([0, 1, 100, PAGE, 5000, 50_000, size // 2, size])
-                length = chance.choice([1, 100, PAGE, 2 * PAGE, 30_000, 100_000])
-                mode = chance.choice([0, KEEP, PUNCH | KEEP, ZERO, ZERO | KEEP])
-                if chance.random() < 0.3:
-                    data = chance.randbytes(chance.choice([1, 700, 9000]))
+                offset = rng.choice([0, 1, 100, PAGE, 5000, 50_000, size // 2, size])
+                length = rng.choice([1, 100, PAGE, 2 * PAGE, 30_000, 100_000])
+                mode = rng.choice([0, KEEP, PUNCH | KEEP, ZERO, ZERO | KEEP])
+                if rng.random() < 0.3:
+                    data = rng.randbytes(rng.choice([1, 700, 9000]))
                     os.pwrite(fd, data, offset)
                     model.extend(bytes(max(0, offset + len(data) - len(model))))
                     model[offset:offset + len(data)] = data
@@ -233,8 +233,8 @@ class Space(harness.SharedCase):
         self.assertEqual(content_of(self.b / "f"), (b"\1\2" + bytes(PAGE - 2)) * pages)
 
     def test_set_ids_go_when_somebody_without_rights_changes_the_space(self):
-        for folder in (self.world.folder, self.world.folder.parent):
-            os.chmod(folder, 0o711)
+        for directory in (self.world.directory, self.world.directory.parent):
+            os.chmod(directory, 0o711)
         (self.a / "f").write_bytes(b"x" * 2 * PAGE)
         for mode in (0, PUNCH | KEEP, ZERO | KEEP):
             os.chmod(self.a / "f", 0o6777)
@@ -260,7 +260,7 @@ class Space(harness.SharedCase):
 
 class OtherHost(harness.Case):
     def test_the_last_page_of_a_file_is_given_back_on_tmpfs_too(self):
-        disk = self.world.folder / "disk"
+        disk = self.world.directory / "disk"
         disk.mkdir()
         harness.run("mount", "-t", "tmpfs", "tmpfs", disk)
         mount = self.world.mount(self.world.mkfs("disk/store"), "m")

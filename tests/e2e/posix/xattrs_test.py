@@ -37,8 +37,8 @@ class Xattrs(harness.SharedCase):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        for folder in (cls.world.folder, cls.world.folder.parent):
-            os.chmod(folder, 0o711)  # Others may come in.
+        for directory in (cls.world.directory, cls.world.directory.parent):
+            os.chmod(directory, 0o711)  # Others may come in.
 
     def fails(self, number, call, *arguments, **options):
         with self.assertRaises(OSError) as caught:

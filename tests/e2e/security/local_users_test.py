@@ -14,10 +14,10 @@ from harness import NOBODY, PLUMERIA, nobody, run
 AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
 
 
-def race_for_a_name(side, folders, seconds):
+def race_for_a_name(side, directories, seconds):
     """Nobody moves his file to a name and back, and root makes a file of that name whenever it is
     free."""
-    os.chdir(folders[side])
+    os.chdir(directories[side])
     end = time.monotonic() + seconds
     if side == 0:
         os.setuid(NOBODY)
@@ -41,12 +41,12 @@ class LocalUsers(harness.Case):
     def setUp(self):
         super().setUp()
         self.addCleanup(os.umask, os.umask(0o022))
-        for folder in (self.world.folder.parent, self.world.folder):
-            folder.chmod(0o755)
-        self.his_plumeria = [*AS_NOBODY, shutil.copy(PLUMERIA, self.world.folder)]
+        for directory in (self.world.directory.parent, self.world.directory):
+            directory.chmod(0o755)
+        self.his_plumeria = [*AS_NOBODY, shutil.copy(PLUMERIA, self.world.directory)]
 
     def test_he_can_open_no_file_of_a_store(self):
-        (self.world.folder / "store").mkdir()
+        (self.world.directory / "store").mkdir()
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
         (mount / "f").write_bytes(bytes(100_000))

@@ -18,19 +18,19 @@ class Security(harness.Case):
     def setUp(self):
         super().setUp()
         for authority in ("ca", "foreign"):
-            run(PLUMERIA, "cert", "init", self.folder(authority))
+            run(PLUMERIA, "cert", "init", self.directory(authority))
         self.issue("ca", "server", "127.0.0.1", "localhost")
         self.issue("ca", "client")
         self.issue("foreign", "stranger")
 
-    def folder(self, name):
-        return self.world.folder / name
+    def directory(self, name):
+        return self.world.directory / name
 
     def issue(self, authority, name, *names):
-        run(PLUMERIA, "cert", "issue", self.folder(authority), self.folder(name), *names)
+        run(PLUMERIA, "cert", "issue", self.directory(authority), self.directory(name), *names)
 
     def serve(self, **options):
-        os.environ["PLUMERIA_TLS"] = str(self.folder("server"))
+        os.environ["PLUMERIA_TLS"] = str(self.directory("server"))
         self.addCleanup(os.environ.pop, "PLUMERIA_TLS")
         return self.world.serve(self.world.mkfs(), **options)
 
@@ -38,7 +38,7 @@ class Security(harness.Case):
         environment = {**os.environ, "PLUMERIA_STORE": address}
         del environment["PLUMERIA_TLS"]
         if identity:
-            environment["PLUMERIA_TLS"] = str(self.folder(identity))
+            environment["PLUMERIA_TLS"] = str(self.directory(identity))
         return run(PLUMERIA, "lock", "exclusive", "n", "--", "true", env=environment, check=False,
                    **options)
 
@@ -61,7 +61,7 @@ class Security(harness.Case):
         server = self.serve()
         before = server.messages().count("TLS: ")
         host, port = server.address.rsplit(":", 1)
-        context = ssl.create_default_context(cafile=str(self.folder("ca") / "ca.crt"))
+        context = ssl.create_default_context(cafile=str(self.directory("ca") / "ca.crt"))
         with socket.create_connection((host, int(port)), timeout=10) as plain:
             # The client's half of the handshake may end before it is refused.
             with self.assertRaises((ssl.SSLError, ConnectionError)):
@@ -75,12 +75,12 @@ class Security(harness.Case):
         clear = self.world.serve(self.world.mkfs("clear"))
         without = dict(os.environ)
         encrypted = self.serve()
-        point = self.folder("m")
+        point = self.directory("m")
         point.mkdir()
         for server, identity, words in (
                 (encrypted, [], ("speaks TLS", "no certificate", "--tls")),
-                (encrypted, ["--tls", self.folder("stranger")], ("TLS: ",)),
-                (clear, ["--tls", self.folder("client")], ("without TLS", "leave out --tls"))):
+                (encrypted, ["--tls", self.directory("stranger")], ("TLS: ",)),
+                (clear, ["--tls", self.directory("client")], ("without TLS", "leave out --tls"))):
             for command in (["status", server.address], ["mount", server.address, point],
                             ["lock", "shared", "n", "--store", server.address]):
                 rest = ["--", "true"] if command[0] == "lock" else []
@@ -101,7 +101,7 @@ class Security(harness.Case):
 
     def test_a_file_system(self):
         server = self.serve()
-        os.environ["PLUMERIA_TLS"] = str(self.folder("client"))
+        os.environ["PLUMERIA_TLS"] = str(self.directory("client"))
         one, other = self.world.mount(server.address, "a"), self.world.mount(server.address, "b")
         data = os.urandom(9 << 20)
         (one.path / "file").write_bytes(data)
@@ -109,14 +109,14 @@ class Security(harness.Case):
         self.assertEqual(server.status()["server"]["expired"], 0)
 
     def test_a_mount_that_is_refused_reads_its_certificate_again(self):
-        server, point = self.serve(lease=60), self.folder("m")
+        server, point = self.serve(lease=60), self.directory("m")
         point.mkdir()
         run(PLUMERIA, "mount", server.address, point, "--tls", "client", "--log", "log",
-            cwd=self.world.folder)
-        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.folder("run")))
+            cwd=self.world.directory)
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.directory("run")))
         server.stop()
         for name in ("server", "client"):
-            shutil.rmtree(self.folder(name))
+            shutil.rmtree(self.directory(name))
         self.issue("foreign", "server", "127.0.0.1")
         server = self.world.serve(server.store, port=server.port, lease=60)
         self.eventually(lambda: server.messages().count("TLS: ") > 1, 20, "it keeps the old one")
@@ -124,10 +124,10 @@ class Security(harness.Case):
         run(PLUMERIA, "umount", point, "--timeout", "30")
 
     def test_a_server_does_not_ask_a_mount_of_its_own_for_its_certificate(self):
-        self.folder("a").mkdir()
+        self.directory("a").mkdir()
         self.issue("ca", "a/tls", "127.0.0.1")
-        server = self.world.serve(self.world.mkfs(), options=("--tls", self.folder("a/tls")))
-        os.environ["PLUMERIA_TLS"] = str(self.folder("client"))
+        server = self.world.serve(self.world.mkfs(), options=("--tls", self.directory("a/tls")))
+        os.environ["PLUMERIA_TLS"] = str(self.directory("client"))
         self.addCleanup(os.environ.pop, "PLUMERIA_TLS")
         mount = self.world.mount(server.address, "a", "-o", "nonempty")
         (self.world.mount(server.address, "b") / "takes the lock").touch()
@@ -139,13 +139,13 @@ class Security(harness.Case):
     def test_a_certificate_near_its_end_is_told(self):
         self.assertNotIn("expire", self.serve().messages())
         self.issue("ca", "brief", "127.0.0.1", "--days", "29")
-        server = self.world.serve(self.world.mkfs("other"), options=("--tls", self.folder("brief")))
+        server = self.world.serve(self.world.mkfs("other"), options=("--tls", self.directory("brief")))
         self.assertIn("expires within 30 days", server.messages())
 
     def test_another_lock_server(self):
         server = self.serve()
         other = harness.LockServer(self.world, server, "lockd")
-        os.environ["PLUMERIA_TLS"] = str(self.folder("client"))
+        os.environ["PLUMERIA_TLS"] = str(self.directory("client"))
         one, another = self.world.mount(server.address, "a"), self.world.mount(server.address, "b")
         lockd_test.wait_for_shares(server, other)
         for i in range(20):
@@ -160,7 +160,7 @@ class Security(harness.Case):
         for command, identity in ((lockd, "client"), (lockd, "elsewhere"),
                                   (["serve", self.world.mkfs("other")], "client")):
             done = run(PLUMERIA, *command, "--listen", "127.0.0.1:0", "--foreground", "--tls",
-                       self.folder(identity), check=False, timeout=20)
+                       self.directory(identity), check=False, timeout=20)
             self.assertEqual(done.returncode, 2, done.stderr)
             self.assertIn("cert issue", done.stderr)
 
@@ -180,7 +180,7 @@ class Security(harness.Case):
 
     def test_host_names_may_be_long_but_are_ascii(self):
         self.issue("ca", "long", "a" * 60 + ".example")
-        done = run(PLUMERIA, "cert", "issue", self.folder("ca"), self.folder("odd"),
+        done = run(PLUMERIA, "cert", "issue", self.directory("ca"), self.directory("odd"),
                    "a" * 63 + "é", check=False)
         self.assertIn("host name", done.stderr)
 
@@ -188,7 +188,7 @@ class Security(harness.Case):
         done = run(PLUMERIA, "status", "127.0.0.1:1", "--tls", "/none", check=False)
         self.assertEqual(done.returncode, 2)
         self.assertIn("/none/ca.crt", done.stderr)
-        done = run(PLUMERIA, "cert", "init", self.folder("ca"), check=False)
+        done = run(PLUMERIA, "cert", "init", self.directory("ca"), check=False)
         self.assertEqual(done.returncode, 1)
 
 

@@ -6,7 +6,7 @@
 
 namespace plumeria::stores {
 
-KeptRanges::Found KeptRanges::find(std::uint64_t offset) const {
+CowExtents::Found CowExtents::find(std::uint64_t offset) const {
   Found found;
   auto next = ranges_.upper_bound(offset);
   if (next != ranges_.end()) found.end = next->first;
@@ -19,7 +19,7 @@ KeptRanges::Found KeptRanges::find(std::uint64_t offset) const {
   return found;
 }
 
-std::vector<Range> KeptRanges::gaps(std::uint64_t from, std::uint64_t end) const {
+std::vector<Range> CowExtents::gaps(std::uint64_t from, std::uint64_t end) const {
   std::vector<Range> found;
   while (from < end) {
     const Found here = find(from);
@@ -30,7 +30,7 @@ std::vector<Range> KeptRanges::gaps(std::uint64_t from, std::uint64_t end) const
   return found;
 }
 
-void KeptRanges::insert(Range range, std::uint64_t place) {
+void CowExtents::insert(Range range, std::uint64_t place) {
   CHECK(range.from < range.end);
   auto next = ranges_.lower_bound(range.from);
   CHECK(next == ranges_.end() || next->first >= range.end);
@@ -55,13 +55,13 @@ void KeptRanges::insert(Range range, std::uint64_t place) {
   ranges_.emplace(range.from, Kept{range.end, place});
 }
 
-std::vector<std::pair<Range, std::uint64_t>> KeptRanges::all() const {
+std::vector<std::pair<Range, std::uint64_t>> CowExtents::all() const {
   std::vector<std::pair<Range, std::uint64_t>> found;
   for (const auto& [from, kept] : ranges_) found.emplace_back(Range{from, kept.end}, kept.place);
   return found;
 }
 
-bool KeptRanges::has_bytes() const {
+bool CowExtents::has_bytes() const {
   return std::any_of(ranges_.begin(), ranges_.end(),
                      [](const auto& entry) { return entry.second.place != zeros; });
 }

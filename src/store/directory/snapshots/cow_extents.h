@@ -20,7 +20,7 @@ struct Range {
   friend bool operator==(const Range&, const Range&) = default;
 };
 
-class KeptRanges {
+class CowExtents {
  public:
   static constexpr std::uint64_t zeros = no_end;  // kept, but nowhere: they were zeros
 

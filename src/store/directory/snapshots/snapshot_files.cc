@@ -24,15 +24,15 @@ bool is_damage(const Error& error) {
   return error.code == Errc::corrupt || error.code == Errc::no_entry;
 }
 
-void remove_unlisted(const std::string& folder, const std::vector<KeptSnapshotPointer>& listed) {
+void remove_unlisted(const std::string& dir, const std::vector<StoredSnapshotPointer>& listed) {
   absl::btree_set<SnapshotId> ids;
-  for (const KeptSnapshotPointer& snapshot : listed) ids.insert(snapshot->id);
-  for (const std::string& name : os::names_in(folder).value_or(std::vector<std::string>())) {
+  for (const StoredSnapshotPointer& snapshot : listed) ids.insert(snapshot->id);
+  for (const std::string& name : os::names_in(dir).value_or(std::vector<std::string>())) {
     std::uint64_t number = 0;
     if (name.size() != 16 || !absl::SimpleHexAtoi(name, &number)) continue;
     if (ids.contains(SnapshotId{number})) continue;
     std::error_code ignored;
-    std::filesystem::remove_all(absl::StrCat(folder, "/", name), ignored);
+    std::filesystem::remove_all(absl::StrCat(dir, "/", name), ignored);
   }
 }
 
@@ -50,15 +50,15 @@ std::vector<Range> all_but(Range range, const std::vector<Range>& parts) {
 
 // A walk through the rests that follow a snapshot, from the oldest on.
 struct RestWalk {
-  KeptSnapshotPointer shown;
-  absl::btree_map<Segment, KeptRanges> passed;  // what the rests so far keep, without places
+  StoredSnapshotPointer shown;
+  absl::btree_map<Segment, CowExtents> passed;  // what the rests so far keep, without places
 
   // Returns what the snapshot needs of a range that the next rest keeps.
   std::vector<Range> pass(Segment segment, Range range) {
     std::vector<Range> needed;
-    KeptRanges& before = passed[segment];
+    CowExtents& before = passed[segment];
     for (const Range& part : before.gaps(range.from, range.end)) {
-      before.insert(part, KeptRanges::zeros);
+      before.insert(part, CowExtents::zeros);
       const std::vector<Range> missing = shown->gaps(segment, part);
       needed.insert(needed.end(), missing.begin(), missing.end());
     }
@@ -66,15 +66,15 @@ struct RestWalk {
   }
 };
 
-Unneeded trim_rest(RestWalk& walk, const KeptSnapshotPointer& rest, bool forgets) {
+Unneeded trim_rest(RestWalk& walk, const StoredSnapshotPointer& rest, bool forgets) {
   Unneeded unneeded;
   unneeded.rest = rest;
-  absl::btree_map<Segment, KeptRanges> left;
+  absl::btree_map<Segment, CowExtents> left;
   for (const auto& [segment, ranges] : rest->kept) {
     for (const auto& [range, place] : ranges.all()) {
       const std::vector<Range> needed = walk.pass(segment, range);
       if (!needed.empty()) left[segment].insert(range, place);
-      if (place == KeptRanges::zeros) continue;
+      if (place == CowExtents::zeros) continue;
       for (const Range& part : all_but(range, needed)) {
         const std::uint64_t from = place + (part.from - range.from);
         unneeded.of_data.push_back({from, from + (part.end - part.from)});
@@ -101,7 +101,7 @@ Unneeded trim_rest(RestWalk& walk, const KeptSnapshotPointer& rest, bool forgets
 Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, bool was_clean,
                                           const Salvage& salvage) {
   SnapshotFiles files;
-  files.folder_ = std::move(store) + "/snapshots";
+  files.dir_ = std::move(store) + "/snapshots";
   Status read = files.read_list(read_only, was_clean, salvage);
   if (!read && salvage && is_damage(read.error())) {
     salvage(absl::StrCat("lost: all snapshots, ", read.error().what));
@@ -118,20 +118,20 @@ Result<SnapshotFiles> SnapshotFiles::open(std::string store, bool read_only, boo
 }
 
 Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& salvage) {
-  const std::string path = folder_ + "/list";
+  const std::string path = dir_ + "/list";
   if (const auto length = os::length_of(path); !length) {
     if (length.error().code != Errc::no_entry) return fail(length.error());
     // The first one did not come about, unless something was kept for it.
-    const auto names = os::names_in(folder_);
+    const auto names = os::names_in(dir_);
     if (!names) return is_damage(names.error()) ? Status() : fail(names.error());
     for (const std::string& name : *names) {
-      const auto kept = os::length_of(absl::StrCat(folder_, "/", name, "/index"));
+      const auto kept = os::length_of(absl::StrCat(dir_, "/", name, "/index"));
       if (!kept && kept.error().code == Errc::io) return fail(kept.error());
       if (kept.value_or(0) > 0) return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
     }
     return {};
   }
-  TRY(SlotFile list, SlotFile::open(folder_, "list", read_only));
+  TRY(SlotFile list, SlotFile::open(dir_, "list", read_only));
   const Bytes value = list.take_value();
   if (list.one_slot_damaged()) {
     if (was_clean && !salvage) return fail(Errc::corrupt, path);
@@ -142,13 +142,13 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
   const auto magic = reader.get<std::uint64_t>();
   next_id_ = reader.get<std::uint64_t>();
   while (reader.left() > 0) {
-    auto snapshot = std::make_shared<KeptSnapshot>();
+    auto snapshot = std::make_shared<StoredSnapshot>();
     snapshot->id = reader.get<SnapshotId>();
     snapshot->created = reader.get<WallTime>();
     snapshot->is_rest = reader.get<std::uint8_t>() == 0;
     snapshot->is_made = true;
     snapshot->name = reader.get_text();
-    snapshot->folder = folder_of_snapshot(folder_, snapshot->id);
+    snapshot->dir = directory_of_snapshot(dir_, snapshot->id);
     chain_.push_back(std::move(snapshot));
   }
   if (!reader.finished() || magic != list_magic) return fail(Errc::corrupt, path);
@@ -160,7 +160,7 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
 
 Status SnapshotFiles::read_snapshots(bool was_clean, const Salvage& salvage) {
   for (std::size_t i = 0; i < chain_.size(); ++i) {
-    KeptSnapshot& snapshot = *chain_[i];
+    StoredSnapshot& snapshot = *chain_[i];
     std::size_t first_lost = 0;  // Older ones read what it keeps, but have their own registers.
     Status read = read_kept(snapshot, was_clean);
     if (read && !snapshot.is_rest) {
@@ -184,10 +184,10 @@ Status SnapshotFiles::write_decisions() {
 }
 
 Status SnapshotFiles::tidy(bool was_clean) {
-  remove_unlisted(folder_, chain_);
+  remove_unlisted(dir_, chain_);
   const std::vector<Unneeded> parts = trim_rests();
   if (was_clean && !list_is_behind_) return {};
-  for (const KeptSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
+  for (const StoredSnapshotPointer& snapshot : chain_) TRY_STATUS(cut_off_unfinished(*snapshot));
   for (const Unneeded& unneeded : parts) give_back(unneeded);
   return {};
 }
@@ -199,8 +199,8 @@ Status SnapshotFiles::settle() {
   return write_list(list);
 }
 
-KeptSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
-  for (const KeptSnapshotPointer& snapshot : chain_) {
+StoredSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
+  for (const StoredSnapshotPointer& snapshot : chain_) {
     if (snapshot->id == id && snapshot->is_made && !snapshot->is_rest) return snapshot;
   }
   return nullptr;
@@ -228,14 +228,14 @@ std::vector<Range> SnapshotFiles::covered(Segment segment, Range range) const {
 SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
                                            std::uint64_t offset) const {
   Source source;
-  for (const KeptSnapshotPointer& snapshot : chain_) {
+  for (const StoredSnapshotPointer& snapshot : chain_) {
     if (snapshot->id < id) continue;
     const auto ranges = snapshot->kept.find(segment);
     if (ranges != snapshot->kept.end()) {
-      const KeptRanges::Found found = ranges->second.find(offset);
+      const CowExtents::Found found = ranges->second.find(offset);
       source.end = std::min(source.end, found.end);
       if (found.is_kept) {
-        if (found.place == KeptRanges::zeros) return source;
+        if (found.place == CowExtents::zeros) return source;
         source.kind = Source::Kind::data;
         source.place = found.place;
         source.snapshot = snapshot;
@@ -256,7 +256,7 @@ SnapshotFiles::Source SnapshotFiles::where(SnapshotId id, Segment segment,
 
 absl::btree_set<Segment> SnapshotFiles::segments_since(SnapshotId id) const {
   absl::btree_set<Segment> found;
-  for (const KeptSnapshotPointer& snapshot : chain_) {
+  for (const StoredSnapshotPointer& snapshot : chain_) {
     if (snapshot->id < id) continue;
     for (const auto& [segment, ranges] : snapshot->kept) {
       if (ranges.has_bytes()) found.insert(segment);
@@ -266,15 +266,15 @@ absl::btree_set<Segment> SnapshotFiles::segments_since(SnapshotId id) const {
   return found;
 }
 
-std::vector<KeptSnapshotPointer> SnapshotFiles::take_unneeded() {
+std::vector<StoredSnapshotPointer> SnapshotFiles::take_unneeded() {
   const auto first = std::find_if(chain_.begin(), chain_.end(),
                                   [](const auto& snapshot) { return !snapshot->is_rest; });
-  std::vector<KeptSnapshotPointer> gone(chain_.begin(), first);
+  std::vector<StoredSnapshotPointer> gone(chain_.begin(), first);
   chain_.erase(chain_.begin(), first);
   return gone;
 }
 
-std::vector<Unneeded> SnapshotFiles::trim_rests(const KeptSnapshotPointer& deleted) {
+std::vector<Unneeded> SnapshotFiles::trim_rests(const StoredSnapshotPointer& deleted) {
   std::vector<Unneeded> all;
   const auto first = deleted ? std::ranges::find(chain_, deleted) : chain_.begin();
   if (first == chain_.end()) return all;
@@ -295,9 +295,9 @@ std::vector<Unneeded> SnapshotFiles::trim_rests(const KeptSnapshotPointer& delet
   return all;
 }
 
-std::vector<KeptSnapshotPointer> SnapshotFiles::take_empty_rests() {
-  std::vector<KeptSnapshotPointer> gone, left;
-  for (const KeptSnapshotPointer& one : chain_) {
+std::vector<StoredSnapshotPointer> SnapshotFiles::take_empty_rests() {
+  std::vector<StoredSnapshotPointer> gone, left;
+  for (const StoredSnapshotPointer& one : chain_) {
     const bool is_empty = one->is_rest && one->kept.empty() && one->whole.empty();
     (is_empty && one != newest() ? gone : left).push_back(one);
   }
@@ -305,32 +305,32 @@ std::vector<KeptSnapshotPointer> SnapshotFiles::take_empty_rests() {
   return gone;
 }
 
-Bytes SnapshotFiles::encode_list(const KeptSnapshotPointer& added,
-                                 const KeptSnapshotPointer& deleted) const {
+Bytes SnapshotFiles::encode_list(const StoredSnapshotPointer& added,
+                                 const StoredSnapshotPointer& deleted) const {
   Writer writer;
   writer.put(list_magic);
   writer.put(next_id_);
-  const auto put = [&](const KeptSnapshotPointer& snapshot) {
+  const auto put = [&](const StoredSnapshotPointer& snapshot) {
     const bool shows = snapshot->is_made && !snapshot->is_rest && snapshot != deleted;
     writer.put(snapshot->id);
     writer.put(snapshot->created);
     writer.put(static_cast<std::uint8_t>(shows));
     writer.put_text(snapshot->name);
   };
-  for (const KeptSnapshotPointer& snapshot : chain_) put(snapshot);
+  for (const StoredSnapshotPointer& snapshot : chain_) put(snapshot);
   if (added) put(added);
   return writer.take();
 }
 
 bool SnapshotFiles::list_has_room_for(const std::string& name) const {
-  const auto added = std::make_shared<KeptSnapshot>();
+  const auto added = std::make_shared<StoredSnapshot>();
   added->name = name;
   return encode_list(added).size() <= SlotFile::value_size_max;
 }
 
 Status SnapshotFiles::write_list(ByteView list) {
   if (list_) return list_->write(list);
-  TRY(list_, SlotFile::create(folder_, "list", list, 1));
+  TRY(list_, SlotFile::create(dir_, "list", list, 1));
   return {};
 }
 

@@ -1,4 +1,4 @@
-// The snapshots of a host store, as files (docs/format.md, "Snapshots").
+// The snapshots of a directory store, as files (docs/format.md, "Snapshots").
 //
 // The segment files always hold the present. A snapshot keeps what they held before: the first
 // change of a range after the newest snapshot copies it away first, durably; a segment that is
@@ -52,9 +52,9 @@ class SnapshotFiles {
 
   bool any() const { return !chain_.empty(); }
   // With those that are deleted, from the oldest on.
-  const std::vector<KeptSnapshotPointer>& chain() const { return chain_; }
-  KeptSnapshotPointer find(disk::SnapshotId id) const;  // null: it was deleted, or never was
-  const KeptSnapshotPointer& newest() const { return chain_.back(); }
+  const std::vector<StoredSnapshotPointer>& chain() const { return chain_; }
+  StoredSnapshotPointer find(disk::SnapshotId id) const;  // null: it was deleted, or never was
+  const StoredSnapshotPointer& newest() const { return chain_.back(); }
 
   // Whether a change of the range has to wait until something is kept.
   bool needs(disk::Segment segment, Range range) const {
@@ -68,8 +68,8 @@ class SnapshotFiles {
   struct Source {
     enum class Kind : std::uint8_t { zeros, data, whole, present };
     Kind kind = Kind::zeros;
-    KeptSnapshotPointer snapshot;  // of `data` and `whole`
-    std::uint64_t place = 0;       // in that file
+    StoredSnapshotPointer snapshot;  // of `data` and `whole`
+    std::uint64_t place = 0;         // in that file
     std::uint64_t end = no_end;
     friend bool operator==(const Source&, const Source&) = default;
   };
@@ -78,20 +78,20 @@ class SnapshotFiles {
   absl::btree_set<disk::Segment> segments_since(disk::SnapshotId id) const;
 
   disk::SnapshotId take_id() { return disk::SnapshotId{next_id_++}; }
-  void add(KeptSnapshotPointer snapshot) { chain_.push_back(std::move(snapshot)); }
+  void add(StoredSnapshotPointer snapshot) { chain_.push_back(std::move(snapshot)); }
   // The rests that no older snapshot needs; they are in the chain no more.
-  std::vector<KeptSnapshotPointer> take_unneeded();
+  std::vector<StoredSnapshotPointer> take_unneeded();
   // Rests forget, in memory, the ranges and files of which nobody needs anything. Returns what can
   // be given back: of all rests; or of those for which it matters that `deleted` has become one:
   // itself, and the rests that follow it directly.
-  std::vector<Unneeded> trim_rests(const KeptSnapshotPointer& deleted = {});
+  std::vector<Unneeded> trim_rests(const StoredSnapshotPointer& deleted = {});
   // The rests that keep nothing after that, but for the newest; they are in the chain no more.
-  std::vector<KeptSnapshotPointer> take_empty_rests();
+  std::vector<StoredSnapshotPointer> take_empty_rests();
 
   // To be written to the list, by write_list(), which blocks: also `added`, as the newest, and
   // `deleted` as a rest.
-  Bytes encode_list(const KeptSnapshotPointer& added = {},
-                    const KeptSnapshotPointer& deleted = {}) const;
+  Bytes encode_list(const StoredSnapshotPointer& added = {},
+                    const StoredSnapshotPointer& deleted = {}) const;
   bool list_has_room_for(const std::string& name) const;
   Status write_list(ByteView list);
   void close_list() {
@@ -102,11 +102,11 @@ class SnapshotFiles {
   Status read_list(bool read_only, bool was_clean, const Salvage& salvage);
   Status read_snapshots(bool was_clean, const Salvage& salvage);
 
-  std::string folder_;
+  std::string dir_;
   std::optional<SlotFile> list_;  // none before the first snapshot
   bool list_is_behind_ = false;   // of what open() has decided
   std::uint64_t next_id_ = 1;
-  std::vector<KeptSnapshotPointer> chain_;
+  std::vector<StoredSnapshotPointer> chain_;
 };
 
 }  // namespace plumeria::stores

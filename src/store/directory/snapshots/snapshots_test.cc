@@ -1,4 +1,4 @@
-// Snapshots of a host store as files: what the contract of all disks (disk/test_contract.h) does
+// Snapshots of a directory store as files: what the contract of all disks (disk/test_contract.h) does
 // not say.
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
@@ -35,14 +35,14 @@ class SnapshotsTest : public testing::Test {
   SnapshotsTest() {
     std::string name = testing::TempDir() + "plumeria-snapshots-XXXXXX";
     CHECK(mkdtemp(name.data()) != nullptr);
-    folder = name;
-    path = folder + "/store";
-    store = *HostStore::create(executor, pool, path, {});
+    dir = name;
+    path = dir + "/store";
+    store = *DirectoryStore::create(executor, pool, path, {});
     CHECK(wait(store->admit(me)));
   }
   ~SnapshotsTest() override {
     store.reset();
-    std::filesystem::remove_all(folder);
+    std::filesystem::remove_all(dir);
   }
   template <class T>
   T wait(Task<T> task) {
@@ -68,7 +68,7 @@ class SnapshotsTest : public testing::Test {
       EXPECT_TRUE(wait(store->close()));
     }
     store.reset();
-    auto opened = HostStore::open(executor, pool, path, {});
+    auto opened = DirectoryStore::open(executor, pool, path, {});
     if (!opened) return fail(opened.error());
     store = *std::move(opened);
     return {};
@@ -78,18 +78,18 @@ class SnapshotsTest : public testing::Test {
     std::vector<std::string> lines;
     // The first refusal must not make the damage look like what a crash leaves.
     for (int i = 0; i < 2; ++i) EXPECT_EQ(reopen(false).error().code, Errc::corrupt);
-    HostStore::Options options;
+    DirectoryStore::Options options;
     options.salvage = [&lines](std::string_view line) { lines.emplace_back(line); };
-    store = HostStore::open(executor, pool, path, options).value();
+    store = DirectoryStore::open(executor, pool, path, options).value();
     EXPECT_TRUE(reopen(true));
     return lines;
   }
-  std::string folder_of(SnapshotId id) const {
+  std::string directory_of(SnapshotId id) const {
     return absl::StrCat(path, "/snapshots/",
                         absl::Hex(static_cast<std::uint64_t>(id), absl::kZeroPad16));
   }
   std::uint64_t space_of(SnapshotId id) const {
-    return *os::space_in(folder_of(id)) + *os::space_in(folder_of(id) + "/segments");
+    return *os::space_in(directory_of(id)) + *os::space_in(directory_of(id) + "/segments");
   }
   std::string format() const {
     std::ifstream identity(path + "/store");
@@ -98,7 +98,7 @@ class SnapshotsTest : public testing::Test {
     std::getline(identity, line);
     return line;
   }
-  std::size_t folders() const {
+  std::size_t directories() const {
     std::size_t count = 0;
     for (const auto& entry : std::filesystem::directory_iterator(path + "/snapshots")) {
       count += entry.is_directory() ? 1 : 0;
@@ -124,10 +124,10 @@ class SnapshotsTest : public testing::Test {
 
   static constexpr LeaseNumber me{1};
   static constexpr Segment region{2}, file{1ull << 63}, gone{(1ull << 63) + 1};
-  std::string folder, path;
+  std::string dir, path;
   os::RealExecutor executor;
   os::ThreadPool pool{executor, 3};
-  std::unique_ptr<HostStore> store;
+  std::unique_ptr<DirectoryStore> store;
 };
 
 TEST_F(SnapshotsTest, SurviveTheEndOfTheProcess) {
@@ -158,7 +158,7 @@ TEST_F(SnapshotsTest, OlderProgramsRefuseTheStoreWhileThereAreAny) {
   EXPECT_EQ(format(), "format 2");
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
   EXPECT_EQ(format(), "format 1");
-  EXPECT_EQ(folders(), 0u);
+  EXPECT_EQ(directories(), 0u);
   ASSERT_TRUE(reopen(false));
 }
 
@@ -175,13 +175,13 @@ TEST_F(SnapshotsTest, TheOneInTheMiddleGivesBackWhatOnlyItNeeds) {
   EXPECT_GE(kept(1), 2 * size);
   ASSERT_TRUE(wait(store->delete_snapshot(b, me)));
   struct stat data {};
-  ASSERT_EQ(::stat((folder_of(b) + "/data").c_str(), &data), 0);
+  ASSERT_EQ(::stat((directory_of(b) + "/data").c_str(), &data), 0);
   EXPECT_LT(static_cast<std::uint64_t>(data.st_blocks) * 512, size + size / 2);
   EXPECT_EQ(read(a, {file, 0}, 2 * size), filled(2 * size, 1));
   EXPECT_EQ(read(c, {file, 0}, 2 * size), filled(2 * size, 3));
   ASSERT_TRUE(wait(store->delete_snapshot(a, me)));
-  EXPECT_FALSE(std::filesystem::exists(folder_of(b)));
-  EXPECT_EQ(folders(), 1u);
+  EXPECT_FALSE(std::filesystem::exists(directory_of(b)));
+  EXPECT_EQ(directories(), 1u);
 }
 
 TEST_F(SnapshotsTest, NeighboursThatAreDeletedGiveBackWhatNoOlderOneNeeds) {
@@ -266,7 +266,7 @@ TEST_F(SnapshotsTest, RestsOfWhichNothingIsNeededDoNotPileUp) {
     write({file, 0}, filled(4096, 0));
     ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
   }
-  EXPECT_EQ(folders(), 2u);
+  EXPECT_EQ(directories(), 2u);
   ASSERT_TRUE(reopen(false));
   EXPECT_EQ(read(old, {file, 0}, 4096), filled(4096, 1));
 }
@@ -319,8 +319,8 @@ TEST_F(SnapshotsTest, WhatACrashLeavesBehindIsRemoved) {
   const SnapshotId id = make("a");
   std::filesystem::create_directories(path + "/snapshots/00000000000000ff/segments");
   ASSERT_TRUE(reopen(false));
-  EXPECT_EQ(folders(), 1u);
-  EXPECT_TRUE(std::filesystem::exists(folder_of(id)));
+  EXPECT_EQ(directories(), 1u);
+  EXPECT_TRUE(std::filesystem::exists(directory_of(id)));
 }
 
 TEST_F(SnapshotsTest, ATornEndOfTheIndexIsCutOff) {
@@ -328,7 +328,7 @@ TEST_F(SnapshotsTest, ATornEndOfTheIndexIsCutOff) {
   const SnapshotId id = make("a");
   write({region, 0}, filled(10, 2));
   {
-    std::ofstream index(folder_of(id) + "/index", std::ios::app | std::ios::binary);
+    std::ofstream index(directory_of(id) + "/index", std::ios::app | std::ios::binary);
     index << std::string(100, 'x');
   }
   ASSERT_TRUE(reopen(false));
@@ -342,16 +342,16 @@ TEST_F(SnapshotsTest, ADamagedIndexIsNotTakenForATornOne) {
   const SnapshotId id = make("a");
   write({region, 0}, filled(10, 2));
   write({region, 8192}, filled(10, 2));
-  flip_bit(folder_of(id) + "/index", 3);
+  flip_bit(directory_of(id) + "/index", 3);
   const Status opened = reopen(false);
   ASSERT_FALSE(opened);
   EXPECT_EQ(opened.error().code, Errc::corrupt);
   EXPECT_THAT(opened.error().what, testing::HasSubstr("index"));
-  flip_bit(folder_of(id) + "/index", 3);
+  flip_bit(directory_of(id) + "/index", 3);
   ASSERT_TRUE(reopen(false));
   // After a clean end nothing can be torn.
   EXPECT_TRUE(wait(store->close()));
-  flip_bit(folder_of(id) + "/index", 48 + 3);
+  flip_bit(directory_of(id) + "/index", 48 + 3);
   EXPECT_FALSE(reopen(false));
 }
 
@@ -380,29 +380,29 @@ using testing::ElementsAre;
 using testing::StartsWith;
 
 TEST_F(DamagedSnapshotsTest, AnIndexTakesTheOlderOnesAlong) {
-  flip_bit(folder_of(b) + "/index", 3);
+  flip_bit(directory_of(b) + "/index", 3);
   EXPECT_THAT(salvage(),
               ElementsAre(StartsWith("lost: snapshot a"), StartsWith("lost: snapshot b")));
   EXPECT_EQ(names(), "c");
-  EXPECT_EQ(folders(), 1u);
+  EXPECT_EQ(directories(), 1u);
   EXPECT_EQ(read(c, {region, 6 * 4096}, 4096), filled(4096, 1));
 }
 
 TEST_F(DamagedSnapshotsTest, RegistersAreOfOneAlone) {
-  flip_bit(folder_of(b) + "/registers", 3);
+  flip_bit(directory_of(b) + "/registers", 3);
   EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot b")));
   EXPECT_EQ(names(), "ac");
   EXPECT_EQ(read(a, {region, 0}, 9 * 4096), filled(9 * 4096, 1));
 }
 
 TEST_F(DamagedSnapshotsTest, AnEmptiedIndexDoesNotShowThePresent) {
-  std::filesystem::resize_file(folder_of(c) + "/index", 0);
+  std::filesystem::resize_file(directory_of(c) + "/index", 0);
   EXPECT_THAT(salvage(), testing::SizeIs(3));
   EXPECT_EQ(format(), "format 1");
 }
 
-TEST_F(DamagedSnapshotsTest, AFolderIsMissed) {
-  std::filesystem::remove_all(folder_of(a));
+TEST_F(DamagedSnapshotsTest, ADirectoryIsMissed) {
+  std::filesystem::remove_all(directory_of(a));
   EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: snapshot a")));
   EXPECT_EQ(names(), "bc");
 }
@@ -410,7 +410,7 @@ TEST_F(DamagedSnapshotsTest, AFolderIsMissed) {
 TEST_F(DamagedSnapshotsTest, TheListIsMissed) {
   std::filesystem::remove(path + "/snapshots/list");
   EXPECT_THAT(salvage(), ElementsAre(StartsWith("lost: all snapshots")));
-  EXPECT_EQ(folders(), 0u);
+  EXPECT_EQ(directories(), 0u);
 }
 
 TEST_F(DamagedSnapshotsTest, EitherCopyOfTheListWillDo) {
@@ -458,7 +458,7 @@ TEST_F(SnapshotsTest, ManyChangesAtOnceAllKeepWhatWasThere) {
                                   disk::Durability::logged));
   }
   struct Both {
-    static Task<bool> run(os::RealExecutor* executor, HostStore* store,
+    static Task<bool> run(os::RealExecutor* executor, DirectoryStore* store,
                           std::vector<Task<Status>> all, SnapshotId* made) {
       TaskScope scope;
       scope.spawn(snapshot(store, made));
@@ -468,7 +468,7 @@ TEST_F(SnapshotsTest, ManyChangesAtOnceAllKeepWhatWasThere) {
       while (*made == SnapshotId::none) co_await yield_to(*executor);
       co_return true;
     }
-    static Task<void> snapshot(HostStore* store, SnapshotId* made) {
+    static Task<void> snapshot(DirectoryStore* store, SnapshotId* made) {
       const auto id = co_await store->create_snapshot("second", WallTime{2}, me);
       if (id) *made = *id;
     }
@@ -482,7 +482,7 @@ TEST_F(SnapshotsTest, ManyChangesAtOnceAllKeepWhatWasThere) {
 }
 
 // A file that is discarded goes to the snapshot, without what was kept of it before. Here that is
-// every other page, so it takes a while, and the snapshot's folder has to stay till then.
+// every other page, so it takes a while, and the snapshot's directory has to stay till then.
 TEST_F(SnapshotsTest, OneIsDeletedWhileAFileGoesToIt) {
   constexpr std::uint64_t size = 64u << 20, page = 4096;
   for (std::uint64_t at = 0; at < size; at += disk::transfer_max) {
@@ -501,7 +501,7 @@ TEST_F(SnapshotsTest, OneIsDeletedWhileAFileGoesToIt) {
   for (const Status& done : wait(gather(executor, std::move(both)))) {
     ASSERT_TRUE(done) << done.error().message();
   }
-  EXPECT_EQ(folders(), 0u);
+  EXPECT_EQ(directories(), 0u);
 }
 
 TEST_F(SnapshotsTest, WhatCannotBeReadFailsOnlyTheChangeThatNeedsIt) {
@@ -528,7 +528,7 @@ TEST_F(SnapshotsTest, AReaderOfTheStoreSeesThem) {
   const SnapshotId id = make("a");
   write({region, 0}, filled(4096, 2));
   EXPECT_TRUE(wait(store->close()));
-  store = *HostStore::open(executor, pool, path, {.read_only = true});
+  store = *DirectoryStore::open(executor, pool, path, {.read_only = true});
   EXPECT_EQ(read(id, {region, 0}, 4096), filled(4096, 1));
   EXPECT_EQ(wait(store->delete_snapshot(id, me)).error().code, Errc::read_only);
 }

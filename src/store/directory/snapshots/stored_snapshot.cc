@@ -101,7 +101,7 @@ Result<Registers> registers_in(const std::string& path) {
 
 // A power cut leaves records of which nobody was told; what was told of and is gone is damage, and
 // so is whatever is wrong after a clean end.
-Status read_index(KeptSnapshot& snapshot, bool was_clean) {
+Status read_index(StoredSnapshot& snapshot, bool was_clean) {
   const std::string path = snapshot.index_path();
   TRY(const Bytes bytes, os::read_file(path, index_size_max));
   std::uint64_t at = 0;
@@ -117,7 +117,7 @@ Status read_index(KeptSnapshot& snapshot, bool was_clean) {
       return fail(Errc::corrupt, path);
     }
     snapshot.kept[kept.segment].insert(kept.range, kept.place);
-    if (kept.place != KeptRanges::zeros) {
+    if (kept.place != CowExtents::zeros) {
       snapshot.data_length =
           std::max(snapshot.data_length, kept.place + (kept.range.end - kept.range.from));
     }
@@ -175,7 +175,7 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
   const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
   std::uint64_t at = part.range.from;
   const auto are_zeros = [&](std::uint64_t end) {
-    if (at < end) kept.push_back({part.segment, {at, end}, KeptRanges::zeros});
+    if (at < end) kept.push_back({part.segment, {at, end}, CowExtents::zeros});
     at = std::max(at, end);
   };
   while (at < stored) {
@@ -204,7 +204,7 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
   return {};
 }
 
-Status write_index(KeptSnapshot& snapshot, const std::vector<NowKept>& kept) {
+Status write_index(StoredSnapshot& snapshot, const std::vector<NowKept>& kept) {
   const std::string path = snapshot.index_path();
   TRY(const os::FileDescriptor index, os::open_file(path, O_WRONLY));
   Bytes records;
@@ -219,7 +219,7 @@ Status write_index(KeptSnapshot& snapshot, const std::vector<NowKept>& kept) {
   return {};
 }
 
-Result<std::vector<NowKept>> copy_round(KeptSnapshot& snapshot, const std::vector<ToKeep>& all) {
+Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vector<ToKeep>& all) {
   std::vector<NowKept> kept;
   DataFile data{snapshot.data_path(), {}, snapshot.data_length};
   TRY(data.file, os::open_file(data.path, O_WRONLY));
@@ -248,27 +248,27 @@ void punch_if_possible(const std::string& path, const std::vector<Range>& ranges
 
 }  // namespace
 
-std::string KeptSnapshot::whole_path(Segment segment) const {
-  return absl::StrCat(folder, "/segments/", absl::Hex(raw(segment), absl::kZeroPad16));
+std::string StoredSnapshot::whole_path(Segment segment) const {
+  return absl::StrCat(dir, "/segments/", absl::Hex(raw(segment), absl::kZeroPad16));
 }
 
-std::vector<Range> KeptSnapshot::gaps(Segment segment, Range range) const {
+std::vector<Range> StoredSnapshot::gaps(Segment segment, Range range) const {
   if (whole.contains(segment)) return {};
   const auto found = kept.find(segment);
   if (found == kept.end()) return {range};
   return found->second.gaps(range.from, range.end);
 }
 
-std::string folder_of_snapshot(const std::string& folder, SnapshotId id) {
-  return absl::StrCat(folder, "/", absl::Hex(raw(id), absl::kZeroPad16));
+std::string directory_of_snapshot(const std::string& dir, SnapshotId id) {
+  return absl::StrCat(dir, "/", absl::Hex(raw(id), absl::kZeroPad16));
 }
 
-Status cut_off_unfinished(const KeptSnapshot& snapshot) {
+Status cut_off_unfinished(const StoredSnapshot& snapshot) {
   TRY_STATUS(cut_off(snapshot.index_path(), snapshot.index_length));
   return cut_off(snapshot.data_path(), snapshot.data_length);
 }
 
-Status read_kept(KeptSnapshot& snapshot, bool was_clean) {
+Status read_kept(StoredSnapshot& snapshot, bool was_clean) {
   TRY_STATUS(read_index(snapshot, was_clean));
   TRY(const std::uint64_t length, os::length_of(snapshot.data_path()));
   if (length < snapshot.data_length || (was_clean && length > 0 && snapshot.index_length == 0)) {
@@ -276,7 +276,7 @@ Status read_kept(KeptSnapshot& snapshot, bool was_clean) {
                 absl::StrCat(snapshot.data_path(), " (has ", length, " bytes, its index tells of ",
                              snapshot.data_length, ")"));
   }
-  TRY(const std::vector<std::string> names, os::names_in(snapshot.folder + "/segments"));
+  TRY(const std::vector<std::string> names, os::names_in(snapshot.dir + "/segments"));
   for (const std::string& name : names) {
     std::uint64_t number = 0;
     if (absl::SimpleHexAtoi(name, &number)) snapshot.whole.insert(Segment{number});
@@ -284,12 +284,12 @@ Status read_kept(KeptSnapshot& snapshot, bool was_clean) {
   return {};
 }
 
-Status read_registers(KeptSnapshot& snapshot) {
-  TRY(snapshot.registers, registers_in(snapshot.folder + "/registers"));
+Status read_registers(StoredSnapshot& snapshot) {
+  TRY(snapshot.registers, registers_in(snapshot.dir + "/registers"));
   return {};
 }
 
-Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all) {
+Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all) {
   Result<std::vector<NowKept>> kept = copy_round(snapshot, all);
   if (kept) return kept;
   const Status cut = cut_off_unfinished(snapshot);
@@ -297,46 +297,46 @@ Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector
   return kept;
 }
 
-Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, SnapshotId id,
-                                                std::string name, WallTime created,
-                                                Registers registers) {
-  const std::string folder = store + "/snapshots";
-  if (::mkdir(folder.c_str(), 0700) == 0) {
+Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, SnapshotId id,
+                                                  std::string name, WallTime created,
+                                                  Registers registers) {
+  const std::string dir = store + "/snapshots";
+  if (::mkdir(dir.c_str(), 0700) == 0) {
     TRY_STATUS(os::sync_directory(store));
   } else if (errno != EEXIST) {
-    return fail(os::host_error(errno, "make directory", folder));
+    return fail(os::host_error(errno, "make directory", dir));
   }
-  auto made = std::make_shared<KeptSnapshot>();
+  auto made = std::make_shared<StoredSnapshot>();
   made->id = id;
   made->name = std::move(name);
   made->created = created;
-  made->folder = folder_of_snapshot(folder, id);
+  made->dir = directory_of_snapshot(dir, id);
   made->registers = std::move(registers);
   // Of an attempt that failed.
   std::error_code ignored;
-  std::filesystem::remove_all(made->folder, ignored);
-  TRY_STATUS(os::make_directory(made->folder));
-  TRY_STATUS(os::make_directory(made->folder + "/segments"));
+  std::filesystem::remove_all(made->dir, ignored);
+  TRY_STATUS(os::make_directory(made->dir));
+  TRY_STATUS(os::make_directory(made->dir + "/segments"));
   TRY_STATUS(os::open_file(made->index_path(), O_RDWR | O_CREAT | O_EXCL));
   TRY_STATUS(os::open_file(made->data_path(), O_RDWR | O_CREAT | O_EXCL));
   // Everybody waits for this, and a host's journal writes what was changed before with one sync.
-  const std::string of_registers = made->folder + "/registers";
+  const std::string of_registers = made->dir + "/registers";
   TRY(const os::FileDescriptor file, os::open_file(of_registers, O_WRONLY | O_CREAT | O_EXCL));
   TRY_STATUS(os::write_at(file.get(), of_registers, 0, encode_registers(made->registers)));
   if (::fsync(file.get()) != 0) return fail(os::host_error(errno, "sync", of_registers));
-  TRY_STATUS(os::sync_directory(made->folder));
-  TRY_STATUS(os::sync_directory(folder));
+  TRY_STATUS(os::sync_directory(made->dir));
+  TRY_STATUS(os::sync_directory(dir));
   return made;
 }
 
-void remove_snapshot_files(const KeptSnapshot& snapshot) {
+void remove_snapshot_files(const StoredSnapshot& snapshot) {
   std::error_code ignored;
-  std::filesystem::remove_all(snapshot.folder, ignored);
+  std::filesystem::remove_all(snapshot.dir, ignored);
 }
 
-std::uint64_t space_of(const KeptSnapshot& snapshot) {
-  return os::space_in(snapshot.folder).value_or(0) +
-         os::space_in(snapshot.folder + "/segments").value_or(0);
+std::uint64_t space_of(const StoredSnapshot& snapshot) {
+  return os::space_in(snapshot.dir).value_or(0) +
+         os::space_in(snapshot.dir + "/segments").value_or(0);
 }
 
 void give_back(const Unneeded& unneeded) {

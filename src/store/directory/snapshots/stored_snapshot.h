@@ -1,4 +1,4 @@
-// What one snapshot of a host store keeps, and its files (docs/format.md, "Snapshots"). How the
+// What one snapshot of a directory store keeps, and its files (docs/format.md, "Snapshots"). How the
 // snapshots depend on each other: store/directory/snapshots/snapshot_files.h.
 //
 //   snapshots/ID/index      what is kept, a record for each range
@@ -27,25 +27,25 @@ namespace plumeria::stores {
 
 using Registers = std::map<std::string, disk::Register, std::less<>>;
 
-struct KeptSnapshot {
+struct StoredSnapshot {
   disk::SnapshotId id{};
   std::string name;
   WallTime created{};
   bool is_made = false;  // else a crash takes it back
   bool is_rest = false;  // it was deleted
-  std::string folder;
+  std::string dir;
   std::uint64_t index_length = 0, data_length = 0;  // of what counts
   Registers registers;
-  absl::btree_map<disk::Segment, KeptRanges> kept;
+  absl::btree_map<disk::Segment, CowExtents> kept;
   absl::btree_set<disk::Segment> whole;  // a file in segments/ has what `kept` has not
 
   // Opened for each use: a store may have more snapshots than a process has descriptors.
-  std::string index_path() const { return folder + "/index"; }
-  std::string data_path() const { return folder + "/data"; }
+  std::string index_path() const { return dir + "/index"; }
+  std::string data_path() const { return dir + "/data"; }
   std::string whole_path(disk::Segment segment) const;
   std::vector<Range> gaps(disk::Segment segment, Range range) const;
 };
-using KeptSnapshotPointer = std::shared_ptr<KeptSnapshot>;
+using StoredSnapshotPointer = std::shared_ptr<StoredSnapshot>;
 
 // A range of the present that is to be kept. Beyond `stored` there is nothing; then `file` may be
 // null.
@@ -61,28 +61,28 @@ struct NowKept {
   std::uint64_t place = 0;
 };
 
-// `folder`: that of all snapshots.
-std::string folder_of_snapshot(const std::string& folder, disk::SnapshotId id);
+// `dir`: that of all snapshots.
+std::string directory_of_snapshot(const std::string& dir, disk::SnapshotId id);
 // All that older snapshots need of it. Errc::corrupt or Errc::no_entry name a file. Blocks.
-Status read_kept(KeptSnapshot& snapshot, bool was_clean);
-Status read_registers(KeptSnapshot& snapshot);  // The same, for what it alone needs.
+Status read_kept(StoredSnapshot& snapshot, bool was_clean);
+Status read_registers(StoredSnapshot& snapshot);  // The same, for what it alone needs.
 // What a round of copying has left that did not come to its end must never count. Blocks.
-Status cut_off_unfinished(const KeptSnapshot& snapshot);
+Status cut_off_unfinished(const StoredSnapshot& snapshot);
 
 // Copies all of it, durably. After an error nothing of it is kept. Errc::corrupt: the present
 // cannot be read, which does no harm to the snapshot; Errc::io: its files are in doubt. Blocks.
-Result<std::vector<NowKept>> copy_away(KeptSnapshot& snapshot, const std::vector<ToKeep>& all);
+Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all);
 // The files of a new snapshot, durably, but not in the list. Blocks.
-Result<KeptSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,
-                                                std::string name, WallTime created,
-                                                Registers registers);
-void remove_snapshot_files(const KeptSnapshot& snapshot);  // Blocks.
+Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,
+                                                  std::string name, WallTime created,
+                                                  Registers registers);
+void remove_snapshot_files(const StoredSnapshot& snapshot);  // Blocks.
 // Bytes of the host's disk that its files take. Blocks.
-std::uint64_t space_of(const KeptSnapshot& snapshot);
+std::uint64_t space_of(const StoredSnapshot& snapshot);
 
 // What of a rest nobody needs.
 struct Unneeded {
-  KeptSnapshotPointer rest;
+  StoredSnapshotPointer rest;
   std::vector<Range> of_data;
   std::vector<disk::Segment> whole;                            // files
   std::map<disk::Segment, std::vector<Range>> parts_of_whole;  // holes to be made in files
