@@ -10,7 +10,7 @@
 namespace plumeria::sim {
 namespace {
 
-// "fs::FileSystem::rename (src/fs/namespace/rename.cc:48)". A coroutine's own name stands before its first
+// "fs::Rename::rename (src/fs/namespace/rename.cc:48)". A coroutine's own name stands before its first
 // parenthesis, too, behind a type.
 std::string place(std::source_location by) {
   std::string_view name = by.function_name();

@@ -207,7 +207,7 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::link(InodeNumber inode, I
   co_return reply(*node);
 }
 
-Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name, fs::ActsAs) {
+Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name, fs::Caller) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = child(**in, name);
@@ -219,7 +219,7 @@ Task<Status> ReferenceFileSystem::unlink(InodeNumber parent, std::string name, f
   co_return Status{};
 }
 
-Task<Status> ReferenceFileSystem::rmdir(InodeNumber parent, std::string name, fs::ActsAs) {
+Task<Status> ReferenceFileSystem::rmdir(InodeNumber parent, std::string name, fs::Caller) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = child(**in, name);
@@ -307,7 +307,7 @@ Status ReferenceFileSystem::do_rename(InodeNumber parent, const std::string& nam
 
 Task<Status> ReferenceFileSystem::rename(InodeNumber parent, std::string name,
                                          InodeNumber new_parent, std::string new_name,
-                                         std::uint32_t flags, fs::ActsAs, fs::IsMeant) {
+                                         std::uint32_t flags, fs::Caller) {
   co_return do_rename(parent, name, new_parent, new_name, flags);
 }
 
@@ -443,7 +443,7 @@ Task<Result<std::vector<std::string>>> ReferenceFileSystem::listxattr(InodeNumbe
   co_return names;
 }
 Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
-                                           std::uint32_t flags, bool, fs::ActsAs) {
+                                           std::uint32_t flags, bool, fs::Caller) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const bool exists = node->xattrs.contains(name);
@@ -464,7 +464,7 @@ Task<Status> ReferenceFileSystem::setxattr(InodeNumber inode, std::string name, 
   node->attributes.mode = mode;
   co_return Status();
 }
-Task<Status> ReferenceFileSystem::removexattr(InodeNumber inode, std::string name, fs::ActsAs) {
+Task<Status> ReferenceFileSystem::removexattr(InodeNumber inode, std::string name, fs::Caller) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const bool is_list = name == access_list || name == default_list;

@@ -96,7 +96,7 @@ void Kernel::forget_removed_directories() {
   });
 }
 
-std::uint64_t Kernel::generation_told(InodeNumber number) const {
+std::uint64_t Kernel::cached_generation(InodeNumber number) const {
   const auto found = inodes_.find(number);
   if (found == inodes_.end() || found->second->use.use_count() == 1) return 0;
   return found->second->generation;

@@ -149,7 +149,7 @@ class Kernel final : public mount::KernelCache {
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void lost_data(InodeNumber inode) override;
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
-  std::uint64_t generation_told(InodeNumber inode) const override;
+  std::uint64_t cached_generation(InodeNumber inode) const override;
 
  private:
   static constexpr std::uint64_t page_size = 4096;

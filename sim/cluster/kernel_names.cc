@@ -218,7 +218,7 @@ Task<Status> Kernel::rename(std::string from, std::string to, std::uint32_t flag
   const std::uint64_t drops_before = old_parent.names_dropped + new_parent.names_dropped;
   co_await request_time();
   auto done = co_await operations_->rename(source->parent, source->name, target->parent,
-                                           target->name, flags, {}, {});
+                                           target->name, flags, {});
   if (!done) co_return done;
   const auto kept_entry = old_parent.entries.find(source->name);
   const bool still_covered = drops_before == old_parent.names_dropped + new_parent.names_dropped &&

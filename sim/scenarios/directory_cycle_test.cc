@@ -38,7 +38,7 @@ TEST(DirectoryCycleTest, ARenameIntoItFailsAndReleasesTheRenameLock) {
 
     fs::Operations& operations = cluster.mount(0).operations();
     const Status renamed =
-        cluster.run(0, operations.rename(fs::root_inode, "moved", below, "moved", 0, {}, {}));
+        cluster.run(0, operations.rename(fs::root_inode, "moved", below, "moved", 0, {}));
     ASSERT_FALSE(renamed);
     EXPECT_EQ(renamed.error().code, Errc::corrupt);
     EXPECT_THAT(renamed.error().message(), testing::HasSubstr("its own ancestor"));

@@ -363,8 +363,7 @@ TEST(ReuseTest, NothingIsMovedIntoARemovedDirectoryWhoseParentIsFree) {
   ASSERT_TRUE(cluster.run(0, operations.rmdir(above, "gone", {})));
   ASSERT_TRUE(cluster.run(0, operations.rmdir(fs::root_inode, "above", {})));
   cluster.simulation().run_for(1s);
-  const auto moved =
-      cluster.run(0, operations.rename(fs::root_inode, "moved", gone, "new", 0, {}, {}));
+  const auto moved = cluster.run(0, operations.rename(fs::root_inode, "moved", gone, "new", 0, {}));
   ASSERT_FALSE(moved);
   EXPECT_EQ(moved.error().code, Errc::no_entry);
 }

@@ -1,8 +1,10 @@
 add_layer(fs
-  SOURCES alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc data/data_steps.cc
-    data/fallocate.cc data/files.cc data/logged_data.cc data/losses.cc data/new_blocks.cc
-    file_locks.cc file_system.cc namespace/directory.cc namespace/link_drops.cc
-    namespace/look_ahead.cc namespace/names.cc namespace/orphans.cc namespace/rename.cc xattr/acl.cc
+  SOURCES admission.cc alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc
+    data/data_holds.cc data/data_steps.cc data/fallocate.cc data/file_io.cc data/flusher.cc
+    data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc data/write_back.cc
+    file_locks.cc file_system.cc namespace/creation.cc namespace/directory.cc
+    namespace/inode_loader.cc namespace/links.cc namespace/look_ahead.cc namespace/lookup.cc
+    namespace/orphans.cc namespace/rename.cc revokes.cc xattr/acl.cc xattr/permissions.cc
     xattr/xattr_blocks.cc xattr/xattrs.cc
   LINKS base cache clerk disk format lock wal absl::btree absl::flat_hash_map absl::flat_hash_set)
 add_unit_tests(fs SOURCES xattr/acl_test.cc)

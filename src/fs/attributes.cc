@@ -1,16 +1,20 @@
-// Operations on what an inode says of itself: attributes, and the target of a symbolic link.
+#include "fs/attributes.h"
+
+#include <absl/strings/str_cat.h>
 #include <sys/stat.h>
 
 #include <algorithm>
 
 #include "fs/data/data.h"
-#include "fs/data/data_steps.h"
 #include "fs/data/fallocate.h"
-#include "fs/file_system.h"
+#include "fs/xattr/permissions.h"
 #include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
+
+using format::InodeEditor;
+using format::InodeView;
 
 class UnprivilegedCaller final : public Unprivileged {
  public:
@@ -22,9 +26,6 @@ class UnprivilegedCaller final : public Unprivileged {
  private:
   const Caller& caller_;
 };
-
-using format::InodeEditor;
-using format::InodeView;
 
 // What a write, a truncation or a change of owner leaves of the mode: no suid, and no sgid where it
 // means "run as the group".
@@ -42,16 +43,16 @@ bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
 }
 
 // As setattr_prepare() in Linux's fs/attr.c, by the owner and the group that the file has now.
-Status check_mode_and_owner(const InodeView& view, const Caller& caller, Changes& changes) {
+Status check_mode_and_owner(const Upcalls& upcalls, const InodeView& view, const Caller& caller,
+                            Changes& changes) {
   const bool is_for_owner = changes.mode || changes.uid || changes.gid;
-  if (is_for_owner && caller.acts_as && !caller.acts_as(view.uid()))
-    return fail(Errc::not_permitted);
+  if (is_for_owner && !upcalls.acts_as_owner(caller, view.uid())) return fail(Errc::not_permitted);
   const std::uint32_t gid = changes.gid.value_or(view.gid());
-  if (gid != view.gid() && caller.acts_in && !caller.acts_in(gid)) {
+  if (gid != view.gid() && !upcalls.acts_in_group(caller, gid)) {
     return fail(Errc::not_permitted);
   }
   const bool sets_sgid = (changes.mode.value_or(0) & S_ISGID) != 0;
-  if (sets_sgid && caller.acts_in && !caller.acts_in(gid)) {
+  if (sets_sgid && !upcalls.acts_in_group(caller, gid)) {
     *changes.mode &= ~std::uint32_t{S_ISGID};
   }
   return {};
@@ -59,45 +60,49 @@ Status check_mode_and_owner(const InodeView& view, const Caller& caller, Changes
 
 }  // namespace
 
-// Also of a file that lost data: a size without them would make a read(2) end early, not fail.
-Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+// This fails too for a file that has lost data: a size without those data would make a read(2) end
+// early instead of failing.
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr(InodeNumber inode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   co_await make_sure_of_space(inode);
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(*pin));
   co_return reply;
 }
 
-Task<Result<Covered<Attributes>>> FileSystem::getattr_under_revoke(InodeNumber inode) {
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr_under_revoke(InodeNumber inode) {
   CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
   // The revoke may be over by the time this runs. Another may begin, and wait for this.
   if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
-    CO_TRY_STATUS(check_lost_if_meant(inode));
-    CO_TRY(DataHold hold, co_await hold_data(inode, Mode::shared, Access::under_revoke));
+    CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+    CO_TRY(DataHolds::Hold hold,
+           co_await holds_.hold_data(inode, Mode::shared, Access::under_revoke));
     auto reply = co_await attributes(inode);
     if (reply && hold.pin) reply->pins.push_back(std::move(hold.pin));
     co_return reply;
   }
-  const UnderRevoke under_revoke(*this, inode, Mode::shared);
+  const DataHolds::UnderRevoke under_revoke(holds_, inode, Mode::shared);
   co_return co_await attributes(inode);
 }
 
-Task<Result<Covered<Attributes>>> FileSystem::getattr_unless_revoked(InodeNumber inode, Mode mode) {
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr_unless_revoked(InodeNumber inode,
+                                                                          Mode mode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   co_await make_sure_of_space(inode);
-  auto hold = co_await hold_data(inode, mode, Access::normal);
+  auto hold = co_await holds_.hold_data(inode, mode, Access::normal);
   if (!hold) co_return fail(std::move(hold).error());
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(hold->pin));
   co_return reply;
 }
 
-// For st_blocks, which the kernel keeps until the next change. After an error it is a guess.
-Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
+// Makes st_blocks exact, because the kernel caches it until the next change. After an error it
+// remains a guess.
+Task<void> InodeAttributes::make_sure_of_space(InodeNumber inode) {
   const auto is_guessed = [this, inode] {
     const FileState* file = core_.find_file(inode);
     if (file == nullptr || !file->is_dirty()) return false;
@@ -109,23 +114,24 @@ Task<void> FileSystem::make_sure_of_space(InodeNumber inode) {
   if (pin && is_guessed()) co_await measure_space(core_, inode);
 }
 
-Task<Result<Covered<Attributes>>> FileSystem::attributes(InodeNumber inode) {
-  auto block = co_await load_named(inode);
+Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode) {
+  auto block = co_await inodes_.load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   Covered<Attributes> reply;
   reply.value = attributes_of(block->bytes(), core_.find_file(inode));
   co_return reply;
 }
 
-// Of a file that other mounts may know, its new owner is made known to their kernels.
-Task<Result<FileSystem::ChangeHold>> FileSystem::hold_for_change(InodeNumber inode,
-                                                                 const Changes& changes) {
+// Pins what a setattr without a size needs. If the owner or group changes of a file that other
+// mounts may know, that includes owners_lock, whose revoke makes their kernels look it up again.
+Task<Result<InodeAttributes::ChangeHold>> InodeAttributes::hold_for_change(InodeNumber inode,
+                                                                           const Changes& changes) {
   ChangeHold hold;
-  CO_TRY(hold.change, co_await begin_change());
+  CO_TRY(hold.change, co_await admission_.begin_change());
   CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-  if ((!changes.uid && !changes.gid) || core_.sole.contains(inode)) co_return hold;
+  if ((!changes.uid && !changes.gid) || core_.never_shared.contains(inode)) co_return hold;
   {
-    CO_TRY(const BlockRef block, co_await load_named(inode));
+    CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
     const InodeView view(block.bytes());
     const bool stays = changes.uid.value_or(view.uid()) == view.uid() &&
                        changes.gid.value_or(view.gid()) == view.gid();
@@ -137,33 +143,34 @@ Task<Result<FileSystem::ChangeHold>> FileSystem::hold_for_change(InodeNumber ino
   co_return hold;
 }
 
-Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes changes,
-                                                      Caller caller, Access access) {
-  CO_TRY_STATUS(changes.size ? check_lost(inode) : check_lost_if_meant(inode));
+Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
+                                                           Caller caller, Access access) {
+  CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
+                             : lost_data_.check_lost_if_meant(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
   Covered<Attributes> reply;
-  Change change;
+  Admission::Change change;
   Pin owners;
-  DataHold hold;
+  DataHolds::Hold hold;
   if (changes.size) {
-    if (access == Access::normal) co_await wait_for_cache();
-    CO_TRY(change.barrier, co_await hold_freeze_lock(inode, access));
-    auto held = co_await hold_data(inode, Mode::exclusive, access);
+    if (access == Access::normal) co_await write_back_.wait_for_cache();
+    CO_TRY(change.freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+    auto held = co_await holds_.hold_data(inode, Mode::exclusive, access);
     if (!held) co_return fail(std::move(held).error());
-    CO_TRY_STATUS(check_lost(inode));
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
     hold.pin = std::move(held->pin);
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {
     CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes));
-    CO_TRY_STATUS(check_lost_if_meant(inode));
+    CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
     change = std::move(held.change);
     owners = std::move(held.owners);
     hold.pin = std::move(held.inode);
   }
-  auto block = co_await load_named(inode);
+  auto block = co_await inodes_.load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
-  CO_TRY_STATUS(check_mode_and_owner(view, caller, changes));
+  CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
   // nothing and that only the owner may do.
@@ -184,7 +191,7 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
     const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
     CO_TRY_STATUS(co_await truncate(inode, *block, *changes.size, unprivileged));
     if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
-    wake_.notify_all();
+    write_back_.wake_flusher();
     wal::Reservation& reservation = change;
     CO_TRY(reservation, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
   }
@@ -194,40 +201,39 @@ Task<Result<Covered<Attributes>>> FileSystem::setattr(InodeNumber inode, Changes
   co_return reply;
 }
 
-std::optional<Attributes> FileSystem::promise_size(InodeNumber inode, std::uint64_t size) {
+std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size) {
   if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
-  if (!block || !has_writer(inode) || !core_.check_handles(block)) return {};
+  if (!block || !open_files_.has_writer(inode) || !core_.check_handles(block)) return {};
   FileState& file = core_.file(inode);
   file.promised_size = size;
   return attributes_of(block.bytes(), &file);
 }
 
-void FileSystem::end_promise(InodeNumber inode) {
+void InodeAttributes::end_promise(InodeNumber inode) {
   if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
 }
 
-// Requires: the inode is held exclusively.
-Task<Status> FileSystem::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
-                                  const Caller* unprivileged) {
+Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
+                                       const Caller* unprivileged) {
   std::optional<UnprivilegedCaller> by;
   if (unprivileged != nullptr) by.emplace(*unprivileged);
   CO_TRY_STATUS(co_await kill_privileges(inode, std::move(block), by ? &*by : nullptr));
   CO_TRY_STATUS(co_await truncate_data(core_, inode, size));
-  if (size == 0) lost_unsaid_.erase(inode);  // What it lacked would be gone now.
+  if (size == 0) lost_data_.forget(inode);  // What it lacked would be gone now.
   co_return Status();
 }
 
 // Requires: the inode is held exclusively.
-Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
-                                        wal::Reservation& reservation) {
+Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
+                                             wal::Reservation& reservation) {
   const Changes changes = changes_by_reference;
-  auto block = co_await load_named(inode);
+  auto block = co_await inodes_.load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   std::optional<XattrBlocks> xattrs;
   if (InodeView(block->bytes()).xattr_block() != 0 &&
       (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
-    CO_TRY(xattrs, co_await follow_attributes(*block, changes));
+    CO_TRY(xattrs, co_await follow_attributes(core_, *block, changes));
     CO_TRY_STATUS(co_await reserve_log_to_save(core_, &*xattrs, &reservation));
   }
   const std::int64_t now = core_.now();
@@ -257,10 +263,10 @@ Task<Status> FileSystem::set_attributes(InodeNumber inode, const Changes& change
   co_return Status();
 }
 
-Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
+Task<Result<std::string>> InodeAttributes::readlink(InodeNumber inode) {
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
-  auto block = co_await load_named(inode);
+  auto block = co_await inodes_.load_named(inode);
   if (!block) co_return fail(std::move(block).error());
   const InodeView view(block->bytes());
   if (!view.is_symlink()) co_return fail(Errc::invalid);
@@ -274,10 +280,10 @@ Task<Result<std::string>> FileSystem::readlink(InodeNumber inode) {
   co_return target;
 }
 
-// Before the data change, and durably: neither an error nor a crash may leave a changed program
-// with its privileges. Requires: the inode is held exclusively.
-Task<Status> FileSystem::kill_privileges(InodeNumber inode, BlockRef block,
-                                         const Unprivileged* by) {
+// This happens before the data change, and durably: neither an error nor a crash may leave a
+// changed program with its privileges.
+Task<Status> InodeAttributes::kill_privileges(InodeNumber inode, BlockRef block,
+                                              const Unprivileged* by) {
   const InodeView view(block.bytes());
   std::uint32_t mode = by != nullptr ? without_suid(view.mode()) : view.mode();
   if (by != nullptr && (mode & S_ISGID) != 0 && !by->is_in_group(view.gid())) {

@@ -81,7 +81,7 @@ struct ReadersPin {
 struct FileState {
   InodeNumber inode{};
   cache::DirtyData dirty;
-  std::uint64_t accounted = 0, accounted_runs = 0;  // what Core counts of `dirty`
+  std::uint64_t counted_bytes = 0, counted_runs = 0;  // what Core counts of `dirty`
 
   // What the inode block does not say yet; the next commit logs it.
   std::optional<std::uint64_t> size;
@@ -110,7 +110,7 @@ struct FileState {
   bool lost = false;           // dirty data were lost: Errc::io until the last handle is closed
   LogPosition last{};          // newest record of this inode
 
-  // They are logged, or lost. Core::account() has to follow.
+  // They are logged, or lost. Core::count_dirty() has to follow.
   void forget_changes() {
     dirty.clear();
     size.reset();
@@ -138,6 +138,9 @@ struct Core {
   format::Superblock superblock;
   lock::LeaseNumber lease{};
   std::uint32_t slot = 0;
+  // Only FileSystem sets these. Every loop that waits must end when they say so.
+  bool stopping = false;    // background tasks are to end
+  bool lease_lost = false;  // implies `stopping`
 
   Allocator* allocator = nullptr;
   Orphans* orphans = nullptr;
@@ -149,7 +152,7 @@ struct Core {
 
   absl::flat_hash_map<InodeNumber, std::unique_ptr<FileState>> files;
   // Inodes made here whose lock was never given up since: nobody else can have them open.
-  NumberSet<InodeNumber> sole;
+  NumberSet<InodeNumber> never_shared;
   // Removed here and known to the kernel: in use, perhaps. Open pipes and devices are here, too.
   absl::flat_hash_set<InodeNumber> removed_directories;
   // Files of which this mount knows, since it has their lock, that the disk holds zeros where they
@@ -215,11 +218,11 @@ struct Core {
     dirty_order.push_back({file.dirty_since, file.inode});
   }
   // After each change of file.dirty.
-  void account(FileState& file) {
-    dirty_bytes += file.dirty.bytes() - file.accounted;
-    file.accounted = file.dirty.bytes();
-    dirty_runs += file.dirty.runs().size() - file.accounted_runs;
-    file.accounted_runs = file.dirty.runs().size();
+  void count_dirty(FileState& file) {
+    dirty_bytes += file.dirty.bytes() - file.counted_bytes;
+    file.counted_bytes = file.dirty.bytes();
+    dirty_runs += file.dirty.runs().size() - file.counted_runs;
+    file.counted_runs = file.dirty.runs().size();
   }
 
   // The inode's block; Errc::stale if it is free. Requires: its lock is held.

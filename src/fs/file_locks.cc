@@ -1,12 +1,11 @@
-// flock(2) and fcntl(2) locks: the clerk has them, and here it is known which files have any.
-#include "fs/file_system.h"
+#include "fs/file_locks.h"
 
 namespace plumeria::fs {
 
-Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
+Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
   const Mode mode = lock.mode;
   // It is unlocked all the same: others wait for that.
-  const Status is_whole = check_lost(InodeNumber{lock.inode});
+  const Status is_whole = lost_data_.check_lost(InodeNumber{lock.inode});
   if (mode != Mode::none) CO_TRY_STATUS(is_whole);
   Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
   if (status && mode != Mode::none) {
@@ -17,19 +16,20 @@ Task<Status> FileSystem::set_file_lock(clerk::FileLock lock, bool wait, std::uin
   co_return status ? is_whole : status;
 }
 
-// Else a lost lease would fail whoever has a file open that was locked long ago.
-void FileSystem::file_locks_dropped(InodeNumber inode) {
-  if (is_lost_) return;  // Then nobody has any, and it counts who had.
+// Forgets a file that has no locks left. Otherwise a lost lease would fail everybody who has a file
+// open that was locked long ago.
+void FileLocks::file_locks_dropped(InodeNumber inode) {
+  if (core_.lease_lost) return;  // Then nobody has any, and it counts who had.
   if (!core_.clerk.has_file_locks(raw(inode))) locked_files_.erase(inode);
 }
 
-void FileSystem::cancel_file_lock(std::uint64_t request) { core_.clerk.cancel_file_lock(request); }
+void FileLocks::cancel_file_lock(std::uint64_t request) { core_.clerk.cancel_file_lock(request); }
 
-Task<Result<clerk::FileLock>> FileSystem::test_file_lock(clerk::FileLock lock) {
+Task<Result<clerk::FileLock>> FileLocks::test_file_lock(clerk::FileLock lock) {
   return core_.clerk.test_file_lock(lock);
 }
 
-Task<Status> FileSystem::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
+Task<Status> FileLocks::drop_file_locks(InodeNumber inode, bool is_flock, std::uint64_t owner) {
   // Most closes concern files that nobody ever locked.
   if (!locked_files_.contains(inode)) co_return Status();
   CO_TRY_STATUS(co_await core_.clerk.drop_file_locks(raw(inode), is_flock, owner));

@@ -22,7 +22,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -62,16 +61,12 @@ struct Attributes {
   bool is_lasting = true;  // else `blocks` is a guess, not to be cached: getattr() finds out
 };
 
-// Whether a caller has the rights of this owner, or is in this group. The kernel has gone by the
-// file as it knew it, which another mount may have changed since. Asked only if it matters, because
-// it may take long. Empty: he has everybody's.
-using ActsAs = std::function<bool(std::uint32_t id)>;
-
+// The process on whose behalf an operation runs. The default is root.
 struct Caller {
   std::uint32_t uid = 0, gid = 0;
   std::uint32_t umask = 0;
   std::vector<std::uint32_t> groups;  // besides gid; only where an operation says so
-  ActsAs acts_as, acts_in;            // a user, a group
+  std::uint32_t thread = 0;           // its id, for fs::Upcalls; 0: unknown
 };
 
 // Somebody whose changes of a file's data cost it its set-id bits: set-user-id, and set-group-id if
@@ -112,10 +107,6 @@ struct Dentry {
   InodeNumber parent{};
   std::string_view name;
 };
-
-// Whether this is the file that a caller has found under the name; he may be moving it in a cache
-// of his own. Asked under the locks of the change, and does not wait. Empty: any is.
-using IsMeant = std::function<bool(const Attributes& file, Dentry dentry)>;
 
 struct DirectoryEntry {
   std::string name;
@@ -186,13 +177,12 @@ class Operations {
                                                     std::string target, Caller caller) = 0;
   virtual Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
                                                  std::string name) = 0;
-  virtual Task<Status> unlink(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
-  virtual Task<Status> rmdir(InodeNumber parent, std::string name, ActsAs acts_as) = 0;
+  virtual Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) = 0;
+  virtual Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) = 0;
   // flags: RENAME_NOREPLACE, RENAME_EXCHANGE, RENAME_WHITEOUT of <linux/fs.h>; others
   // Errc::invalid. Errc::stale, and nothing is done: what would be moved is not what is meant.
   virtual Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                              std::string new_name, std::uint32_t flags, ActsAs acts_as,
-                              IsMeant is_meant) = 0;
+                              std::string new_name, std::uint32_t flags, Caller caller) = 0;
 
   // flags: open(2)'s; O_CREAT is the caller's business, O_TRUNC comes as a setattr. `writable`
   // opens hold the inode exclusively before they return (docs/kernel.md).
@@ -258,8 +248,8 @@ class Operations {
   // flags: XATTR_CREATE or XATTR_REPLACE of setxattr(2). `kill_sgid`: with an access list, clears
   // the set-group-id bit.
   virtual Task<Status> setxattr(InodeNumber inode, std::string name, Bytes value,
-                                std::uint32_t flags, bool kill_sgid, ActsAs acts_as) = 0;
-  virtual Task<Status> removexattr(InodeNumber inode, std::string name, ActsAs acts_as) = 0;
+                                std::uint32_t flags, bool kill_sgid, Caller caller) = 0;
+  virtual Task<Status> removexattr(InodeNumber inode, std::string name, Caller caller) = 0;
 
   // flock and fcntl; see clerk/clerk.h. No two calls under way have the same `request`.
   virtual Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) = 0;

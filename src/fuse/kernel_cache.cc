@@ -1,7 +1,10 @@
 #include "fuse/kernel_cache.h"
 
+#include <algorithm>
+
 #include "base/fault.h"
 #include "base/number.h"
+#include "fuse/thread_state.h"
 #include "fuse/watch.h"
 #include "fuse/wire.h"
 
@@ -473,6 +476,22 @@ void KernelCache::stop() {
   moved_directories_.stop();
   answered_.notify_all();
   for (auto& [unique, promise] : std::exchange(turns_, {})) promise.set(fs::Access::normal);
+}
+
+bool KernelCache::acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const {
+  return trusts_kernel_about(caller) || uid == caller.uid || overrides_owner(caller.thread, uid);
+}
+
+bool KernelCache::acts_in_group(const fs::Caller& caller, std::uint32_t gid) const {
+  return trusts_kernel_about(caller) || gid == caller.gid ||
+         std::ranges::count(groups_of(caller.thread), gid) > 0 ||
+         overrides_group(caller.thread, gid);
+}
+
+bool KernelCache::is_rename_source(const fs::Caller& caller, bool changes_parent,
+                                   const fs::Attributes& file, fs::Dentry dentry) const {
+  if (is_alone_ || caller.thread == 0) return true;
+  return rename_check_(caller.thread, changes_parent, file, dentry);
 }
 
 }  // namespace plumeria::fuse

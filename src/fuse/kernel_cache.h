@@ -10,6 +10,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <atomic>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -65,6 +66,14 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void attributes_changed(fs::InodeNumber inode) override;
   void renamed(fs::InodeNumber inode, fs::Dentry from, fs::Dentry to) override;
   void lost_link(fs::InodeNumber inode) override { lost_links_.push_back(inode); }
+  bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
+  bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;
+  bool is_rename_source(const fs::Caller& caller, bool changes_parent, const fs::Attributes& file,
+                        fs::Dentry dentry) const override;
+  // `check` answers is_rename_source() where a check is needed and possible.
+  using RenameCheck = std::function<bool(std::uint32_t thread, bool changes_parent,
+                                         const fs::Attributes& file, fs::Dentry dentry)>;
+  void check_renames_with(RenameCheck check) { rename_check_ = std::move(check); }
   // Its attributes, by a request that is about to be answered, and for which the kernel holds it.
   void changed(fs::InodeNumber inode);
   // Whether another mount has probably given this name to a file that the kernel has under another.
@@ -167,7 +176,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // Which inodes the kernel knows. What it forgets is taken away by forgotten() alone, because more
   // is known of that here.
   Lookups& lookups() { return lookups_; }
-  std::uint64_t generation_told(fs::InodeNumber inode) const override {
+  std::uint64_t cached_generation(fs::InodeNumber inode) const override {
     return lookups_.generation(inode);
   }
   // FORGET. Whether these lookups were the last.
@@ -215,6 +224,12 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   CacheStatistics statistics() const;
 
  private:
+  // The kernel's own permission checks are trusted for root, for a thread that cannot be seen, and
+  // when no other mount can change a file.
+  bool trusts_kernel_about(const fs::Caller& caller) const {
+    return is_alone_ || caller.uid == 0 || caller.thread == 0;
+  }
+
   // PagesOfSizes
   void drain() override { drain_(); }
   bool writing(fs::InodeNumber inode) override { return gates_[inode].writing(); }
@@ -267,6 +282,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   const Device& device_;
   absl::AnyInvocable<void()> drain_;
   HeldUp held_up_;
+  RenameCheck rename_check_;
   bool is_alone_ = false, drops_before_direct_write_ = false;
   bool stopped_ = false;
 

@@ -28,6 +28,7 @@ NameRequests::NameRequests(fs::Operations& operations, KernelCache& cache, Repli
                            DataRequests& data)
     : operations_(operations), cache_(cache), replies_(replies), data_(data) {
   cache.listings().on_blocked(std::bind_front(&NameRequests::answer_lookups_from, this));
+  cache.check_renames_with(std::bind_front(&NameRequests::is_what_kernel_moves, this));
   cache.names().ask_for_lookups([this](fs::InodeNumber directory) {
     return std::ranges::any_of(unanswered_lookups_, [directory](const auto& unanswered) {
       return unanswered.second.request.inode == directory;
@@ -254,13 +255,13 @@ Task<void> NameRequests::link(Request request, std::uint64_t inode, std::string 
 
 Task<void> NameRequests::remove(Request request, std::string name) {
   if (request.opcode == FUSE_RMDIR) {
-    auto done = co_await operations_.rmdir(request.inode, std::move(name), request.caller.acts_as);
+    auto done = co_await operations_.rmdir(request.inode, std::move(name), request.caller);
     for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {
       cache_.make_ignored(unaware);
     }
     replies_.status(request, done);
   } else {
-    auto done = co_await operations_.unlink(request.inode, name, request.caller.acts_as);
+    auto done = co_await operations_.unlink(request.inode, name, request.caller);
     cache_.removal_sent(request.thread, request.inode, name);
     replies_.status(request, done);
   }
@@ -278,13 +279,8 @@ Task<void> NameRequests::rename(Request request, std::string name, std::uint64_t
   // For their "..".
   if (moved) co_await cache_.forget_listing(*moved);
   if (moved_back) co_await cache_.forget_listing(*moved_back);
-  fs::IsMeant is_meant;
-  if (!cache_.is_alone() && request.thread != 0) {
-    is_meant = std::bind_front(&NameRequests::is_what_kernel_moves, this, request.thread,
-                               target != request.inode);
-  }
-  auto done = co_await operations_.rename(request.inode, name, target, new_name, flags,
-                                          request.caller.acts_as, std::move(is_meant));
+  auto done =
+      co_await operations_.rename(request.inode, name, target, new_name, flags, request.caller);
   if (done && moved) cache_.moved_directories().moved(*moved, target);
   if (done && moved_back) cache_.moved_directories().moved(*moved_back, request.inode);
   for (const fs::InodeNumber unaware : stand_ins_.take(request.thread)) {

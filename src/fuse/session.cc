@@ -167,19 +167,6 @@ Bytes Session::take_buffer() {
   return buffer;
 }
 
-// For root, and for a thread that cannot be seen, the kernel's word is taken.
-static void let_rights_be_checked(Request& request) {
-  if (request.caller.uid == 0 || request.thread == 0) return;
-  request.caller.acts_as = [uid = request.caller.uid, thread = request.thread](std::uint32_t user) {
-    return user == uid || overrides_owner(thread, user);
-  };
-  request.caller.acts_in = [gid = request.caller.gid,
-                            thread = request.thread](std::uint32_t group) {
-    return group == gid || std::ranges::count(groups_of(thread), group) > 0 ||
-           overrides_group(thread, group);
-  };
-}
-
 void Session::handle(ByteView bytes) {
   Arguments arguments(bytes);
   const auto header = arguments.get<fuse_in_header>();
@@ -196,7 +183,7 @@ void Session::handle(ByteView bytes) {
   request.caller.uid = header.uid;
   request.caller.gid = header.gid;
   request.thread = header.pid;
-  if (!cache_.is_alone()) let_rights_be_checked(request);
+  request.caller.thread = header.pid;
   if (numbers_.shows_gap(header.opcode, header.unique)) cache_.writers().suspect_all();
   cache_.thread_seen(header.pid, header.opcode);
   cache_.sizes().heard_from(request.inode, header.pid);

@@ -62,7 +62,7 @@ class StandIns {
  private:
   static constexpr std::uint64_t mark = 1ull << 63;
   static constexpr int inode_bits = 40;
-  static_assert(format::piece_limit * format::units_per_piece(format::Unit::inode) <=
+  static_assert(format::alloc_group_limit * format::units_per_alloc_group(format::Unit::inode) <=
                 1ull << inode_bits);
   static constexpr std::size_t calls_max = 4096;  // of calls that the kernel has refused itself
 

@@ -94,13 +94,13 @@ Task<void> XattrRequests::set(Request request, fuse_setxattr_in in, std::string 
   const bool kill_sgid = (in.setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID) != 0;
   return data_.while_writers_wait(
       request, operations_.setxattr(request.inode, std::move(name), std::move(value), in.flags,
-                                    kill_sgid, request.caller.acts_as));
+                                    kill_sgid, request.caller));
 }
 
 Task<void> XattrRequests::remove(Request request, std::string name) {
   cache_.sizes().changes_file(request.inode);
   return data_.while_writers_wait(
-      request, operations_.removexattr(request.inode, std::move(name), request.caller.acts_as));
+      request, operations_.removexattr(request.inode, std::move(name), request.caller));
 }
 
 }  // namespace plumeria::fuse

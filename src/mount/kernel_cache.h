@@ -17,6 +17,7 @@
 #include "base/task.h"
 #include "base/time.h"
 #include "fs/operations.h"
+#include "fs/upcalls.h"
 
 namespace plumeria::mount {
 
@@ -29,9 +30,8 @@ struct What {
   bool is_exclusive = false;
 };
 
-class KernelCache {
+class KernelCache : public fs::Upcalls {
  public:
-  virtual ~KernelCache() = default;
   virtual void hold(fs::InodeNumber inode) = 0;
   virtual Task<void> drop(fs::InodeNumber inode, What what) = 0;
   virtual void release(fs::InodeNumber inode) = 0;
@@ -44,17 +44,8 @@ class KernelCache {
   // `handler` is told each file whose pages have not gone after half of that time.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
   virtual void on_held_up(HeldUp handler) = 0;
-  // The disk has refused what was written to it: its pages and attributes are forgotten in the
-  // background. Its lock need not go for that, which a full disk may prevent.
-  virtual void lost_data(fs::InodeNumber inode) = 0;
   // Of a file that is open, by something that the kernel was answered for earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
-  // By a request that is about to be answered, and for which the kernel holds the inode: it
-  // has another name now; it has one link less, and others left. Neither waits.
-  virtual void renamed(fs::InodeNumber, fs::Dentry /*from*/, fs::Dentry /*to*/) {}
-  virtual void lost_link(fs::InodeNumber) {}
-  // Of the inode that the kernel knows by this number; 0: it knows none, or there is no saying.
-  virtual std::uint64_t generation_told(fs::InodeNumber) const { return 0; }
 };
 
 }  // namespace plumeria::mount

@@ -144,14 +144,8 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs_options.write_back_interval = options.write_back_interval;
   fs_options.gives_back_at_once = options.gives_back_at_once;
   fs_options.disk_is_remote = disk.is_remote();
-  fs_options.generation_told = [this](fs::InodeNumber inode) {
-    return kernel.generation_told(inode);
-  };
-  fs_options.renamed = std::bind_front(&KernelCache::renamed, &kernel);
-  fs_options.lost_link = [this](fs::InodeNumber inode) { kernel.lost_link(inode); };
-  fs_options.lost_data = std::bind_front(&KernelCache::lost_data, &kernel);
-  fresh->file_system = std::make_unique<fs::FileSystem>(world, disk, *fresh->log, *fresh->cache,
-                                                        *fresh->clerk, superblock, fs_options);
+  fresh->file_system = std::make_unique<fs::FileSystem>(
+      world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);
   co_return fresh;
 }
 
@@ -164,7 +158,7 @@ bool Mount::State::is_needed(LockName name) const {
   }
   if (name.lock_class != LockClass::inode) return false;
   const fs::InodeNumber inode{name.number};
-  return inode == fs::all_owners || inode == fs::root_inode || kernel.generation_told(inode) != 0;
+  return inode == fs::all_owners || inode == fs::root_inode || kernel.cached_generation(inode) != 0;
 }
 
 What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {

@@ -178,18 +178,17 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, Ino
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.link(inode, parent, name); });
 }
-Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
-  return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, acts_as); });
+Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
+  return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, caller); });
 }
-Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::ActsAs acts_as) {
-  return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, acts_as); });
+Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::Caller caller) {
+  return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                        std::string new_name, std::uint32_t flags,
-                                       fs::ActsAs acts_as, fs::IsMeant is_meant) {
-  return run<Status>([=](FileSystem& f) {
-    return f.rename(parent, name, new_parent, new_name, flags, acts_as, is_meant);
-  });
+                                       fs::Caller caller) {
+  return run<Status>(
+      [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags, caller); });
 }
 Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
     InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
@@ -317,13 +316,13 @@ Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber 
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });
 }
 Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
-                                         std::uint32_t flags, bool kill_sgid, fs::ActsAs acts_as) {
+                                         std::uint32_t flags, bool kill_sgid, fs::Caller caller) {
   return run<Status>(
-      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, acts_as); });
+      [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, caller); });
 }
 Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
-                                            fs::ActsAs acts_as) {
-  return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name, acts_as); });
+                                            fs::Caller caller) {
+  return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name, caller); });
 }
 Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
                                               std::uint64_t request) {

@@ -66,11 +66,10 @@ class ReconnectingProxy : public fs::Operations {
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
                                                  std::string name) override;
-  Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
-  Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
+  Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
+  Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
-                      std::string new_name, std::uint32_t flags, fs::ActsAs acts_as,
-                      fs::IsMeant is_meant) override;
+                      std::string new_name, std::uint32_t flags, fs::Caller caller) override;
   Task<Result<CreateReply>> create(fs::InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, fs::Caller caller) override;
   Task<Result<fs::HandleId>> open(fs::InodeNumber inode, std::uint32_t flags) override;
@@ -103,8 +102,8 @@ class ReconnectingProxy : public fs::Operations {
                                                              fs::Access access) override;
   Task<Result<std::vector<std::string>>> listxattr(fs::InodeNumber inode) override;
   Task<Status> setxattr(fs::InodeNumber inode, std::string name, Bytes value, std::uint32_t flags,
-                        bool kill_sgid, fs::ActsAs acts_as) override;
-  Task<Status> removexattr(fs::InodeNumber inode, std::string name, fs::ActsAs acts_as) override;
+                        bool kill_sgid, fs::Caller caller) override;
+  Task<Status> removexattr(fs::InodeNumber inode, std::string name, fs::Caller caller) override;
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;
   void cancel_file_lock(std::uint64_t request) override;
   Task<Result<clerk::FileLock>> test_file_lock(clerk::FileLock lock) override;

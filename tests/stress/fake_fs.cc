@@ -308,18 +308,18 @@ Task<Status> FakeFs::remove(std::uint64_t parent, std::string name, bool directo
   co_return Status();
 }
 
-Task<Status> FakeFs::unlink(InodeNumber parent, std::string name, fs::ActsAs) {
+Task<Status> FakeFs::unlink(InodeNumber parent, std::string name, fs::Caller) {
   auto done = co_await remove(raw(parent), std::move(name), false);
   co_return done;
 }
 
-Task<Status> FakeFs::rmdir(InodeNumber parent, std::string name, fs::ActsAs) {
+Task<Status> FakeFs::rmdir(InodeNumber parent, std::string name, fs::Caller) {
   auto done = co_await remove(raw(parent), std::move(name), true);
   co_return done;
 }
 
 Task<Status> FakeFs::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                            std::string new_name, std::uint32_t flags, fs::ActsAs, fs::IsMeant) {
+                            std::string new_name, std::uint32_t flags, fs::Caller) {
   std::uint64_t moved = 0, replaced = 0;
   for (;;) {
     std::vector<std::uint64_t> wanted{raw(parent), raw(new_parent)};

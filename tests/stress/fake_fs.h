@@ -74,11 +74,10 @@ class FakeFs final : public fs::Operations, private Giver {
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
                                                  std::string name) override;
-  Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
-  Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::ActsAs acts_as) override;
+  Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
+  Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
-                      std::string new_name, std::uint32_t flags, fs::ActsAs acts_as,
-                      fs::IsMeant is_meant) override;
+                      std::string new_name, std::uint32_t flags, fs::Caller caller) override;
   Task<Result<CreateReply>> create(fs::InodeNumber parent, std::string name, std::uint32_t mode,
                                    std::uint32_t flags, fs::Caller caller) override;
   Task<Result<fs::HandleId>> open(fs::InodeNumber inode, std::uint32_t flags) override;
@@ -115,10 +114,10 @@ class FakeFs final : public fs::Operations, private Giver {
     co_return std::vector<std::string>();
   }
   Task<Status> setxattr(fs::InodeNumber, std::string, Bytes, std::uint32_t, bool,
-                        fs::ActsAs) override {
+                        fs::Caller) override {
     co_return fail(Errc::not_supported);
   }
-  Task<Status> removexattr(fs::InodeNumber, std::string, fs::ActsAs) override {
+  Task<Status> removexattr(fs::InodeNumber, std::string, fs::Caller) override {
     co_return fail(Errc::no_data);
   }
   Task<Status> set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) override;

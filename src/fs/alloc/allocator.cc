@@ -151,7 +151,7 @@ Task<Result<PinnedAllocGroup>> Allocator::pin(Needs needs) {
   if (current) co_return std::move(*current);
   // One operation looks for an allocation group, and those that came to the same end take it, too: each would
   // pass over what another is about to lock.
-  const Mutex::Guard alone = co_await search_.lock();
+  const Mutex::Guard guard = co_await search_.lock();
   if (current_ != before) {
     CO_TRY(current, co_await pin_current(needs));
     if (current) co_return std::move(*current);
@@ -304,7 +304,7 @@ bool Allocator::inode_usable(InodeNumber inode) const {
   }
   // Who is about to open the file that was removed would open the new one, and whoever has a
   // descriptor of its path (O_PATH) would get EIO.
-  return known_to_take_ > 0 || !is_known_(inode);
+  return known_to_take_ > 0 || upcalls_.cached_generation(inode) == 0;
 }
 
 std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup& alloc_group) {
@@ -340,7 +340,7 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup&
 // pick_inode() begins at one that it can have, however many there are before whose locks others
 // keep.
 Task<void> Allocator::refill(bool stays) {
-  const Mutex::Guard alone = co_await refilling_.lock();  // One batch serves all who wait.
+  const Mutex::Guard guard = co_await refilling_.lock();  // One batch serves all who wait.
   auto alloc_group = co_await pin({.inodes = 1, .stays = stays});
   if (!alloc_group) co_return;
   const std::uint64_t count = format::units_per_alloc_group(Unit::inode);
@@ -558,7 +558,7 @@ Task<Status> Allocator::give_back(const bool* ends) {
   postponed_bytes_ = 0;
   // So that what has been freed until now may be used.
   if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
-  CO_TRY_STATUS(co_await core_.logged_data->settle());
+  CO_TRY_STATUS(co_await core_.logged_data->retire());
   const std::set<std::uint64_t> alloc_groups = std::exchange(to_give_back_, {});
   for (const std::uint64_t alloc_group : alloc_groups) {
     if (*ends) break;
@@ -643,14 +643,14 @@ Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
     const InodeNumber inode{*free};
     const FileState* file = core_.find_file(inode);
     if (offset < extent->offset || (file != nullptr && file->handles > 0)) continue;
-    std::vector<LockName>& names = is_known_(inode) ? known : unknown;
+    std::vector<LockName>& names = upcalls_.cached_generation(inode) != 0 ? known : unknown;
     if (names.size() < prefetch_batch) names.push_back(inode_lock(inode));
   }
   co_return unknown.empty() ? known : unknown;
 }
 
 Task<Status> Allocator::refill_with_placed(Needs needs) {
-  const Mutex::Guard alone = co_await refilling_.lock();
+  const Mutex::Guard guard = co_await refilling_.lock();
   if (core_.world.clock.now() < seeks_placed_at_) co_return fail(Errc::no_space);
   const disk::Segment segment{format::inode_segment};
   const std::uint64_t bytes =
@@ -678,7 +678,7 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
     CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
     make_current(number);
     inode_hint_ = names.front().number;
-    if (is_known_(InodeNumber{inode_hint_})) known_to_take_ = names.size();
+    if (upcalls_.cached_generation(InodeNumber{inode_hint_}) != 0) known_to_take_ = names.size();
     co_return Status();
   }
 }

@@ -21,7 +21,6 @@
 #include <array>
 #include <cstdint>
 #include <deque>
-#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -30,6 +29,7 @@
 #include "base/async.h"
 #include "format/alloc_group.h"
 #include "fs/core.h"
+#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
@@ -53,9 +53,8 @@ struct PinnedAllocGroup {
 
 class Allocator {
  public:
-  // `is_known`: whether this mount's kernel knows a file by this number, which may be free by now.
-  Allocator(Core& core, std::function<bool(InodeNumber)> is_known)
-      : core_(core), is_known_(std::move(is_known)), search_(core.world.executor) {}
+  Allocator(Core& core, const Upcalls& upcalls)
+      : core_(core), upcalls_(upcalls), search_(core.world.executor) {}
 
   // An allocation group with room for `needs`. Waits for no inode lock, so it may be called with any of them
   // held.
@@ -91,7 +90,7 @@ class Allocator {
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
 
   // Small blocks chosen now and taken into use by a later transaction, while the allocation group stays
-  // pinned. Empty: not enough, unless LoggedData::settle() makes others usable.
+  // pinned. Empty: not enough, unless LoggedData::retire() makes others usable.
   std::vector<std::uint64_t> reserve_small(const PinnedAllocGroup& alloc_group, std::size_t count);
   void unreserve_small(const std::vector<std::uint64_t>& numbers);
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
@@ -147,7 +146,7 @@ class Allocator {
   bool inode_usable(InodeNumber inode) const;
 
   Core& core_;
-  std::function<bool(InodeNumber)> is_known_;
+  const Upcalls& upcalls_;
   std::uint64_t known_to_take_ = 0;  // inodes that the kernel knows: no others were left
   std::optional<std::uint64_t> alloc_group_limit_;  // of this disk, once it was asked
   std::optional<std::uint64_t> current_;

@@ -1,33 +1,33 @@
-// The free space of the disk: what is promised of it to writers, and what df(1) is told.
-#include <algorithm>
+#include "fs/alloc/free_space.h"
+
+#include <optional>
+#include <utility>
 
 #include "base/rare.h"
-#include "fs/file_system.h"
 
 namespace plumeria::fs {
 namespace {
 
-// Not for files: for metadata in place, logs of new mounts, registers.
+// Bytes that files may not use: they are for metadata in place, logs of new mounts, and registers.
 constexpr std::uint64_t space_reserve = 16u << 20;
-// Other mounts are told of the same free space: each uses one such part of it, then asks again.
+// All mounts see the same free space. So each uses only one such share of it before it asks again.
 constexpr std::uint64_t space_shares = 16;
 
-// So long who lacks space has find_space() called again, while others take what that has found.
+// How long a caller that lacks space retries find_space() while others take what it finds.
 constexpr Duration search_timeout = 4s;
 
 std::uint64_t beyond(std::uint64_t has, std::uint64_t needs) { return has - std::min(has, needs); }
 
 }  // namespace
 
-bool FileSystem::fits_without_asking(std::uint64_t bytes) {
+bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
   if (bytes > space_ || core_.world.clock.now() - space_asked_ > 1s) return false;
   space_ -= bytes;
   return true;
 }
 
-// Asks the disk for its free space once a second, and in between counts what is promised, so that a
-// write is refused before it is acknowledged rather than lost after.
-Task<Result<FileSystem::Fit>> FileSystem::fit(std::uint64_t bytes, Reserve reserve) {
+// Asks the disk for its free space at least once a second, and counts what is promised in between.
+Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
   const TimePoint now = core_.world.clock.now();
   if (now - space_asked_ > 1s) space_ = 0;  // Also for those who come before the answer.
@@ -45,18 +45,18 @@ Task<Result<FileSystem::Fit>> FileSystem::fit(std::uint64_t bytes, Reserve reser
   co_return bytes <= beyond(free, in_doubt) ? Fit::surely : Fit::perhaps;
 }
 
-Task<Status> FileSystem::take_space(std::uint64_t bytes) {
+Task<Status> FreeSpace::take_space(std::uint64_t bytes) {
   CO_TRY(const Fit fits, co_await fit(bytes, Reserve::kept));
   co_return fits == Fit::not_at_all ? fail(Errc::no_space) : Status();
 }
 
-Task<Status> FileSystem::wait_for_space(std::uint64_t bytes, Reserve reserve) {
+Task<Status> FreeSpace::wait_for_space(std::uint64_t bytes, Reserve reserve) {
   return fits_without_asking(bytes) ? Task<Status>::ready() : ask_until_it_fits(bytes, reserve);
 }
 
-// The space of a file that was just removed is given back in the background, and doubts are ended
-// there: that is waited for.
-Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve) {
+// Waits for the background work that frees the space of a file that was just removed, and for the
+// write-back that makes an uncertain figure exact.
+Task<Status> FreeSpace::ask_until_it_fits(std::uint64_t bytes, Reserve reserve) {
   std::optional<TimePoint> begun;  // to wait
   for (;;) {
     const bool was_freeing = orphans_.is_busy();
@@ -65,7 +65,7 @@ Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve)
     if (fits == Fit::surely) co_return Status();
     if (!begun) begun = core_.world.clock.now();
     const Duration waited = core_.world.clock.now() - *begun;
-    if (stopping_ || waited > search_timeout) co_return fail(Errc::no_space);
+    if (core_.stopping || waited > search_timeout) co_return fail(Errc::no_space);
     if (space_searches_ != searches_before) continue;  // The disk was asked before that ended.
     rarely<"fs: space is waited for">();
     if (!finding_space_ && (fits == Fit::perhaps || allocator_.may_give_back())) {
@@ -80,14 +80,15 @@ Task<Status> FileSystem::ask_until_it_fits(std::uint64_t bytes, Reserve reserve)
   }
 }
 
-// Where inodes have taken all, and have been freed, names must not be refused for ever.
-Task<Status> FileSystem::wait_for_space_in_reserve() {
+// When inodes have taken all the space, freeing them returns none of it. Without the reserve, new
+// directory entries would then be refused for ever.
+Task<Status> FreeSpace::wait_for_space_in_reserve() {
   const bool is_needed = co_await has_snapshots();
   if (is_needed) co_return fail(Errc::no_space);
   co_return co_await wait_for_space(format::block_size, Reserve::half_used);
 }
 
-Task<Status> FileSystem::find_space(bool ends_doubts) {
+Task<Status> FreeSpace::find_space(bool ends_doubts) {
   finding_space_ = true;
   const Status done = co_await write_and_give_back(ends_doubts);
   finding_space_ = false;
@@ -96,36 +97,37 @@ Task<Status> FileSystem::find_space(bool ends_doubts) {
   co_return done;
 }
 
-// Waits for no inode's lock: its revoke may wait for who waits for this.
-Task<Status> FileSystem::write_and_give_back(bool ends_doubts) {
+// Waits for no inode's lock, because a revoke of that lock may wait for the caller.
+Task<Status> FreeSpace::write_and_give_back(bool ends_doubts) {
   if (ends_doubts) {
-    CO_TRY_STATUS(co_await commit_all_dirty(&FileSystem::commit_one));
+    CO_TRY_STATUS(co_await write_back_.commit_unpinned());
     CO_TRY_STATUS(co_await core_.cache.checkpoint());
   }
   if (!allocator_.may_give_back()) co_return Status();
   const bool are_needed = co_await has_snapshots();
-  if (!are_needed) co_return co_await allocator_.give_back(&stopping_);
+  if (!are_needed) co_return co_await allocator_.give_back(&core_.stopping);
   allocator_.give_back_later();
   co_return Status();
 }
 
-// Free small blocks keep their space, where the next file is written faster, until it matters.
-Task<void> FileSystem::mind_freed_space() {
+// Free small blocks keep their space on the disk until it matters, because the next file is written
+// faster there.
+Task<void> FreeSpace::discard_idle_space() {
   const std::uint64_t idle = allocator_.idle_bytes();
   if (finding_space_) co_return;
-  const bool has_grown = idle > std::exchange(bytes_minded_, idle);
-  if (!has_grown && (idle == 0 || core_.world.clock.now() < minds_again_)) co_return;
-  minds_again_ = core_.world.clock.now() + 5s;  // Others may fill the disk.
+  const bool has_grown = idle > std::exchange(idle_bytes_seen_, idle);
+  if (!has_grown && (idle == 0 || core_.world.clock.now() < next_idle_check_)) co_return;
+  next_idle_check_ = core_.world.clock.now() + 5s;  // Others may fill the disk.
   const auto usage = co_await core_.disk.usage();
-  if (!usage || finding_space_ || stopping_) co_return;
+  if (!usage || finding_space_ || core_.stopping) co_return;
   const std::uint64_t little =
-      options_.gives_back_at_once ? 0 : beyond(usage->available, space_reserve) / space_shares;
+      gives_back_at_once_ ? 0 : beyond(usage->available, space_reserve) / space_shares;
   if (idle <= little) co_return;
-  bytes_minded_ = 0;
+  idle_bytes_seen_ = 0;
   (void)co_await find_space(/*ends_doubts=*/false);  // Who needs the space meets the error again.
 }
 
-Task<Result<FileSystemStatistics>> FileSystem::statfs() {
+Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
   auto usage = co_await core_.disk.usage();
   if (!usage) co_return fail(std::move(usage).error());
   FileSystemStatistics statistics;
@@ -137,7 +139,7 @@ Task<Result<FileSystemStatistics>> FileSystem::statfs() {
   co_return statistics;
 }
 
-Task<bool> FileSystem::has_snapshots() {
+Task<bool> FreeSpace::has_snapshots() {
   const auto snapshots = co_await core_.disk.list_snapshots();
   const bool has_any = snapshots && !snapshots->empty();
   co_return has_any;

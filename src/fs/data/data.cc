@@ -78,7 +78,7 @@ void edit_times(InodeEditor& editor, const FileState& file) {
 
 void become_clean(Core& core, FileState& file, LogPosition position) {
   file.forget_changes();
-  core.account(file);
+  core.count_dirty(file);
   file.segment = 0;
   file.last = position;
 }
@@ -121,7 +121,7 @@ Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
     CO_TRY(plan.alloc_group, co_await core.allocator->pin(needs));
     plan.numbers = core.allocator->reserve_small(*plan.alloc_group, plan.pages.size());
     // Too many of the free ones are such that a recovery would write what they held.
-    if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->settle());
+    if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->retire());
   }
   for (const std::size_t page : plan.pages) {
     SharedBytes bytes = file.dirty.over_zeros(page * block_size, block_size);
@@ -181,7 +181,7 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
   edit_times(editor, file);
   TRY(const LogPosition position, transaction.commit(reservation));
   if (with_data) {
-    core.logged_data->logged(plan.numbers, position, reservation.split(LoggedData::settle_bytes));
+    core.logged_data->logged(plan.numbers, position, reservation.split(LoggedData::retire_bytes));
   }
   return position;
 }
@@ -199,9 +199,9 @@ bool is_placed(const InodeView& view, const FileState& file) {
 }
 
 // Before a small block that the file has is written over.
-Task<Status> settle_any_of(Core& core, BlockRef block) {
+Task<Status> retire_any_of(Core& core, BlockRef block) {
   if (!core.logged_data->holds_any_of(InodeView(block.bytes()))) co_return Status();
-  co_return co_await core.logged_data->settle();
+  co_return co_await core.logged_data->retire();
 }
 
 Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef block,
@@ -223,7 +223,7 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
     plan.pages = unplaced;
   }
   const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
-  if (writes_over) CO_TRY_STATUS(co_await settle_any_of(core, block));
+  if (writes_over) CO_TRY_STATUS(co_await retire_any_of(core, block));
   const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
                       (core.superblock.features & format::feature_logged_data) != 0 &&
                       core.logged_data->is_worth_it();
@@ -290,7 +290,7 @@ void went_out(Core& core, FileState& file, const cache::DirtyData& sent) {
   const std::uint64_t before = file.dirty.bytes();
   file.dirty.erase_unchanged(sent);
   file.early_bytes += before - file.dirty.bytes();
-  core.account(file);
+  core.count_dirty(file);
 }
 
 // Requires: all that is dirty has a place.
@@ -346,7 +346,7 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
   core.allocator->small_blocks_freed(freed.numbers, *position);
   file.last = *position;
   file.dirty.truncate(size);
-  core.account(file);
+  core.count_dirty(file);
   file.size.reset();
   // What is cut off stays where it was, unless the file lets go of all that it had.
   core.clean_tails.erase(file.inode);
@@ -436,7 +436,7 @@ Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, Shared
   touch(core, file, InodeView(block.bytes()));
   file.dirty.insert(offset, std::move(data));
   if (end > size_of(block.bytes(), &file)) file.size = end;
-  core.account(file);
+  core.count_dirty(file);
   co_return Status();
 }
 
@@ -462,7 +462,7 @@ Task<Status> write_early(Core& core, InodeNumber inode) {
   if (InodeView(block.bytes()).data_segment() == 0) {
     CO_TRY_STATUS(co_await take_segment(core, file));
   }
-  CO_TRY_STATUS(co_await settle_any_of(core, block));
+  CO_TRY_STATUS(co_await retire_any_of(core, block));
   rarely<"fs: data go out ahead of their record">();
   file.data_written = true;
   co_return co_await write_all(core, file, block);
@@ -497,7 +497,7 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
   CO_TRY(const BlockRef block, co_await core.load_inode(inode));
   FileState* file = core.find_file(inode);
   if (file == nullptr || !is_placed(InodeView(block.bytes()), *file)) co_return false;
-  CO_TRY_STATUS(co_await settle_any_of(core, block));
+  CO_TRY_STATUS(co_await retire_any_of(core, block));
   rarely<"fs: data are written over without a record">();
   // The lock is pinned for as long, so not where readers would wait, or a log sync flushes anyway.
   const bool has_readers = std::exchange(file->was_read, false);
@@ -539,7 +539,7 @@ Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small) {
     position = co_await commit_places(core, *file, block, small);
     if (!position && position.error().code == Errc::no_space && core.logged_data->holds_any()) {
       // Then free blocks can be used that have space on the disk.
-      CO_TRY_STATUS(co_await core.logged_data->settle());
+      CO_TRY_STATUS(co_await core.logged_data->retire());
       position = co_await commit_places(core, *file, block, SmallData::flushed);
     }
   }

@@ -35,7 +35,7 @@ void leave_inline(Core& core, FileState& file, ByteView inode_block) {
     file.dirty.insert_below(0, SharedBytes::copy_of(view.inline_data().first(length)));
   }
   file.left_inline = true;
-  core.account(file);
+  core.count_dirty(file);
 }
 
 Task<Status> take_segment(Core& core, FileState& file) {
@@ -85,7 +85,7 @@ Task<Status> clear_tail(Core& core, FileState& file, BlockRef block) {
     rarely<"fs: the tail of a small block is cleared">();
     will_be_dirty(core, file);
     file.dirty.insert(size, SharedBytes(Bytes(block_size - size % block_size)));
-    core.account(file);
+    core.count_dirty(file);
   }
   core.clean_tails.insert(file.inode);
   co_return Status();

@@ -234,7 +234,7 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
     if (has_head) zero(offset, head_end);
     if (has_tail) zero(tail, end);
   }
-  core.account(file);
+  core.count_dirty(file);
   co_return Status();
 }
 
@@ -279,7 +279,7 @@ Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, s
     file.size = after;
     file.has_holes = true;
   }
-  core.account(file);
+  core.count_dirty(file);
   co_return Status();
 }
 

@@ -20,7 +20,7 @@ void LoggedData::logged(const std::vector<std::uint64_t>& blocks, LogPosition re
                         wal::Reservation reservation) {
   last_ = record;
   credit_ = std::min(credit_ + 1, credit_max);
-  room_ = std::move(reservation);
+  reservation_ = std::move(reservation);
   for (const std::uint64_t block : blocks) records_[block] = record;
   if (records_.size() <= forget_above_) return;
   absl::erase_if(records_, [this](const auto& entry) { return !counts(entry.second); });
@@ -41,21 +41,21 @@ bool LoggedData::holds_any_of(const format::InodeView& inode) const {
   return false;
 }
 
-Task<Status> LoggedData::settle() {
+Task<Status> LoggedData::retire() {
   const LogPosition wanted = last_;
-  const auto guard = co_await settling_.lock();
+  const auto guard = co_await retiring_.lock();
   if (!counts(wanted) || planted(Fault::logged_data_overwritten)) co_return Status();
   rarely<"fs: the log says that data are in place">();
   credit_ -= std::min<std::uint32_t>(credit_, 2);
   const LogPosition last = last_;
-  wal::Reservation reservation = std::move(room_);
-  if (reservation.left() < settle_bytes) {  // It went with one that failed.
-    CO_TRY(reservation, co_await core_.log.reserve(settle_bytes, /*for_revoke=*/true));
+  wal::Reservation reservation = std::move(reservation_);
+  if (reservation.left() < retire_bytes) {  // It went with one that failed.
+    CO_TRY(reservation, co_await core_.log.reserve(retire_bytes, /*for_revoke=*/true));
   }
   std::vector<disk::Segment> flushed(1, disk::Segment{format::small_segment});
   if (const Status done = co_await core_.disk.flush_segments(std::move(flushed)); !done) {
-    if (room_.left() < settle_bytes)
-      room_ = std::move(reservation);  // A full log waits for the next try.
+    if (reservation_.left() < retire_bytes)
+      reservation_ = std::move(reservation);  // A full log waits for the next try.
     co_return done;
   }
   format::RecordBuilder record;

@@ -19,21 +19,21 @@ namespace plumeria::fs {
 
 class LoggedData {
  public:
-  // The record that settle() writes.
-  static constexpr std::uint64_t settle_bytes = format::change_header_size;
-  // What to reserve in the log for the data of so many blocks, and for the settle() that may
+  // The record that retire() writes.
+  static constexpr std::uint64_t retire_bytes = format::change_header_size;
+  // What to reserve in the log for the data of so many blocks, and for the retire() that may
   // follow.
   static constexpr std::uint64_t log_bytes(std::uint64_t blocks) {
-    return format::record_size_bound(blocks) + wal::record_overhead + settle_bytes;
+    return format::record_size_bound(blocks) + wal::record_overhead + retire_bytes;
   }
 
-  explicit LoggedData(Core& core) : core_(core), settling_(core.world.executor) {}
+  explicit LoggedData(Core& core) : core_(core), retiring_(core.world.executor) {}
 
-  // Whether to log data that could be, which spares a flush. Not for a while if settle(), which
+  // Whether to log data that could be, which spares a flush. Not for a while if retire(), which
   // takes two, was needed too often of late: some programs write over what they have just synced.
   bool is_worth_it();
 
-  // `record` holds the data of these small blocks. `reservation` is for a record of settle_bytes: who
+  // `record` holds the data of these small blocks. `reservation` is for a record of retire_bytes: who
   // gives up a lock must not have to wait for room in the log.
   void logged(const std::vector<std::uint64_t>& blocks, LogPosition record,
               wal::Reservation reservation);
@@ -44,7 +44,7 @@ class LoggedData {
 
   // From then on a recovery leaves alone all blocks that were logged before the call. Takes a flush
   // and a sync of the log, which those who call together share.
-  Task<Status> settle();
+  Task<Status> retire();
 
  private:
   bool counts(LogPosition record) const {
@@ -52,16 +52,16 @@ class LoggedData {
   }
 
   Core& core_;
-  Mutex settling_;
-  wal::Reservation room_;   // while holds_any()
-  LogPosition last_{};      // newest record that holds data
-  LogPosition in_place_{};  // the log says it, durably, of all records up to here
+  Mutex retiring_;
+  wal::Reservation reservation_;  // while holds_any()
+  LogPosition last_{};            // newest record that holds data
+  LogPosition in_place_{};        // the log says it, durably, of all records up to here
   // The record of each block. Never iterated but to forget.
   absl::flat_hash_map<std::uint64_t, LogPosition> records_;
   std::size_t forget_above_ = 4096;  // then it is worth a look at which still count
 
   static constexpr std::uint32_t credit_max = 8, declined_in_a_row = 64;
-  std::uint32_t credit_ = credit_max;  // flushes spared, less those of settle()
+  std::uint32_t credit_ = credit_max;  // flushes spared, less those of retire()
   std::uint32_t declined_ = 0;         // since there was none left
 };
 

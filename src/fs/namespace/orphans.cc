@@ -171,7 +171,7 @@ Task<void> Orphans::reclaim_some() {
       const InodeNumber inode{next.number};
       if (is_in_use_here(inode)) continue;
       inodes.push_back(next);
-      if (!core_.sole.contains(inode)) open_locks.push_back(open_lock(inode));
+      if (!core_.never_shared.contains(inode)) open_locks.push_back(open_lock(inode));
     } else if (places_.contains(next)) {
       segments.push_back(next);
     } else {
@@ -238,7 +238,7 @@ bool Orphans::is_in_use_here(InodeNumber inode) {
 
 // Errc::again if another mount has it open.
 Task<Result<Pin>> Orphans::keep_openers_out(InodeNumber inode) {
-  if (core_.sole.contains(inode)) co_return Pin();
+  if (core_.never_shared.contains(inode)) co_return Pin();
   auto open = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
   if (!open) rarely<"fs: an orphan is open elsewhere">();
   co_return open;
@@ -379,11 +379,11 @@ void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosit
   for (std::uint64_t segment : freed.segments) {
     core.orphans->look_at(Orphan{OrphanKind::segment, segment});
   }
-  core.sole.erase(inode);
+  core.never_shared.erase(inode);
   core.clean_tails.erase(inode);
   if (FileState* file = core.find_file(inode)) {
     file->dirty.clear();
-    core.account(*file);
+    core.count_dirty(*file);
     core.files.erase(inode);
   }
 }

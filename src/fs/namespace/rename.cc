@@ -1,17 +1,18 @@
-// rename: peek at both names, take every lock in order, look again, change all in one transaction.
+#include "fs/namespace/rename.h"
+
 #include <absl/container/flat_hash_set.h>
 #include <absl/strings/str_cat.h>
 #include <linux/fs.h>
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
+#include <vector>
 
-#include "base/check.h"
 #include "base/rare.h"
 #include "fs/data/data.h"
-#include "fs/data/fallocate.h"
-#include "fs/file_system.h"
+#include "fs/namespace/directory.h"
 
 namespace plumeria::fs {
 namespace {
@@ -28,24 +29,23 @@ Status check_movable(const std::string& name) {
 
 }  // namespace
 
-struct FileSystem::RenamePeek {
+struct Rename::RenamePeek {
   std::optional<FoundName> source, target;
   bool moves_directory = false;  // a directory changes its parent
   Pin rename_pin;
 };
 
-Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
-                                std::string new_name, std::uint32_t flags, ActsAs acts_as,
-                                IsMeant is_meant) {
+Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
+                            std::string new_name, std::uint32_t flags, Caller caller) {
   if ((flags & ~(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT)) != 0 ||
       ((flags & RENAME_EXCHANGE) != 0 && flags != RENAME_EXCHANGE)) {
     co_return fail(Errc::invalid);
   }
   CO_TRY_STATUS(check_movable(name));
   CO_TRY_STATUS(check_movable(new_name));
-  Status has_space = co_await wait_for_space(format::block_size);
+  Status has_space = co_await free_space_.wait_for_space(format::block_size);
   if (!has_space && has_space.error().code == Errc::no_space) {
-    has_space = co_await wait_for_space_in_reserve();
+    has_space = co_await free_space_.wait_for_space_in_reserve();
   }
   CO_TRY_STATUS(has_space);
   RenameRequest request;
@@ -54,9 +54,8 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
   request.name = std::move(name);
   request.new_name = std::move(new_name);
   request.flags = flags;
-  request.acts_as = std::move(acts_as);
-  request.is_meant = std::move(is_meant);
-  CO_TRY(Change change, co_await begin_change());
+  request.caller = std::move(caller);
+  CO_TRY(Admission::Change change, co_await admission_.begin_change());
   for (;;) {
     auto peek = co_await peek_rename(request);
     if (!peek) co_return fail(std::move(peek).error());
@@ -66,15 +65,15 @@ Task<Status> FileSystem::rename(InodeNumber parent, std::string name, InodeNumbe
   }
 }
 
-// Finds out, without keeping their locks, which inodes the rename is about. The store-wide rename
-// lock is kept if a directory moves to another parent: then no other directory does, so what
-// is_below() saw stays true.
-Task<Result<FileSystem::RenamePeek>> FileSystem::peek_rename(const RenameRequest& request) {
-  const auto look = [](FileSystem& self, InodeNumber parent,
+// Finds out which inodes the rename involves, without keeping their locks. If a directory moves to
+// another parent, the store-wide rename lock stays pinned. No other directory moves meanwhile, so
+// what is_below() saw stays true.
+Task<Result<Rename::RenamePeek>> Rename::peek_rename(const RenameRequest& request) {
+  const auto look = [](Rename& self, InodeNumber parent,
                        std::string name) -> Task<Result<std::optional<FoundName>>> {
     auto pin = co_await self.core_.clerk.acquire(inode_lock(parent), Mode::shared);
     if (!pin) co_return fail(std::move(pin).error());
-    auto directory = co_await self.load_parent(parent);
+    auto directory = co_await self.inodes_.load_parent(parent);
     if (!directory) co_return fail(std::move(directory).error());
     if (!InodeView(directory->bytes()).is_directory()) co_return fail(Errc::not_directory);
     if (InodeView(directory->bytes()).links() == 0) co_return fail(Errc::no_entry);
@@ -115,7 +114,7 @@ Task<Result<FileSystem::RenamePeek>> FileSystem::peek_rename(const RenameRequest
 }
 
 // Whether `directory` is `ancestor` or lies below it. Requires: the rename lock is pinned.
-Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ancestor) {
+Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor) {
   InodeNumber at = directory;
   // With their generations, because a directory may be removed and its number used again meanwhile.
   absl::flat_hash_set<std::pair<InodeNumber, std::uint64_t>> visited;
@@ -139,21 +138,10 @@ Task<Result<bool>> FileSystem::is_below(InodeNumber directory, InodeNumber ances
   }
 }
 
-// What tells a union of file systems that there is nothing: a device of number 0.
-void FileSystem::make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
-                               InodeNumber number, ByteView parent) {
-  NewInode kind;
-  kind.mode = S_IFCHR;
-  const BlockRef block = core_.cache.create(format::inode_block(raw(number)), inode_lock(number));
-  format_new(transaction, block, alloc_group.next_version(), number, InodeView(parent), kind);
-  allocator_.use(transaction, alloc_group, Unit::inode, raw(number));
-  core_.sole.insert(number);
-  lost_unsaid_.erase(number);
-}
-
-// False: something changed since the peek.
-Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const RenamePeek& peek,
-                                          wal::Reservation& reservation) {
+// Pins all inodes in the order of their numbers and makes the change. Returns false if the caller
+// has to start over, as when a name has changed since the peek.
+Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const RenamePeek& peek,
+                                      wal::Reservation& reservation) {
   const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
   if (exchange && !peek.target) co_return fail(Errc::no_entry);
   if ((request.flags & RENAME_NOREPLACE) != 0 && peek.target) co_return fail(Errc::exist);
@@ -167,9 +155,9 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     if (!pin) co_return fail(std::move(pin).error());
     pins.push_back(std::move(*pin));
   }
-  auto from = co_await load_parent(request.parent);
+  auto from = co_await inodes_.load_parent(request.parent);
   if (!from) co_return fail(std::move(from).error());
-  auto to = co_await load_parent(request.new_parent);
+  auto to = co_await inodes_.load_parent(request.new_parent);
   if (!to) co_return fail(std::move(to).error());
   if (InodeView(to->bytes()).links() == 0) co_return fail(Errc::no_entry);
   auto old_place = co_await find_name(core_, *from, request.name);
@@ -187,12 +175,12 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   if (peek.target && peek.target->inode == source_number) co_return true;  // two links of one file
   auto source = co_await core_.load_inode(source_number);
   if (!source) co_return fail(std::move(source).error());
-  CO_TRY_STATUS(check_sticky(*from, *source, request.acts_as));
+  CO_TRY_STATUS(links_.check_sticky(*from, *source, request.caller));
   const bool source_is_directory = InodeView(source->bytes()).is_directory();
   // Who writes a file anew and puts it in the place of the old one would replace it by less than he
   // wrote, and if he does not sync, this is the last time to tell him.
   if (!source_is_directory && core_.check_handles(*source)) {
-    CO_TRY_STATUS(tell_of_loss(source_number));
+    CO_TRY_STATUS(lost_data_.report_loss(source_number));
   }
   BlockRef target;
   bool target_is_directory = false;
@@ -200,11 +188,11 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     auto loaded = co_await core_.load_inode(peek.target->inode);
     if (!loaded) co_return fail(std::move(loaded).error());
     target = std::move(*loaded);
-    CO_TRY_STATUS(check_sticky(*to, target, request.acts_as));
+    CO_TRY_STATUS(links_.check_sticky(*to, target, request.caller));
     const InodeView view(target.bytes());
     target_is_directory = view.is_directory();
     if (exchange && !target_is_directory && core_.check_handles(target)) {
-      CO_TRY_STATUS(tell_of_loss(peek.target->inode));
+      CO_TRY_STATUS(lost_data_.report_loss(peek.target->inode));
     }
     if (!exchange) {
       if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
@@ -218,7 +206,8 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   const Dentry old_name{request.parent, request.name},
       new_name{request.new_parent, request.new_name};
   const auto is_other = [&](const BlockRef& inode, Dentry dentry) {
-    return request.is_meant && !request.is_meant(attributes_of(inode.bytes(), nullptr), dentry);
+    return !upcalls_.is_rename_source(request.caller, request.parent != request.new_parent,
+                                      attributes_of(inode.bytes(), nullptr), dentry);
   };
   if (is_other(*source, old_name) || (exchange && is_other(target, new_name))) {
     co_return fail(Errc::stale);
@@ -244,8 +233,8 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
   }
   const std::int64_t now = core_.now();
   const std::uint8_t source_type = old_place->found->type;
-  LinkDrop drop;
-  if (target && !exchange) drop = plan_link_drop(target, 1);
+  Links::LinkDrop drop;
+  if (target && !exchange) drop = links_.plan_link_drop(target, 1);
   Transaction transaction(core_.cache);
   if (exchange) {
     change_name(transaction, old_place->path, old_place->found->cookie, peek.target->inode,
@@ -253,7 +242,7 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     change_name(transaction, new_place->path, new_place->found->cookie, source_number, source_type);
   } else {
     if (whiteout) {
-      make_whiteout(transaction, *alloc_group, whiteout->number, from->bytes());
+      creation_.make_whiteout(transaction, *alloc_group, whiteout->number, from->bytes());
       change_name(transaction, old_place->path, old_place->found->cookie, whiteout->number,
                   S_IFCHR >> 12);
     } else {
@@ -293,12 +282,12 @@ Task<Result<bool>> FileSystem::try_rename(const RenameRequest& request, const Re
     core_.touch_inode(bytes, now);
     if (target_is_directory) editor.parent(raw(request.parent));
   }
-  if (target && !exchange) drop_link(transaction, drop, 1, now);
+  if (target && !exchange) links_.drop_link(transaction, drop, 1, now);
   auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
-  if (target && !exchange) after_link_drop(drop, *position);
-  if (options_.renamed) options_.renamed(source_number, old_name, new_name);
-  if (options_.renamed && exchange) options_.renamed(peek.target->inode, new_name, old_name);
+  if (target && !exchange) links_.after_link_drop(drop, *position);
+  upcalls_.renamed(source_number, old_name, new_name);
+  if (exchange) upcalls_.renamed(peek.target->inode, new_name, old_name);
   co_return true;
 }
 

@@ -1,12 +1,9 @@
-// Operations on extended attributes, and what access control lists have to do with permission bits.
+#include "fs/xattr/xattrs.h"
+
 #include <sys/stat.h>
 #include <sys/xattr.h>
 
-#include <algorithm>
-
-#include "fs/file_system.h"
 #include "fs/xattr/acl.h"
-#include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
@@ -51,10 +48,10 @@ Result<AccessList> as_access_list(ByteView value) {
 
 }  // namespace
 
-Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber inode,
-                                                                 std::string name) {
+Task<Result<Covered<std::optional<Bytes>>>> ExtendedAttributes::getxattr(InodeNumber inode,
+                                                                         std::string name) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   CO_TRY(Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   Covered<std::optional<Bytes>> reply;
   CO_TRY(reply.value, co_await find_xattr(inode, std::move(name)));
@@ -62,27 +59,28 @@ Task<Result<Covered<std::optional<Bytes>>>> FileSystem::getxattr(InodeNumber ino
   co_return reply;
 }
 
-Task<Result<std::optional<Bytes>>> FileSystem::getxattr_unless_revoked(InodeNumber inode,
-                                                                       std::string name,
-                                                                       Access access) {
+Task<Result<std::optional<Bytes>>> ExtendedAttributes::getxattr_unless_revoked(InodeNumber inode,
+                                                                               std::string name,
+                                                                               Access access) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(check_lost_if_meant(inode));
-  auto hold = co_await hold_data(inode, Mode::shared, access);
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
   if (!hold) co_return fail(std::move(hold).error());
   co_return co_await find_xattr(inode, std::move(name));
 }
 
 // Requires: the inode's lock is held.
-Task<Result<std::optional<Bytes>>> FileSystem::find_xattr(InodeNumber inode, std::string name) {
-  CO_TRY(const BlockRef block, co_await load_named(inode));
+Task<Result<std::optional<Bytes>>> ExtendedAttributes::find_xattr(InodeNumber inode,
+                                                                  std::string name) {
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
   if (InodeView(block.bytes()).xattr_block() == 0) co_return std::nullopt;
   co_return co_await load_xattr(core_, block, std::move(name));
 }
 
-Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) {
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber inode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
-  CO_TRY(const BlockRef block, co_await load_named(inode));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
   CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
   std::vector<std::string> names;
   for (const auto& [name, value] : all.xattrs) {
@@ -91,22 +89,24 @@ Task<Result<std::vector<std::string>>> FileSystem::listxattr(InodeNumber inode) 
   co_return names;
 }
 
-// Space is waited for without a lock, and only under the lock is it known how much is needed.
-Task<Status> FileSystem::change_xattrs(InodeNumber inode, XattrEdit edit) {
-  CO_TRY_STATUS(check_lost_if_meant(inode));
+// Space must be waited for without a lock, but how much is needed is known only under the lock.
+// Hence the retry.
+Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   for (std::uint32_t blocks = 0;;) {
     CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks));
     if (blocks == 0) co_return Status();
-    CO_TRY_STATUS(co_await wait_for_space(blocks * format::block_size));
+    CO_TRY_STATUS(co_await free_space_.wait_for_space(blocks * format::block_size));
   }
 }
 
-Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
-                                                          std::uint32_t blocks_promised) {
-  CO_TRY(Change reservation, co_await begin_change());
+Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
+                                                                  const XattrEdit* edit,
+                                                                  std::uint32_t blocks_promised) {
+  CO_TRY(Admission::Change reservation, co_await admission_.begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-  CO_TRY_STATUS(check_lost_if_meant(inode));
-  CO_TRY(const BlockRef block, co_await load_named(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
   CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   std::uint32_t mode = InodeView(block.bytes()).mode();
   CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes()).uid()));
@@ -132,14 +132,16 @@ Task<Result<std::uint32_t>> FileSystem::try_change_xattrs(InodeNumber inode, con
   co_return 0;
 }
 
-Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes value,
-                                  std::uint32_t flags, bool kill_sgid, ActsAs acts_as) {
+Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, Bytes value,
+                                          std::uint32_t flags, bool kill_sgid, Caller caller) {
   CO_TRY_STATUS(check_xattr_name(name));
   if ((flags & ~std::uint32_t{XATTR_CREATE | XATTR_REPLACE}) != 0) co_return fail(Errc::invalid);
   const std::size_t longest = is_acl_name(name) ? acl_bytes_max : format::xattr_value_max;
   if (value.size() > longest) co_return fail(Errc::no_space);
-  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t& mode, std::uint32_t owner) -> Status {
-    if (acts_as && is_acl_name(name) && !acts_as(owner)) return fail(Errc::not_permitted);
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t& mode, std::uint32_t owner) -> Status {
+    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
+      return fail(Errc::not_permitted);
+    }
     const bool exists = xattrs.contains(name);
     if ((flags & XATTR_CREATE) != 0 && exists) return fail(Errc::exist);
     if ((flags & XATTR_REPLACE) != 0 && !exists) return fail(Errc::no_data);
@@ -162,10 +164,12 @@ Task<Status> FileSystem::setxattr(InodeNumber inode, std::string name, Bytes val
   co_return co_await change_xattrs(inode, std::move(edit));
 }
 
-Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, ActsAs acts_as) {
+Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name, Caller caller) {
   CO_TRY_STATUS(check_xattr_name(name));
-  XattrEdit edit = [=](Xattrs& xattrs, std::uint32_t&, std::uint32_t owner) -> Status {
-    if (acts_as && is_acl_name(name) && !acts_as(owner)) return fail(Errc::not_permitted);
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t&, std::uint32_t owner) -> Status {
+    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
+      return fail(Errc::not_permitted);
+    }
     if (xattrs.erase(name) == 0) return fail(Errc::no_data);
     return {};
   };
@@ -173,60 +177,6 @@ Task<Status> FileSystem::removexattr(InodeNumber inode, std::string name, ActsAs
   // Of an access control list it is said that there shall be none; the bits of the mode stay.
   if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
   co_return removed;
-}
-
-// Requires: the inode is held exclusively.
-Task<Result<XattrBlocks>> FileSystem::follow_attributes(BlockRef block, Changes changes) {
-  CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
-  if (changes.mode) {
-    const auto list = all.xattrs.find(std::string(access_acl_name));
-    if (list != all.xattrs.end()) {
-      CO_TRY(Acl acl, decode_acl(list->second));
-      change_mode(acl, *changes.mode);
-      list->second = encode_acl(acl);
-    }
-  }
-  if (changes.kill_suid || changes.kill_capabilities) all.xattrs.erase(capability_name);
-  co_return all;
-}
-
-Task<Result<FileSystem::Inheritance>> FileSystem::inheritance(BlockRef parent, NewInode kind) {
-  Inheritance result;
-  result.mode = kind.mode;
-  if (S_ISLNK(kind.mode)) co_return result;
-  std::optional<Bytes> list;
-  if (InodeView(parent.bytes()).xattr_block() != 0) {
-    CO_TRY(list, co_await load_xattr(core_, parent, std::string(default_acl_name)));
-  }
-  if (!list) {
-    result.mode &= ~(kind.caller.umask & 0777);
-    co_return result;
-  }
-  CO_TRY(Acl acl, decode_acl(*list));
-  result.mode = inherit(acl, kind.mode);
-  if (!is_minimal(acl)) result.xattrs.emplace(access_acl_name, encode_acl(acl));
-  if (S_ISDIR(kind.mode)) result.xattrs.emplace(default_acl_name, *list);
-  co_return result;
-}
-
-Task<Result<bool>> FileSystem::may_open(BlockRef inode, Caller caller, bool read, bool write) {
-  if (caller.uid == 0) co_return true;
-  const std::uint32_t wanted = (read ? 4u : 0u) | (write ? 2u : 0u);
-  const InodeView view(inode.bytes());
-  CO_TRY(const auto list, co_await load_xattr(core_, inode, std::string(access_acl_name)));
-  if (list) {
-    CO_TRY(const Acl acl, decode_acl(*list));
-    co_return grants(acl, view.uid(), view.gid(), caller.uid, caller.gid, caller.groups, wanted);
-  }
-  const auto& groups = caller.groups;
-  std::uint32_t granted = view.mode();
-  if (caller.uid == view.uid()) {
-    granted >>= 6;
-  } else if (caller.gid == view.gid() ||
-             std::find(groups.begin(), groups.end(), view.gid()) != groups.end()) {
-    granted >>= 3;
-  }
-  co_return (granted & wanted) == wanted;
 }
 
 }  // namespace plumeria::fs

@@ -1,0 +1,295 @@
+#include "fs/data/file_io.h"
+
+#include <absl/cleanup/cleanup.h>
+#include <linux/falloc.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "base/check.h"
+#include "disk/lacking.h"
+#include "fs/data/data.h"
+#include "fs/data/data_steps.h"
+#include "fs/data/fallocate.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeView;
+
+// A file with this many dirty bytes has had writes refused by the disk. It accepts no more until a
+// retry succeeds.
+constexpr std::uint64_t write_behind_max = 2 * io_size_max;
+
+}  // namespace
+
+Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                                 Access access) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  for (;;) {
+    // With a writer here pages need the exclusive lock. Readers can share one that is given up.
+    const bool is_revoked = access == Access::under_revoke &&
+                            core_.clerk.releasing(inode_lock(inode)) &&
+                            core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
+    const bool exclusive = open_files_.has_writer(inode) && !is_revoked;
+    Task<Result<DataHolds::Hold>> holding =
+        exclusive && access == Access::normal
+            ? holds_.hold_with_readers(inode)
+            : holds_.hold_data(inode, exclusive ? Mode::exclusive : Mode::shared, access);
+    auto hold = co_await holding;
+    if (!hold) co_return fail(std::move(hold).error());
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    // A writer may have come while we waited for the shared lock.
+    if (!exclusive && open_files_.has_writer(inode) && access == Access::normal) continue;
+    auto bytes = co_await read_data(core_, inode, offset, size);
+    // A truncation that waits for this read may have been answered meanwhile.
+    const FileState* file = core_.find_file(inode);
+    if (bytes && file != nullptr && file->promised_size) {
+      const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
+      if (left < bytes->size()) bytes->resize(left);
+    }
+    co_return bytes;
+  }
+}
+
+Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
+                                       bool append, const Unprivileged* by, bool durable,
+                                       Access access) {
+  return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
+                  by, durable, access);
+}
+
+Task<Result<WriteReply>> FileIo::write_mapped(InodeNumber inode, std::uint64_t offset,
+                                              SharedBytes data, Access access) {
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, false, access);
+}
+
+Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
+                                          SharedBytes data, const Unprivileged* by, bool durable,
+                                          Access access) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  WriteReply reply;
+  if (data.empty()) co_return reply;
+  Status has_space;
+  // The kernel's pages stay until this is answered: so the disk is not asked while the lease runs
+  // out, nor for a mapping whose lock goes.
+  const bool under_revoke = access == Access::under_revoke;
+  const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
+  if (under_revoke && (!core_.clerk.usable() ||
+                       (kind == WriteKind::mapped && core_.clerk.releasing(inode_lock(inode))))) {
+    free_space_.take_unchecked(pages);
+  } else {
+    Task<Status> taking =
+        under_revoke ? free_space_.take_space(pages) : free_space_.wait_for_space(pages);
+    has_space = co_await taking;
+    if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
+  }
+  const std::uint64_t promised = has_space ? pages : 0;
+  free_space_.begin_write(promised);
+  const absl::Cleanup ended = [this, promised] { free_space_.end_write(promised); };
+  if (write_back_.is_half_dirty())
+    CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
+  CO_TRY(const Pin freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+  const std::uint64_t furthest = kind == WriteKind::append ? file_size_max : offset;
+  const bool joins =
+      !under_revoke && has_space && !durable && may_join_write_behind(inode, furthest, data.size());
+  Task<Result<DataHolds::Hold>> holding =
+      joins ? Task<Result<DataHolds::Hold>>::ready(DataHolds::Hold())
+            : holds_.hold_data(inode, Mode::exclusive, access);
+  auto hold = co_await holding;
+  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  CO_TRY_STATUS(core_.check_handles(*block));
+  const InodeView view(block->bytes());
+  if (!view.is_regular()) co_return fail(Errc::invalid);
+  const std::uint64_t end = size_of(block->bytes(), core_.find_file(inode));
+  reply.offset = kind == WriteKind::append ? end : offset;
+  if (kind == WriteKind::mapped && data.size() > std::max(end, offset) - offset) {
+    data = data.slice(0, std::max(end, offset) - offset);
+    if (data.empty()) co_return reply;
+  }
+  const std::uint64_t longest = std::min(file_size_max, free_space_.segment_max());
+  if (reply.offset > longest || data.size() > longest - reply.offset) {
+    co_return fail(Errc::file_too_big);
+  }
+  // What was reserved, or is written over, needs none, if no snapshot needs what is there.
+  if (!has_space) {
+    const bool is_needed = co_await free_space_.has_snapshots();
+    if (is_needed) co_return fail(has_space.error());
+    const std::uint64_t last = reply.offset + data.size();
+    CO_TRY(const bool is_placed, co_await has_places(core_, inode, reply.offset, last));
+    if (!is_placed) co_return fail(has_space.error());
+  }
+  if (const FileState* file = core_.find_file(inode);
+      !joins && file != nullptr && kind != WriteKind::mapped &&
+      file->dirty.bytes() >= write_behind_max && wants_early_write(block->bytes(), *file)) {
+    CO_TRY_STATUS(co_await write_early(core_, inode));
+  }
+  reply.written = data.size();
+  // Most files have no attributes, so this is decided here.
+  const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
+  if (by != nullptr || (kind != WriteKind::mapped && has_attributes)) {
+    const std::uint32_t mode = InodeView(block->bytes()).mode();
+    CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, *block, by));
+    reply.changed_mode = InodeView(block->bytes()).mode() != mode;
+  }
+  const bool was_dirty = core_.file(inode).is_dirty();
+  CO_TRY_STATUS(co_await write_data(core_, *block, reply.offset, std::move(data)));
+  if (!was_dirty && write_back_.is_half_dirty()) write_back_.wake_flusher();
+  if (joins) {
+    CHECK(writing_behind_.contains(inode));
+  } else if (durable) {
+    CO_TRY_STATUS(co_await commit_written(inode));
+  } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
+    // The file has the bytes: an error now would make the writer repeat them.
+    if (under_revoke || core_.stopping) {
+      (void)co_await write_early(core_, inode);
+    } else {
+      tasks_.spawn(write_behind(inode, std::move(hold->pin)));
+    }
+  }
+  co_return reply;
+}
+
+// Writes a large file's data after the writer has had its reply, so that the writer has its next
+// bytes ready when these are on the disk. Data that fail stay dirty, and a later write or fsync
+// reports the error.
+Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive) {
+  writing_behind_.insert(inode);
+  co_await yield_to(core_.world.executor);
+  if (!core_.lease_lost) (void)co_await write_early(core_, inode);
+  writing_behind_.erase(inode);
+  // Else a writer who is faster than the disk leaves more for each flush, and last for the pause.
+  if (!core_.lease_lost && write_back_.awaits_snapshot())
+    (void)co_await core_.disk.flush_retained();
+  exclusive.drop();
+  write_back_.notify_clean();
+}
+
+// Whether a write can be done under the pin of write_behind() without waiting. Otherwise a program
+// that writes in small chunks would take turns with the disk.
+bool FileIo::may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length) {
+  if (!writing_behind_.contains(inode) || !core_.clerk.is_undisputed(inode_lock(inode))) {
+    return false;
+  }
+  const BlockRef block = core_.find_inode(inode);
+  if (!block || !inodes_.is_meant(inode, block)) return false;
+  const InodeView view(block.bytes());
+  const bool may_have_privileges =
+      view.xattr_block() != 0 || (view.mode() & (S_ISUID | S_ISGID)) != 0;
+  return !may_have_privileges &&
+         may_write_meanwhile(core_, block.bytes(), core_.file(inode), offset, length);
+}
+
+// Makes a write durable under the lock that it holds. Calling fsync() could deadlock: it would ask
+// for the lock again, and a pending revoke does not end before the write is answered. Requires: the
+// inode is held exclusively.
+Task<Status> FileIo::commit_written(InodeNumber inode) {
+  // A lock that goes may be past the point where the log is made to say that its data are in place.
+  const bool is_revoked = core_.clerk.releasing(inode_lock(inode));
+  const SmallData small = is_revoked ? SmallData::flushed : SmallData::logged;
+  Status done = co_await commit_data(core_, inode, small);
+  write_back_.notify_clean();
+  if (done) done = co_await core_.log.sync_all();
+  if (done) done = lost_data_.check_lost(inode);
+  if (done || done.error().code == Errc::no_space) co_return done;
+  // Not Errc::lost: the write would be made a second time.
+  co_return fail(Errc::io, done.error().message());
+}
+
+Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                               std::uint32_t mode, const Unprivileged* by, Access access) {
+  constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
+                          zero = FALLOC_FL_ZERO_RANGE;
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  if (mode != 0 && mode != keep && mode != (punch | keep) && (mode | keep) != (zero | keep)) {
+    co_return fail(Errc::not_supported);
+  }
+  if (length == 0) co_return fail(Errc::invalid);
+  const bool reserves = (mode & punch) == 0;
+  Status has_space;
+  if (reserves) {
+    // The disk is asked now: if the space were not there after the hole is made, the data are gone.
+    if ((mode & zero) != 0) free_space_.expire_estimate();
+    Task<Status> taking = access == Access::normal ? free_space_.wait_for_space(length)
+                                                   : free_space_.take_space(length);
+    has_space = co_await taking;
+    if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
+  }
+  CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
+  CO_TRY(const Pin freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+  auto hold = co_await holds_.hold_data(inode, Mode::exclusive, access);
+  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
+  if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
+  const std::uint64_t longest =
+      reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
+  if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
+  // What the file has there needs none, unless it is zeroed and a snapshot needs it.
+  if (!has_space) {
+    const bool is_needed = co_await free_space_.has_snapshots();
+    if (is_needed && (mode & zero) != 0) co_return has_space;
+    const Attributes now = attributes_of(block.bytes(), core_.find_file(inode));
+    const std::uint64_t has = now.is_lasting ? std::min(now.blocks * 512, now.size) : 0;
+    const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
+    if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
+  }
+  const std::uint64_t end = offset + length;
+  CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
+  if ((mode & (punch | zero)) != 0) {
+    CO_TRY_STATUS(co_await punch_data(core_, inode, offset, end));
+  }
+  if (reserves) {
+    CO_TRY_STATUS(co_await reserve_data(core_, inode, offset, end, (mode & keep) != 0));
+  }
+  // With O_DSYNC ext4 and XFS make it durable. The kernel sends no fsync after it, as for a write.
+  if (core_.file(inode).synchronous_writers > 0) CO_TRY_STATUS(co_await commit_written(inode));
+  write_back_.wake_flusher();
+  co_return Status();
+}
+
+Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset, bool hole,
+                                         Access access) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
+  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
+  if (!InodeView(block.bytes()).is_regular()) co_return fail(Errc::invalid);
+  co_return co_await seek_data(core_, inode, offset, hole);
+}
+
+Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
+  CO_TRY_STATUS(lost_data_.report_loss(inode));
+  if (const FileState* file = core_.find_file(inode); file != nullptr && file->is_dirty()) {
+    bool written = false;
+    if (data_only) {
+      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+      CO_TRY(written, co_await write_placed_data(core_, inode, disk_is_remote_));
+    }
+    if (!written) {
+      // Its room comes from the reserve, but it queues with the others, whom it would keep out.
+      CO_TRY(wal::Reservation turn, co_await admission_.wait_for_log_space());
+      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+      turn = {};
+      CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
+    }
+    write_back_.notify_clean();
+  } else if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
+    // Another mount may have changed it, and makes that durable before it gives the lock up.
+    CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  }
+  // The lease may have gone meanwhile, and the data with it.
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  if (!data_only || core_.log.durable() < core_.log.end()) co_return co_await core_.log.sync_all();
+  // What the disk was to send again if need be has gone with the lease.
+  CO_TRY_STATUS(co_await core_.disk.flush_retained());
+  co_return core_.lease_lost ? fail(Errc::lost) : Status();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,76 @@
+// The data path: read, write, fallocate, seek and fsync. This class takes the locks, the space and
+// the throttling into account; fs/data/data.h and fs/data/fallocate.h move the bytes.
+//
+// Invariant  A write waits for space, for the dirty limit and for the freeze lock before it holds
+//            the inode's lock.
+// Threads    The executor's.
+// Errors     As the methods of the same names in fs/operations.h.
+#pragma once
+
+#include <absl/container/flat_hash_set.h>
+
+#include "fs/admission.h"
+#include "fs/alloc/free_space.h"
+#include "fs/attributes.h"
+#include "fs/core.h"
+#include "fs/data/data_holds.h"
+#include "fs/data/lost_data.h"
+#include "fs/data/open_files.h"
+#include "fs/data/write_back.h"
+#include "fs/namespace/inode_loader.h"
+
+namespace plumeria::fs {
+
+class FileIo {
+ public:
+  FileIo(Core& core, TaskScope& tasks, LostData& lost_data, InodeLoader& inodes,
+         OpenFiles& open_files, DataHolds& holds, WriteBack& write_back, Admission& admission,
+         FreeSpace& free_space, InodeAttributes& attributes, bool disk_is_remote)
+      : core_(core),
+        tasks_(tasks),
+        lost_data_(lost_data),
+        inodes_(inodes),
+        open_files_(open_files),
+        holds_(holds),
+        write_back_(write_back),
+        admission_(admission),
+        free_space_(free_space),
+        attributes_(attributes),
+        disk_is_remote_(disk_is_remote) {}
+
+  Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                           Access access);
+  Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
+                                 bool append, const Unprivileged* by, bool durable, Access access);
+  Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
+                                        Access access);
+  Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
+                         std::uint32_t mode, const Unprivileged* by, Access access);
+  Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
+                                   Access access);
+  Task<Status> fsync(InodeNumber inode, bool data_only);
+
+ private:
+  enum class WriteKind { at_offset, append, mapped };
+  Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
+                                    SharedBytes data, const Unprivileged* by, bool durable,
+                                    Access access);
+  Task<void> write_behind(InodeNumber inode, Pin exclusive);
+  bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
+  Task<Status> commit_written(InodeNumber inode);
+
+  Core& core_;
+  TaskScope& tasks_;
+  LostData& lost_data_;
+  InodeLoader& inodes_;
+  OpenFiles& open_files_;
+  DataHolds& holds_;
+  WriteBack& write_back_;
+  Admission& admission_;
+  FreeSpace& free_space_;
+  InodeAttributes& attributes_;
+  const bool disk_is_remote_;
+  absl::flat_hash_set<InodeNumber> writing_behind_;  // files for which write_behind() runs
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,65 @@
+// Tracks the files whose changes were lost, with a lease or because the disk refused them for good,
+// and makes calls on those files fail.
+//
+// Invariant  A file that was open when it lost something fails with Errc::io until its last handle
+//            is closed (FileState::lost). Lost changes also fail the next fsync, link or rename of
+//            the file, once, unless a call has failed already while the file was open for writing,
+//            or the file was truncated to 0.
+// Threads    The executor's. Nothing here waits.
+#pragma once
+
+#include <map>
+#include <set>
+#include <vector>
+
+#include "fs/core.h"
+#include "fs/upcalls.h"
+
+namespace plumeria::fs {
+
+// What the end of a lease, or a refused write, has taken from a file or a directory.
+struct Loss {
+  InodeNumber inode{};
+  std::uint64_t generation = 0;  // 0: unknown
+  bool of_changes = true;        // false: only its file locks were lost
+};
+
+class LostData {
+ public:
+  LostData(Core& core, Upcalls& upcalls) : core_(core), upcalls_(upcalls) {}
+
+  // What is lost if the lease ends now: inodes with changes that are not durable, `locked_files`,
+  // and earlier losses that still have to be reported.
+  std::vector<Loss> losses(const std::set<InodeNumber>& locked_files) const;
+  // Records a loss. Has no effect if another file of the same number is open here.
+  void note(const Loss& loss);
+  // Records that changes of the file that now has this number were lost.
+  void note_lost(InodeNumber inode);
+  // Drops an unreported loss that no longer matters: the file was emptied, or its number reused.
+  void forget(InodeNumber inode) { unreported_.erase(inode); }
+
+  bool has_lost_data(InodeNumber inode) const;
+  // Errc::io if has_lost_data(). The caller must pass the error on, because the loss may now count
+  // as reported, and must check again after it has waited for the inode's lock.
+  Status check_lost(InodeNumber inode);
+  // Like check_lost(), but succeeds if the kernel has a later file under this number. Not for
+  // operations on data.
+  Status check_lost_if_meant(InodeNumber inode);
+  // Like check_lost(), but also fails, once, for a loss from before the file was last opened.
+  Status report_loss(InodeNumber inode);
+
+  std::size_t lost_files() const;  // for which has_lost_data() is true
+  // How many losses of changes were recorded, including those adopted from earlier leases.
+  std::uint64_t losses_noted() const { return losses_noted_; }
+
+ private:
+  std::uint64_t known_generation(InodeNumber inode) const;  // 0: unknown
+
+  Core& core_;
+  Upcalls& upcalls_;
+  // Lost changes that no writer has seen an error for, with the generation of the inode (0: any).
+  std::map<InodeNumber, std::uint64_t> unreported_;
+  std::uint64_t losses_noted_ = 0;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,116 @@
+#include "fs/data/open_files.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/fault.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeView;
+
+bool opens_for_writing(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
+
+}  // namespace
+
+HandleId OpenFiles::add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags) {
+  Handle handle;
+  handle.id = HandleId{next_handle_++};
+  handle.inode = inode;
+  handle.generation = generation;
+  handle.writable = opens_for_writing(flags);
+  handle.writes_synchronously = handle.writable && (flags & O_DSYNC) != 0;
+  FileState& file = core_.file(inode);
+  file.generation = generation;
+  ++file.handles;
+  if (handle.writable) ++file.writers;
+  if (handle.writes_synchronously) ++file.synchronous_writers;
+  handles_.emplace(handle.id, handle);
+  return handle.id;
+}
+
+Task<Result<HandleId>> OpenFiles::open(InodeNumber inode, std::uint32_t flags) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  // With a writer here, pages may be cached only under the exclusive lock; so it is had before the
+  // first store can happen.
+  const bool exclusive =
+      opens_for_writing(flags) && !planted(Fault::fuse_pages_under_shared_with_writer);
+  const Mode mode = exclusive ? Mode::exclusive : Mode::shared;
+  auto pin = co_await core_.clerk.acquire(inode_lock(inode), mode);
+  if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  CO_TRY_STATUS(core_.check_handles(*block));
+  co_return add_handle(inode, InodeView(block->bytes()).generation(), flags);
+}
+
+Task<Status> OpenFiles::release(HandleId id) {
+  const auto entry = handles_.find(id);
+  if (entry == handles_.end()) co_return fail(Errc::bad_handle);
+  const Handle handle = entry->second;
+  handles_.erase(entry);
+  FileState& file = core_.file(handle.inode);
+  CHECK(file.handles > 0);
+  if (handle.writable) --file.writers;
+  if (handle.writes_synchronously) --file.synchronous_writers;
+  if (--file.handles == 0) {
+    file.open_pin.drop();
+    file.lost = false;
+    file.generation = 0;
+    if (std::exchange(file.reclaim_on_close, false)) {
+      orphans_.look_at(Orphan{OrphanKind::inode, raw(handle.inode)});
+    }
+    core_.forget_if_idle(handle.inode);
+  }
+  co_return Status();
+}
+
+bool OpenFiles::has_writer(InodeNumber inode) const {
+  if (planted(Fault::fuse_pages_under_shared_with_writer)) return false;
+  const auto entry = core_.files.find(inode);
+  return entry != core_.files.end() && entry->second->writers > 0;
+}
+
+bool OpenFiles::may_reclaim(InodeNumber inode) {
+  FileState* file = core_.find_file(inode);
+  if (file == nullptr || file->handles == 0) return true;
+  file->reclaim_on_close = true;
+  return false;
+}
+
+std::vector<Handle> OpenFiles::handles() const {
+  std::vector<Handle> all;
+  for (const auto& [id, handle] : handles_) all.push_back(handle);
+  return all;
+}
+
+void OpenFiles::adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses) {
+  for (const Handle& handle : handles) {
+    FileState& file = core_.file(handle.inode);
+    ++file.handles;
+    if (handle.writable) ++file.writers;
+    if (handle.writes_synchronously) ++file.synchronous_writers;
+    file.generation = handle.generation;
+    handles_.emplace(handle.id, handle);
+    next_handle_ = std::max(next_handle_, raw(handle.id) + 1);
+  }
+  for (const Loss& loss : losses) lost_data_.note(loss);
+  tasks_.spawn(protect_handles(handles));
+}
+
+// No inode lock protects adopted handles yet, so their open locks must.
+Task<void> OpenFiles::protect_handles(std::vector<Handle> handles) {
+  for (const Handle& handle : handles) {
+    if (core_.stopping) co_return;
+    auto pin = co_await core_.clerk.acquire(open_lock(handle.inode), Mode::shared);
+    FileState* file = core_.find_file(handle.inode);
+    if (pin && file != nullptr && file->handles > 0) file->open_pin = std::move(*pin);
+  }
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,92 @@
+// Commits dirty files, checkpoints the cache, and throttles callers while too much is dirty.
+// To commit a file is to write its data and log its size and times (fs/data/data.h). This class is
+// the mechanism; fs/data/flusher.h decides when files are committed in the background.
+//
+// Invariant  Whoever makes data clean calls notify_clean(), or throttled callers would wait on.
+// Threads    The executor's.
+// Errors     The commit methods differ in what happens to data that the disk refuses.
+#pragma once
+
+#include <functional>
+
+#include "fs/core.h"
+#include "fs/data/lost_data.h"
+#include "fs/namespace/orphans.h"
+#include "fs/upcalls.h"
+
+namespace plumeria::fs {
+
+class WriteBack {
+ public:
+  WriteBack(Core& core, TaskScope& tasks, Upcalls& upcalls, Orphans& orphans, LostData& lost_data,
+            std::uint64_t dirty_data_max)
+      : core_(core),
+        tasks_(tasks),
+        upcalls_(upcalls),
+        orphans_(orphans),
+        lost_data_(lost_data),
+        dirty_data_max_(dirty_data_max) {}
+
+  // Discards data that the disk refuses and records the loss. An error means that the lease is
+  // over. Requires: the inode is held exclusively.
+  Task<Status> commit_or_lose(InodeNumber inode);
+  // Like commit_or_lose(), but takes the inode's lock itself and never waits for it. Always
+  // succeeds; the file may still be dirty afterwards.
+  Task<Status> commit_one(InodeNumber inode);
+
+  // Calls `commit` for every file that is dirty now, then syncs the log. A file that fails does not
+  // keep the others from becoming durable.
+  using Commit = std::function<Task<Status>(InodeNumber)>;
+  Task<Status> commit_all_dirty(Commit commit);
+  // Commits every dirty file with commit_one(), so it waits for no inode lock.
+  Task<Status> commit_unpinned() {
+    return commit_all_dirty(std::bind_front(&WriteBack::commit_one, this));
+  }
+  // Commits every dirty file, waiting for its lock. Data that the disk refuses stay dirty.
+  Task<Status> commit_everything() {
+    return commit_all_dirty(std::bind_front(&WriteBack::commit_or_fail, this));
+  }
+  Task<Status> sync_everything();  // See FileSystem::sync_everything().
+
+  // The limit on dirty file data, in bytes. It is lower while a snapshot is expected.
+  std::uint64_t dirty_data_max() const;
+  bool is_half_dirty() const { return core_.dirty_bytes > dirty_data_max() / 2; }
+  // Waits until the dirty data are within the limit; with Access::under_revoke it does not wait.
+  // Errc::again if a revoke of `inode` begins.
+  Task<Status> wait_while_too_dirty(InodeNumber inode, Access access);
+  // Waits while changed blocks take up the whole cache.
+  Task<void> wait_for_cache();
+
+  // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
+  void expect_snapshot();
+  void end_snapshot() { careful_until_ = TimePoint{}; }
+  bool awaits_snapshot() const;
+
+  // The background task that keeps the log and the cache from filling up. Runs until the file
+  // system stops.
+  Task<void> trimmer();
+  void wake_trimmer() { wake_trimmer_.notify_all(); }
+  // Makes throttled callers check their condition again.
+  void notify_clean() { clean_.notify_all(); }
+  // Tells the flusher, which waits in next_flusher_wake(), that there may be work.
+  void wake_flusher() { wake_.notify_all(); }
+  auto next_flusher_wake() { return wake_.next(); }
+
+ private:
+  Task<Status> commit_or_fail(InodeNumber inode);
+  Task<void> commit_overdue(InodeNumber inode);
+
+  Core& core_;
+  TaskScope& tasks_;
+  Upcalls& upcalls_;
+  Orphans& orphans_;
+  LostData& lost_data_;
+  const std::uint64_t dirty_data_max_;
+  Event clean_{core_.world.executor};
+  Event wake_{core_.world.executor};
+  Event wake_trimmer_{core_.world.executor};
+  TimePoint careful_until_{};          // see awaits_snapshot()
+  std::uint64_t losses_reported_ = 0;  // by sync_everything(), of LostData::losses_noted()
+};
+
+}  // namespace plumeria::fs

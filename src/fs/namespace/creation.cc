@@ -1,0 +1,270 @@
+#include "fs/namespace/creation.h"
+
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "base/log.h"
+#include "fs/namespace/directory.h"
+#include "fs/namespace/names.h"
+#include "fs/xattr/permissions.h"
+#include "fs/xattr/xattr_blocks.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeEditor;
+using format::InodeView;
+
+// How often a creation on a full disk searches for a usable inode. Others may take what it finds.
+constexpr int inode_searches_max = 8;
+
+// The generation of a new inode: never 0, and of 32 bits like the kernel's. A creation that is lost
+// with its lease leaves no trace, so the same version may come again, and the lease is mixed in.
+// The golden ratio keeps leases apart: two generations are equal only if the distance of the leases
+// times the distance of the versions exceeds 2^28.
+std::uint64_t new_generation(std::uint64_t first_version, lock::LeaseNumber lease) {
+  constexpr std::uint64_t prime = 4'294'967'291, golden_part = 2'654'435'766;
+  return 1 + (first_version - 1 + raw(lease) % prime * golden_part) % prime;
+}
+
+}  // namespace
+
+Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
+                                std::uint64_t version, InodeNumber number, const InodeView& parent,
+                                const NewInode& kind) {
+  MutableByteView bytes = transaction.edit(block);
+  format::format_block(bytes, format::BlockType::inode, raw(number), version);
+  const bool directory = S_ISDIR(kind.mode);
+  const bool inherits_group = (parent.mode() & S_ISGID) != 0;
+  std::uint32_t mode = kind.mode;
+  if (inherits_group && directory) mode |= S_ISGID;
+  const bool runs_as_group = !directory && (mode & S_ISGID) != 0 && (mode & S_IXGRP) != 0;
+  if (inherits_group && runs_as_group && !upcalls_.acts_in_group(kind.caller, parent.gid())) {
+    mode &= ~std::uint32_t{S_ISGID};
+  }
+  const std::int64_t now = core_.now();
+  InodeEditor editor(bytes);
+  editor.stored_size(parent.stored_size());
+  editor.generation(new_generation(version, core_.lease));
+  editor.mode(mode);
+  editor.links(directory ? 2 : kind.has_name ? 1 : 0);
+  editor.uid(kind.caller.uid);
+  editor.gid(inherits_group ? parent.gid() : kind.caller.gid);
+  editor.rdev(kind.rdev);
+  editor.atime(now);
+  editor.mtime(now);
+  editor.ctime(now);
+  editor.btime(now);
+  if (directory) editor.parent(parent.number());
+  if (S_ISLNK(kind.mode)) {
+    const std::size_t length = std::min(kind.target.size(), parent.inline_capacity());
+    std::memcpy(editor.inline_area().data(), kind.target.data(), length);
+    editor.inline_length(static_cast<std::uint32_t>(length));
+    editor.size(kind.target.size());
+  }
+  return attributes_of(bytes, nullptr);
+}
+
+Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string name,
+                                                 NewInode kind) {
+  if (kind.has_name) CO_TRY_STATUS(check_name(name));
+  // On a full disk an inode will do that was used before.
+  const Status has_space = co_await free_space_.wait_for_space(2 * format::block_size);
+  if (!has_space) {
+    if (has_space.error().code != Errc::no_space || !kind.has_name)
+      co_return fail(has_space.error());
+    CO_TRY_STATUS(co_await free_space_.wait_for_space_in_reserve());
+  }
+  for (int searches = 0;;) {
+    auto reservation = co_await admission_.begin_change();
+    if (!reservation) co_return fail(std::move(reservation).error());
+    auto directory_pin = co_await core_.clerk.acquire(inode_lock(parent), Mode::exclusive);
+    if (!directory_pin) co_return fail(std::move(directory_pin).error());
+    auto directory = co_await inodes_.load_parent(parent);
+    if (!directory) co_return fail(std::move(directory).error());
+    CO_TRY_STATUS(check_parent(directory->bytes()));
+    auto place = co_await find_name(core_, *directory, name);
+    if (!place) co_return fail(std::move(place).error());
+    if (place->found) co_return fail(Errc::exist);
+    const InodeView parent_view(directory->bytes());
+    if (S_ISDIR(kind.mode) && parent_view.links() >= links_max)
+      co_return fail(Errc::too_many_links);
+    CO_TRY(Inheritance inherited,
+           co_await inheritance(core_, *directory, kind.mode, kind.caller.umask));
+    // A directory inherits a long list twice.
+    if (!may_have(core_, inherited.xattrs)) co_return fail(Errc::no_space);
+    if (kind.target.size() > parent_view.inline_capacity()) {
+      inherited.xattrs.emplace(
+          format::target_end_name,
+          to_bytes(as_bytes(kind.target).subspan(parent_view.inline_capacity())));
+    }
+    const XattrBlocks xattrs{{}, std::move(inherited.xattrs)};
+    Needs needs;
+    needs.inodes = 1;
+    needs.stays = !has_space;
+    needs.directory_blocks = insert_blocks_max + xattrs.blocks_missing();
+    auto alloc_group = co_await allocator_.pin(needs);
+    if (!alloc_group) co_return fail(std::move(alloc_group).error());
+    auto fresh = allocator_.pick_inode(*alloc_group);
+    if (!fresh) {
+      alloc_group->pin.drop();
+      directory_pin->drop();
+      co_await allocator_.refill(needs.stays);
+      continue;
+    }
+    if (!has_space) {
+      CO_TRY(const bool has_place, co_await allocator_.has_place(fresh->number));
+      if (!has_place) {
+        if (++searches > inode_searches_max) co_return fail(Errc::no_space);
+        fresh->pin.drop();
+        alloc_group->pin.drop();
+        directory_pin->drop();
+        CO_TRY_STATUS(co_await allocator_.refill_with_placed(needs));
+        continue;
+      }
+    }
+    if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.make_room(1));
+    const BlockRef block =
+        core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
+    Transaction transaction(core_.cache);
+    Covered<Attributes> reply;
+    const std::uint64_t version = alloc_group->next_version();
+    NewInode as_inherited = kind;
+    as_inherited.mode = inherited.mode;
+    reply.value = format_new(transaction, block, version, fresh->number, parent_view, as_inherited);
+    allocator_.use(transaction, *alloc_group, Unit::inode, raw(fresh->number));
+    CO_TRY_STATUS(save_xattrs(core_, transaction, block, xattrs, &*alloc_group));
+    if (kind.has_name) {
+      CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, fresh->number,
+                                entry_type(kind.mode)));
+      const MutableByteView bytes = transaction.edit(*directory);
+      core_.touch_directory(bytes, core_.now());
+      if (S_ISDIR(kind.mode)) InodeEditor(bytes).links(parent_view.links() + 1);
+    } else {
+      orphans_.add(transaction, Orphan{OrphanKind::inode, raw(fresh->number)});
+    }
+    auto position = transaction.commit(*reservation);
+    if (!position) co_return fail(std::move(position).error());
+    core_.never_shared.insert(fresh->number);
+    core_.clean_tails.insert(fresh->number);
+    lost_data_.forget(fresh->number);
+    reply.pins.reserve(3);
+    reply.pins.push_back(std::move(*directory_pin));
+    reply.pins.push_back(std::move(fresh->pin));
+    lookup_.cover_owners(reply.pins);
+    co_return reply;
+  }
+}
+
+Task<Result<Covered<Attributes>>> Creation::mknod(InodeNumber parent, std::string name,
+                                                  std::uint32_t mode, std::uint32_t rdev,
+                                                  Caller caller) {
+  if ((mode & S_IFMT) == 0) mode |= S_IFREG;
+  const std::uint32_t type = mode & S_IFMT;
+  if (type != S_IFREG && type != S_IFIFO && type != S_IFSOCK && type != S_IFCHR &&
+      type != S_IFBLK) {
+    co_return fail(Errc::invalid);
+  }
+  NewInode kind;
+  kind.mode = mode;
+  kind.rdev = rdev;
+  kind.caller = caller;
+  co_return co_await make(parent, std::move(name), std::move(kind));
+}
+
+Task<Result<Covered<Attributes>>> Creation::mkdir(InodeNumber parent, std::string name,
+                                                  std::uint32_t mode, Caller caller) {
+  NewInode kind;
+  kind.mode = (mode & 07777) | S_IFDIR;
+  kind.caller = caller;
+  co_return co_await make(parent, std::move(name), std::move(kind));
+}
+
+Task<Result<Covered<Attributes>>> Creation::symlink(InodeNumber parent, std::string name,
+                                                    std::string target, Caller caller) {
+  if (target.empty()) co_return fail(Errc::no_entry);
+  if (target.size() > symlink_max) co_return fail(Errc::name_too_long);
+  if (target.size() > format::inline_max &&
+      (core_.superblock.features & format::feature_long_links) == 0) {
+    log_warning(absl::StrCat("this store was made by a version whose symbolic links hold at most ",
+                             format::inline_max, " bytes; one of ", target.size(), " was refused"));
+    co_return fail(Errc::name_too_long);
+  }
+  NewInode kind;
+  kind.mode = S_IFLNK | 0777;
+  kind.target = std::move(target);
+  kind.caller = caller;
+  co_return co_await make(parent, std::move(name), std::move(kind));
+}
+
+Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::string name,
+                                                       std::uint32_t mode, std::uint32_t flags,
+                                                       Caller caller) {
+  for (;;) {
+    NewInode kind;
+    kind.mode = (mode & 07777) | S_IFREG;
+    kind.caller = caller;
+    kind.has_name = !name.empty();
+    auto made = co_await make(parent, name, std::move(kind));
+    if (made) {
+      Operations::CreateReply reply;
+      reply.handle = open_files_.add_handle(made->value.inode, made->value.generation, flags);
+      if (name.empty()) {
+        FileState& file = core_.file(made->value.inode);
+        file.reclaim_on_close = true;
+        file.may_be_linked = (flags & O_EXCL) == 0;
+      }
+      reply.entry = std::move(*made);
+      co_return reply;
+    }
+    if (made.error().code != Errc::exist || (flags & O_EXCL) != 0) {
+      co_return fail(std::move(made).error());
+    }
+    // Another mount was faster: open what is there.
+    Pin freeze_pin;
+    if ((flags & O_TRUNC) != 0) {
+      CO_TRY(freeze_pin, co_await core_.clerk.acquire(freeze_lock, Mode::shared));
+    }
+    auto existing = co_await lookup_.pin_child(parent, name, Mode::exclusive);
+    if (!existing) co_return fail(std::move(existing).error());
+    if (!existing->child) continue;
+    const InodeNumber inode = existing->name.found->inode;
+    const InodeView view(existing->child.bytes());
+    if (view.is_directory()) co_return fail(Errc::is_directory);
+    if (!view.is_regular()) co_return fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
+    const bool reads = (flags & O_ACCMODE) != O_WRONLY;
+    const bool writes = (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
+    CO_TRY(const bool may, co_await may_open(core_, existing->child, caller, reads, writes));
+    if (!may) co_return fail(Errc::access);
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    CO_TRY_STATUS(core_.check_handles(existing->child));
+    if ((flags & O_TRUNC) != 0) {
+      const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
+      CO_TRY_STATUS(co_await attributes_.truncate(inode, existing->child, 0, unprivileged));
+    }
+    Operations::CreateReply reply;
+    reply.handle = open_files_.add_handle(inode, view.generation(), flags);
+    reply.entry.value = attributes_of(existing->child.bytes(), core_.find_file(inode));
+    reply.entry.pins.push_back(std::move(existing->directory_pin));
+    reply.entry.pins.push_back(std::move(existing->child_pin));
+    lookup_.cover_owners(reply.entry.pins);
+    co_return reply;
+  }
+}
+
+void Creation::make_whiteout(Transaction& transaction, const PinnedAllocGroup& alloc_group,
+                             InodeNumber number, ByteView parent) {
+  NewInode kind;
+  kind.mode = S_IFCHR;
+  const BlockRef block = core_.cache.create(format::inode_block(raw(number)), inode_lock(number));
+  format_new(transaction, block, alloc_group.next_version(), number, InodeView(parent), kind);
+  allocator_.use(transaction, alloc_group, Unit::inode, raw(number));
+  core_.never_shared.insert(number);
+  lost_data_.forget(number);
+}
+
+}  // namespace plumeria::fs

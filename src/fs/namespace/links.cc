@@ -1,0 +1,195 @@
+#include "fs/namespace/links.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "fs/namespace/directory.h"
+#include "fs/namespace/names.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeEditor;
+using format::InodeView;
+
+// Whether the inode may be in use without a handle here: a working directory, or a pipe, socket or
+// device, which the kernel opens by itself.
+bool may_outlive_names(const Upcalls& upcalls, const InodeView& view) {
+  if (view.is_regular() || S_ISLNK(view.mode())) return false;
+  return upcalls.cached_generation(InodeNumber{view.number()}) != 0;
+}
+
+}  // namespace
+
+Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
+                                              std::string name) {
+  CO_TRY_STATUS(check_name(name));
+  CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
+  auto reservation = co_await admission_.begin_change();
+  if (!reservation) co_return fail(std::move(reservation).error());
+  if (inode == parent) co_return fail(Errc::not_permitted);
+  Covered<Attributes> reply;
+  for (InodeNumber number : {std::min(inode, parent), std::max(inode, parent)}) {
+    auto pin = co_await core_.clerk.acquire(inode_lock(number), Mode::exclusive);
+    if (!pin) co_return fail(std::move(pin).error());
+    reply.pins.push_back(std::move(*pin));
+  }
+  auto directory = co_await inodes_.load_parent(parent);
+  if (!directory) co_return fail(std::move(directory).error());
+  CO_TRY_STATUS(check_parent(directory->bytes()));
+  auto target = co_await inodes_.load_named(inode);
+  if (!target) co_return fail(std::move(target).error());
+  const InodeView view(target->bytes());
+  if (view.is_directory()) co_return fail(Errc::not_permitted);
+  const FileState* const open = core_.find_file(inode);
+  const bool gets_first = view.links() == 0 && open != nullptr && open->may_be_linked;
+  if (view.links() == 0 && !gets_first) co_return fail(Errc::no_entry);
+  if (view.links() >= links_max) co_return fail(Errc::too_many_links);
+  auto place = co_await find_name(core_, *directory, name);
+  if (!place) co_return fail(std::move(place).error());
+  if (place->found) co_return fail(Errc::exist);
+  if (core_.check_handles(*target)) CO_TRY_STATUS(lost_data_.report_loss(inode));
+  Needs needs;
+  needs.directory_blocks = insert_blocks_max;
+  auto alloc_group = co_await allocator_.pin(needs);
+  if (!alloc_group) co_return fail(std::move(alloc_group).error());
+  const std::int64_t now = core_.now();
+  Transaction transaction(core_.cache);
+  CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, inode,
+                            entry_type(view.mode())));
+  core_.touch_directory(transaction.edit(*directory), now);
+  const MutableByteView bytes = transaction.edit(*target);
+  InodeEditor(bytes).links(view.links() + 1);
+  core_.touch_inode(bytes, now);
+  if (gets_first) orphans_.remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
+  auto position = transaction.commit(*reservation);
+  if (!position) co_return fail(std::move(position).error());
+  if (FileState* file = core_.find_file(inode)) file->may_be_linked = false;
+  lookup_.cover_owners(reply.pins);
+  reply.value = attributes_of(target->bytes(), core_.find_file(inode));
+  co_return reply;
+}
+
+Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory, Caller caller) {
+  if (name == ".") co_return fail(Errc::invalid);
+  if (name == "..") co_return fail(Errc::not_empty);
+  auto reservation = co_await admission_.begin_change();
+  if (!reservation) co_return fail(std::move(reservation).error());
+  auto child = co_await lookup_.pin_child(parent, name, Mode::exclusive);
+  if (!child) co_return fail(std::move(child).error());
+  if (!child->child) co_return fail(Errc::no_entry);
+  CO_TRY_STATUS(check_sticky(child->directory, child->child, caller));
+  const InodeView view(child->child.bytes());
+  if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
+  if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
+  if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
+  CO_TRY_STATUS(co_await orphans_.make_room(3));
+  LinkDrop drop = plan_link_drop(child->child, 1);
+  const std::int64_t now = core_.now();
+  Transaction transaction(core_.cache);
+  remove_name(transaction, child->name.path, child->name.found->cookie);
+  MutableByteView bytes = transaction.edit(child->directory);
+  core_.touch_directory(bytes, now);
+  if (directory) InodeEditor(bytes).links(InodeView(bytes).links() - 1);
+  drop_link(transaction, drop, 1, now);
+  auto position = transaction.commit(*reservation);
+  if (!position) co_return fail(std::move(position).error());
+  after_link_drop(drop, *position);
+  if (child->was_asked_for && !directory) {
+    const std::uint64_t cookie = child->name.found->cookie;
+    drop = {};
+    *child = {};  // Its pins.
+    tasks_.spawn(look_ahead_.follow_removal(parent, cookie));
+  }
+  co_return Status();
+}
+
+Task<Status> Links::unlink(InodeNumber parent, std::string name, Caller caller) {
+  return remove(parent, std::move(name), false, std::move(caller));
+}
+
+Task<Status> Links::rmdir(InodeNumber parent, std::string name, Caller caller) {
+  return remove(parent, std::move(name), true, std::move(caller));
+}
+
+// The kernel has checked the file that it had looked up, if any. But another mount may since have
+// given the name to another user's file.
+Status Links::check_sticky(const BlockRef& directory, const BlockRef& child,
+                           const Caller& caller) const {
+  const InodeView view(directory.bytes());
+  if ((view.mode() & S_ISVTX) == 0) return {};
+  if (upcalls_.acts_as_owner(caller, InodeView(child.bytes()).uid())) return {};
+  if (upcalls_.acts_as_owner(caller, view.uid())) return {};
+  return fail(Errc::not_permitted);
+}
+
+Links::LinkDrop Links::plan_link_drop(const BlockRef& child, std::uint32_t links) {
+  LinkDrop drop;
+  drop.child = child;
+  const InodeView view(child.bytes());
+  const InodeNumber inode{view.number()};
+  drop.last = view.is_directory() || view.links() <= links;
+  if (!drop.last || view.is_directory() || view.xattr_block() != 0) return drop;
+  if (may_outlive_names(upcalls_, view)) return drop;
+  const FileState* file = core_.find_file(inode);
+  if ((file != nullptr && file->handles > 0) || !core_.never_shared.contains(inode)) return drop;
+  std::vector<std::uint64_t> alloc_groups = alloc_groups_to_free(child.bytes());
+  for (std::uint64_t alloc_group : alloc_groups) {
+    if (alloc_group != alloc_groups.front()) return drop;
+  }
+  drop.alloc_group = allocator_.try_pin(alloc_groups.front());
+  return drop;
+}
+
+void Links::drop_link(Transaction& transaction, LinkDrop& drop, std::uint32_t links,
+                      std::int64_t now) {
+  if (drop.alloc_group) {
+    std::vector<PinnedAllocGroup> alloc_groups;
+    alloc_groups.push_back(std::move(*drop.alloc_group));
+    drop.freed = free_inode_in(core_, transaction, drop.child, BlockRef(), alloc_groups);
+    drop.alloc_group = std::move(alloc_groups.front());
+    return;
+  }
+  MutableByteView bytes = transaction.edit(drop.child);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  editor.links(drop.last ? 0 : view.links() - links);
+  core_.touch_inode(bytes, now);
+  if (drop.last) orphans_.add(transaction, Orphan{OrphanKind::inode, view.number()});
+}
+
+void Links::after_link_drop(LinkDrop& drop, LogPosition position) {
+  const InodeNumber inode{format::owner_of(drop.child.bytes())};
+  if (drop.alloc_group) {
+    after_free(core_, inode, drop.freed, position);
+    return;
+  }
+  if (!drop.last) {
+    upcalls_.lost_link(inode);
+    return;
+  }
+  FileState* file = core_.find_file(inode);
+  if (may_outlive_names(upcalls_, InodeView(drop.child.bytes()))) {
+    // Taken apart when the kernel lets go of it.
+    core_.removed_directories.insert(inode);
+  } else if (file != nullptr && file->handles > 0) {
+    file->reclaim_on_close = true;
+  } else {
+    orphans_.look_at(Orphan{OrphanKind::inode, raw(inode)});
+  }
+}
+
+void Links::forget(InodeNumber inode) {
+  if (core_.removed_directories.erase(inode) > 0) {
+    orphans_.look_at(Orphan{OrphanKind::inode, raw(inode)});
+  }
+}
+
+Task<Result<Pin>> Links::keep(InodeNumber inode) {
+  core_.never_shared.erase(inode);  // Now the open lock is asked for before it is freed.
+  return core_.clerk.acquire(open_lock(inode), Mode::shared);
+}
+
+}  // namespace plumeria::fs

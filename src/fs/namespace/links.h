@@ -1,0 +1,79 @@
+// Operations that add or remove a link of an existing inode: link, unlink and rmdir.
+//
+// Invariant  The transaction that removes an inode's last link either frees the inode or puts it
+//            into the orphan list, from where it is reclaimed when nobody uses it any more.
+// Threads    The executor's.
+// Errors     As the methods of the same names in fs/operations.h.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "fs/admission.h"
+#include "fs/alloc/allocator.h"
+#include "fs/alloc/free_space.h"
+#include "fs/core.h"
+#include "fs/data/lost_data.h"
+#include "fs/namespace/inode_loader.h"
+#include "fs/namespace/look_ahead.h"
+#include "fs/namespace/lookup.h"
+#include "fs/namespace/orphans.h"
+#include "fs/upcalls.h"
+
+namespace plumeria::fs {
+
+class Links {
+ public:
+  Links(Core& core, TaskScope& tasks, Upcalls& upcalls, Allocator& allocator, Orphans& orphans,
+        LookAhead& look_ahead, LostData& lost_data, InodeLoader& inodes, Admission& admission,
+        FreeSpace& free_space, NameLookup& lookup)
+      : core_(core),
+        tasks_(tasks),
+        upcalls_(upcalls),
+        allocator_(allocator),
+        orphans_(orphans),
+        look_ahead_(look_ahead),
+        lost_data_(lost_data),
+        inodes_(inodes),
+        admission_(admission),
+        free_space_(free_space),
+        lookup_(lookup) {}
+
+  Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name);
+  Task<Status> unlink(InodeNumber parent, std::string name, Caller caller);
+  Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller);
+  void forget(InodeNumber inode);
+  Task<Result<Pin>> keep(InodeNumber inode);
+
+  // Errc::not_permitted if the directory's sticky bit forbids the caller to remove the child.
+  Status check_sticky(const BlockRef& directory, const BlockRef& child, const Caller& caller) const;
+
+  // Removing a link takes three steps, which rename uses too: plan_link_drop() before the
+  // transaction, drop_link() inside it, and after_link_drop() after its commit.
+  struct LinkDrop {
+    BlockRef child;
+    bool last = false;                            // no link is left
+    std::optional<PinnedAllocGroup> alloc_group;  // set if the inode can be freed at once
+    FreedInode freed;
+  };
+  LinkDrop plan_link_drop(const BlockRef& child, std::uint32_t links);
+  void drop_link(Transaction& transaction, LinkDrop& drop, std::uint32_t links, std::int64_t now);
+  void after_link_drop(LinkDrop& drop, LogPosition position);
+
+ private:
+  Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);
+
+  Core& core_;
+  TaskScope& tasks_;
+  Upcalls& upcalls_;
+  Allocator& allocator_;
+  Orphans& orphans_;
+  LookAhead& look_ahead_;
+  LostData& lost_data_;
+  InodeLoader& inodes_;
+  Admission& admission_;
+  FreeSpace& free_space_;
+  NameLookup& lookup_;
+};
+
+}  // namespace plumeria::fs

@@ -1,0 +1,196 @@
+#include "fs/namespace/lookup.h"
+
+#include <absl/strings/str_cat.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <optional>
+
+#include "base/fault.h"
+#include "base/rare.h"
+#include "fs/namespace/names.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeView;
+
+}  // namespace
+
+Task<Result<Operations::LookupReply>> NameLookup::lookup(InodeNumber parent, std::string name) {
+  if (name.size() > name_max) co_return fail(Errc::name_too_long);
+  if (name == "." || name == "..") co_return co_await lookup_by_number(parent, name == "..");
+  for (;;) {
+    auto child = co_await pin_child(parent, name, Mode::shared);
+    if (!child) co_return fail(std::move(child).error());
+    Operations::LookupReply reply;
+    reply.pins.reserve(3);
+    cover_owners(reply.pins);
+    reply.pins.push_back(std::move(child->directory_pin));
+    if (child->was_asked_for && look_ahead_.missed(parent)) {
+      tasks_.spawn(look_ahead_.fetch(parent, child->name.found->cookie));
+    }
+    if (child->child) {
+      const FileState* file = core_.find_file(child->name.found->inode);
+      reply.attributes = attributes_of(child->child.bytes(), file);
+      // Uncovered if it lost data here: getattr() says so, and is to be asked each time.
+      if (file == nullptr || !file->lost) reply.pins.push_back(std::move(child->child_pin));
+    }
+    co_return reply;
+  }
+}
+
+void NameLookup::cover_owners(std::vector<Pin>& pins) {
+  if (auto pin = core_.clerk.try_local(owners_lock, Mode::shared)) pins.push_back(std::move(*pin));
+}
+
+// Serves file handles (name_to_handle_at(2)), for which the kernel has a number and no name.
+Task<Result<Operations::LookupReply>> NameLookup::lookup_by_number(InodeNumber inode, bool parent) {
+  constexpr std::uint64_t inodes_max =
+      format::alloc_group_limit * format::units_per_alloc_group(Unit::inode);
+  if (raw(inode) >= inodes_max) co_return fail(Errc::stale);  // A handle that we did not make.
+  if (parent) {
+    CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+    CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+    const InodeView view(block.bytes());
+    if (!view.is_directory()) co_return fail(Errc::not_directory);
+    if (inode != root_inode) inode = InodeNumber{view.parent()};
+  }
+  CO_TRY(Covered<Attributes> found, co_await attributes_.getattr(inode));
+  // It may only be waiting to be freed.
+  const FileState* file = core_.find_file(inode);
+  if (S_ISREG(found.value.mode) && found.value.links == 0 &&
+      (file == nullptr || file->handles == 0)) {
+    co_return fail(Errc::stale);
+  }
+  Operations::LookupReply reply;
+  reply.attributes = found.value;
+  reply.pins = std::move(found.pins);
+  co_return reply;
+}
+
+Task<Result<NameLookup::PinnedChild>> NameLookup::pin_child(InodeNumber parent,
+                                                            const std::string& name, Mode mode) {
+  std::optional<InodeNumber>
+      expected;  // pinned before the directory because it comes first in the order
+  bool was_asked_for = false;
+  for (;;) {
+    PinnedChild result;
+    if (expected) {
+      auto pin = co_await core_.clerk.acquire(inode_lock(*expected), mode);
+      if (!pin) co_return fail(std::move(pin).error());
+      result.child_pin = std::move(*pin);
+    }
+    auto pin = co_await core_.clerk.acquire(inode_lock(parent), mode);
+    if (!pin) co_return fail(std::move(pin).error());
+    result.directory_pin = std::move(*pin);
+    auto directory = co_await inodes_.load_parent(parent);
+    if (!directory) co_return fail(std::move(directory).error());
+    result.directory = std::move(*directory);
+    CO_TRY_STATUS(check_parent(result.directory.bytes()));
+    auto found = co_await find_name(core_, result.directory, name);
+    if (!found) co_return fail(std::move(found).error());
+    result.name = std::move(*found);
+    if (!result.name.found) {
+      result.child_pin.drop();
+      co_return result;
+    }
+    const InodeNumber inode = result.name.found->inode;
+    if (expected != inode) {
+      if (inode == parent) {
+        co_return fail(Errc::corrupt, absl::StrCat("directory ", raw(parent), " (names itself)"));
+      }
+      result.child_pin.drop();
+      if (auto at_once = core_.clerk.try_local(inode_lock(inode), mode)) {
+        result.child_pin = std::move(*at_once);
+      } else if (was_asked_for = true;
+                 raw(inode) > raw(parent) || planted(Fault::locked_out_of_order)) {
+        auto child_pin = co_await core_.clerk.acquire(inode_lock(inode), mode);
+        if (!child_pin) co_return fail(std::move(child_pin).error());
+        result.child_pin = std::move(*child_pin);
+      } else {
+        rarely<"fs: a child is locked before its directory">();
+        expected = inode;
+        continue;
+      }
+    }
+    if (!was_asked_for && !core_.find_inode(inode)) co_await look_ahead_.read_around(inode);
+    auto child = co_await core_.load_inode(inode);
+    if (!child) {
+      if (child.error().code != Errc::stale) co_return fail(std::move(child).error());
+      co_return fail(Errc::corrupt, absl::StrCat("directory ", raw(parent),
+                                                 " (names the free inode ", raw(inode), ")"));
+    }
+    result.child = std::move(*child);
+    result.was_asked_for = was_asked_for;
+    co_return result;
+  }
+}
+
+Task<Result<Covered<std::vector<DirectoryEntry>>>> NameLookup::readdir(InodeNumber inode,
+                                                                       std::uint64_t cookie,
+                                                                       std::size_t max, bool plus) {
+  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
+  if (!pin) co_return fail(std::move(pin).error());
+  auto directory = co_await inodes_.load_named(inode);
+  Covered<std::vector<DirectoryEntry>> reply;
+  // Somebody's working directory that was removed elsewhere is empty, as one removed here.
+  if (!directory && directory.error().code == Errc::stale) co_return reply;
+  if (!directory) co_return fail(std::move(directory).error());
+  const InodeView view(directory->bytes());
+  if (!view.is_directory()) co_return fail(Errc::not_directory);
+  reply.pins.push_back(std::move(*pin));
+  if (view.links() == 0) co_return reply;
+  const auto add = [&reply](std::string name, InodeNumber number, std::uint32_t type,
+                            std::uint64_t at) {
+    DirectoryEntry entry;
+    entry.name = std::move(name);
+    entry.inode = number;
+    entry.type = type;
+    entry.cookie = at;
+    reply.value.push_back(std::move(entry));
+  };
+  if (cookie < format::cookie_dot && reply.value.size() < max) {
+    add(".", inode, S_IFDIR, format::cookie_dot);
+  }
+  if (cookie < format::cookie_dotdot && reply.value.size() < max) {
+    add("..", InodeNumber{view.parent()}, S_IFDIR, format::cookie_dotdot);
+  }
+  auto names = co_await list_names(core_, *directory, std::max(cookie, format::cookie_dotdot),
+                                   max - reply.value.size());
+  if (!names) co_return fail(std::move(names).error());
+  for (ListedName& name : *names) {
+    add(std::move(name.name), name.found.inode, std::uint32_t{name.found.type} << 12,
+        name.found.cookie);
+  }
+  if (plus) {
+    co_await add_attributes(reply.value, reply.pins);
+    cover_owners(reply.pins);
+  }
+  co_return reply;
+}
+
+// Adds the attributes of those entries whose lock can be had without a revoke.
+Task<void> NameLookup::add_attributes(std::vector<DirectoryEntry>& entries,
+                                      std::vector<Pin>& pins) {
+  std::vector<std::size_t> indices;
+  std::vector<InodeNumber> inodes;
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    if (entries[i].cookie <= format::cookie_dotdot || lost_data_.has_lost_data(entries[i].inode))
+      continue;
+    indices.push_back(i);
+    inodes.push_back(entries[i].inode);
+  }
+  std::vector<std::optional<Pin>> taken =
+      co_await look_ahead_.take(std::move(inodes), /*is_try=*/true);
+  for (std::size_t i = 0; i < taken.size(); ++i) {
+    if (!taken[i]) continue;
+    DirectoryEntry& entry = entries[indices[i]];
+    const auto block = co_await core_.load_inode(entry.inode);
+    if (!block) continue;  // The lookup that follows will tell.
+    entry.attributes = attributes_of(block->bytes(), core_.find_file(entry.inode));
+    pins.push_back(std::move(*taken[i]));
+  }
+}
+
+}  // namespace plumeria::fs

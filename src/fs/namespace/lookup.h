@@ -1,0 +1,61 @@
+// Operations that read directories: lookup and readdir. The operations that change a directory use
+// pin_child() to lock a directory entry's two inodes in the right order.
+//
+// Threads    The executor's.
+// Errors     As in fs/operations.h. Errc::corrupt if an entry names a free inode or its directory.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "fs/attributes.h"
+#include "fs/core.h"
+#include "fs/data/lost_data.h"
+#include "fs/namespace/directory.h"
+#include "fs/namespace/inode_loader.h"
+#include "fs/namespace/look_ahead.h"
+
+namespace plumeria::fs {
+
+class NameLookup {
+ public:
+  struct PinnedChild {
+    Pin directory_pin, child_pin;
+    NamePath name;
+    BlockRef directory, child;   // `child` is empty if there is no such name
+    bool was_asked_for = false;  // the child's lock could not be pinned at once
+  };
+
+  NameLookup(Core& core, TaskScope& tasks, LookAhead& look_ahead, LostData& lost_data,
+             InodeLoader& inodes, InodeAttributes& attributes)
+      : core_(core),
+        tasks_(tasks),
+        look_ahead_(look_ahead),
+        lost_data_(lost_data),
+        inodes_(inodes),
+        attributes_(attributes) {}
+
+  Task<Result<Operations::LookupReply>> lookup(InodeNumber parent, std::string name);
+  Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
+                                                             std::uint64_t cookie, std::size_t max,
+                                                             bool plus);
+
+  // Pins the directory and, if the name exists, its inode, both in `mode`.
+  Task<Result<PinnedChild>> pin_child(InodeNumber parent, const std::string& name, Mode mode);
+  // Adds a pin of owners_lock to the pins of a reply, if this mount holds that lock. Without it the
+  // kernel may not cache the dentry.
+  void cover_owners(std::vector<Pin>& pins);
+
+ private:
+  Task<Result<Operations::LookupReply>> lookup_by_number(InodeNumber inode, bool parent);
+  Task<void> add_attributes(std::vector<DirectoryEntry>& entries, std::vector<Pin>& pins);
+
+  Core& core_;
+  TaskScope& tasks_;
+  LookAhead& look_ahead_;
+  LostData& lost_data_;
+  InodeLoader& inodes_;
+  InodeAttributes& attributes_;
+};
+
+}  // namespace plumeria::fs

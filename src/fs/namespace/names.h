@@ -1,0 +1,38 @@
+// Checks and conversions that the operations on directory entries share.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <string>
+
+#include "fs/core.h"
+
+namespace plumeria::fs {
+
+constexpr std::uint32_t links_max = 1u << 31;
+
+// Whether a new directory entry may have this name.
+inline Status check_name(const std::string& name) {
+  if (name.size() > name_max) return fail(Errc::name_too_long);
+  if (name.empty() || name == "." || name == ".." || name.find('/') != std::string::npos ||
+      name.find('\0') != std::string::npos) {
+    return fail(Errc::invalid);
+  }
+  return {};
+}
+
+// The type that a directory entry records for an inode of this mode.
+inline std::uint8_t entry_type(std::uint32_t mode) {
+  return static_cast<std::uint8_t>((mode & S_IFMT) >> 12);
+}
+
+// Whether the inode is a directory that can have entries. A removed one cannot, although it may
+// still be the working directory of a process.
+inline Status check_parent(ByteView block) {
+  const format::InodeView view(block);
+  if (!view.is_directory()) return fail(Errc::not_directory);
+  if (view.links() == 0) return fail(Errc::no_entry);
+  return {};
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,132 @@
+#include "fs/revokes.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <functional>
+
+#include "base/fault.h"
+#include "base/log.h"
+#include "base/rare.h"
+
+namespace plumeria::fs {
+namespace {
+
+// Before a snapshot, dirty files are committed in rounds until a round is short.
+constexpr int preparations_max = 8;
+constexpr Duration preparation_is_short = 20ms;
+
+}  // namespace
+
+Task<void> Revokes::prepare_release(LockName name, Mode keep) {
+  for (;;) {
+    Status status;
+    if (name.lock_class == LockClass::inode) {
+      status = co_await write_back_inode(InodeNumber{name.number}, keep);
+    } else if (name == preparation_lock) {
+      status = co_await prepare_for_snapshot();
+    } else if (name == freeze_lock) {
+      status = co_await commit_files();
+    } else {
+      status = co_await core_.cache.write_back(name);
+      // The next owner of an allocation group may use small blocks that are free in it by now.
+      const bool has_blocks = name.lock_class == LockClass::alloc_group && logged_data_.holds_any();
+      if (status && has_blocks) status = co_await logged_data_.retire();
+    }
+    if (status) break;
+    if (core_.lease_lost) co_return;
+    log_error(absl::StrCat("cannot write back ", lock::to_string(name),
+                           " to give it up: ", status.error().message()));
+    co_await sleep_for(core_.world, 1s);
+    if (core_.lease_lost) co_return;
+  }
+  if (name.lock_class == LockClass::alloc_group) allocator_.released(name.number);
+  // For the next snapshot: it comes back when this one is made.
+  if (name == preparation_lock && keep == Mode::none && !core_.stopping) {
+    tasks_.spawn(admission_.fetch(preparation_lock));
+  }
+  // Nobody waits for it: without it names are only looked up again at each use.
+  if (name == owners_lock && keep == Mode::none && !core_.stopping)
+    tasks_.spawn(admission_.fetch(owners_lock));
+  if (name == freeze_lock) write_back_.end_snapshot();
+  if (keep == Mode::none) core_.cache.drop(name);
+}
+
+// Repeats until nothing is dirty under the inode's lock and no operation runs under it without a
+// pin.
+Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
+  for (;;) {
+    while (holds_.has_unpinned(inode)) co_await holds_.next_change();
+    holds_.begin_write_back(inode);
+    Status committed = co_await write_back_.commit_or_lose(inode);
+    holds_.end_write_back(inode);
+    if (!committed) co_return committed;
+    write_back_.notify_clean();
+    core_.never_shared.erase(inode);
+    // From here on the inode may lose its last link elsewhere: what is open here is protected by
+    // the open lock.
+    FileState* file = core_.find_file(inode);
+    if (keep == Mode::none && file != nullptr && file->handles > 0 && !file->open_pin) {
+      auto pin = co_await core_.clerk.acquire(open_lock(inode), Mode::shared);
+      FileState* now = core_.find_file(inode);
+      rarely<"fs: an open file's inode is given up">();
+      if (pin && now != nullptr && now->handles > 0) now->open_pin = std::move(*pin);
+    }
+    core_.forget_if_idle(inode);
+    if (!planted(Fault::release_before_flush)) {
+      CO_TRY_STATUS(co_await core_.cache.write_back(inode_lock(inode)));
+    }
+    if (keep == Mode::none) CO_TRY_STATUS(co_await retire_logged_data(inode));
+    file = core_.find_file(inode);
+    // A synchronous write under the revoke may have begun and ended meanwhile.
+    const bool dirty =
+        (file != nullptr && file->is_dirty()) ||
+        (core_.cache.is_dirty(inode_lock(inode)) && !planted(Fault::release_before_flush));
+    if (holds_.has_unpinned(inode) || dirty) continue;
+    if (keep == Mode::none) core_.clean_tails.erase(inode);
+    co_return Status();
+  }
+}
+
+// Retires the file's logged data before another mount may change them.
+Task<Status> Revokes::retire_logged_data(InodeNumber inode) {
+  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
+  const bool has_any = block ? logged_data_.holds_any_of(format::InodeView(block.bytes()))
+                             : logged_data_.holds_any();
+  if (has_any) CO_TRY_STATUS(co_await logged_data_.retire());
+  co_return Status();
+}
+
+// Operations go on meanwhile, so something is always left dirty. The freeze then has to wait only
+// for that remainder.
+Task<Status> Revokes::prepare_for_snapshot() {
+  write_back_.expect_snapshot();
+  for (int round = 0; round < preparations_max; ++round) {
+    const TimePoint begun = core_.world.clock.now();
+    CO_TRY_STATUS(co_await commit_files());
+    if (core_.world.clock.now() - begun < preparation_is_short) break;
+  }
+  write_back_.expect_snapshot();
+  co_return Status();
+}
+
+Task<Status> Revokes::commit_files() {
+  return write_back_.commit_all_dirty(std::bind_front(&Revokes::commit_dirty, this));
+}
+
+Task<Status> Revokes::commit_dirty(InodeNumber inode) {
+  for (;;) {
+    const FileState* file = core_.find_file(inode);
+    if (file == nullptr || !file->is_dirty()) co_return Status();
+    auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+    if (pin) {
+      CO_TRY_STATUS(co_await write_back_.commit_or_lose(inode));
+      core_.forget_if_idle(inode);
+      co_return Status();
+    }
+    if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
+    // It is committed as its lock goes.
+    if (core_.clerk.revoking(inode_lock(inode))) co_await admission_.next_lock_change();
+  }
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,55 @@
+// The calls from the file system up into the kernel layer: src/fuse, or the simulator's model of a
+// kernel. `fs` asks what only that layer knows, and reports changes that no reply will show.
+// (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
+//
+// Invariant  A call may come while locks are pinned or a transaction is open. So no method may
+//            suspend, or call back into the file system.
+// Ownership  FileSystem borrows the object, which outlives it.
+// Threads    The executor's.
+// Errors     None. The defaults suit a kernel that caches nothing and has checked every caller.
+#pragma once
+
+#include <cstdint>
+
+#include "fs/operations.h"
+
+namespace plumeria::fs {
+
+class Upcalls {
+ public:
+  virtual ~Upcalls() = default;
+
+  // The generation of the file that the kernel has cached under this number, which is the file that
+  // its requests mean: the number may have been reused since. 0 if it has none or cannot tell; then
+  // a request means whichever file has the number now.
+  virtual std::uint64_t cached_generation(InodeNumber) const { return 0; }
+
+  // The kernel has checked permissions against the file as it had cached it, but another mount may
+  // have changed the file since. These two repeat the check under the lock. They may be slow, so
+  // they are called only when the answer matters.
+  //
+  // Whether the caller is this user, or has the privilege to act as the owner of that user's files.
+  virtual bool acts_as_owner(const Caller&, std::uint32_t /*uid*/) const { return true; }
+  // Whether the caller is in this group, or has the privilege to act as if it were.
+  virtual bool acts_in_group(const Caller&, std::uint32_t /*gid*/) const { return true; }
+
+  // Whether the caller's rename may move `file` away from the dentry. False if the kernel has
+  // cached another file there and would move that one in its cache; the rename then fails with
+  // Errc::stale. `changes_parent`: the old and the new name are in different directories.
+  virtual bool is_rename_source(const Caller&, bool /*changes_parent*/, const Attributes& /*file*/,
+                                Dentry) const {
+    return true;
+  }
+
+  // These two report a committed change to an inode that the request does not name by number,
+  // before the request is answered.
+  virtual void renamed(InodeNumber, Dentry /*from*/, Dentry /*to*/) {}
+  virtual void lost_link(InodeNumber) {}  // The inode has other links left.
+
+  // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages
+  // and attributes are to be invalidated in the background. That must not depend on a revoke, which
+  // a full disk may prevent.
+  virtual void lost_data(InodeNumber inode) = 0;
+};
+
+}  // namespace plumeria::fs
