@@ -52,7 +52,7 @@ Task<void> Admission::fetch(LockName name) {
   const auto pin = co_await core_.clerk.acquire(name, Mode::shared);
   if (name != freeze_lock) co_return;
   fetching_freeze_lock_ = false;
-  if (pin) locks_changed();  // Else the lease is lost, which is told to all.
+  if (pin) locks_changed();  // Otherwise the lease is lost, and lose() wakes all waiters.
 }
 
 }  // namespace plumeria::fs

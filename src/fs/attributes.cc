@@ -36,7 +36,8 @@ std::uint32_t without_suid(std::uint32_t mode) {
   return mode;
 }
 
-// The sgid that without_suid() leaves goes as well if the caller is not in the file's group.
+// Whether the sgid bit that without_suid() leaves must be cleared too, because the caller is not in
+// the file's group.
 bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
   if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0) return false;
   return !UnprivilegedCaller(caller).is_in_group(view.gid());
@@ -172,8 +173,8 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   const InodeView view(block->bytes());
   CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
-  // This comes ahead of a write(2) too, which clears them itself, or from a chown(2) that changes
-  // nothing and that only the owner may do.
+  // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
+  // chown(2) that changes nothing, which only the owner may do.
   const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
   const bool kills_sgid = changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller);
   if (only_kills && caller.uid != 0 && caller.uid != view.uid()) {
@@ -220,7 +221,7 @@ Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::u
   if (unprivileged != nullptr) by.emplace(*unprivileged);
   CO_TRY_STATUS(co_await kill_privileges(inode, std::move(block), by ? &*by : nullptr));
   CO_TRY_STATUS(co_await truncate_data(core_, inode, size));
-  if (size == 0) lost_data_.forget(inode);  // What it lacked would be gone now.
+  if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
   co_return Status();
 }
 

@@ -1,7 +1,9 @@
-// What the parts of the file system share: the layers below, the store's parameters, and the state
-// of files that are in use on this mount.
+// The lower layer that all parts of the file system share: the disk, log, cache and clerk, the
+// store's parameters, the names of the locks, and the state of files that are in use on this mount.
 //
-// Threads: the executor's. Ownership: borrows the layers; owned by FileSystem.
+// Invariant  dirty_bytes and dirty_runs are the sums over `files`, as of the last count_dirty().
+// Ownership  FileSystem owns the Core, which borrows the layers below.
+// Threads    The executor's.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -45,19 +47,21 @@ inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 constexpr LockName rename_lock{LockClass::rename, 0};
-// Held shared with every name that a kernel keeps, exclusively to change the owner of a file that
-// another one may know.
+// Held shared while a kernel caches any dentry. Held exclusively to change the owner of a file that
+// another mount may know.
 constexpr LockName owners_lock{LockClass::inode, raw(all_owners)};
 // Held shared by every operation that changes what others may see, exclusively for the moment in
 // which a snapshot is made (docs/protocol.md, "Snapshots").
 constexpr LockName freeze_lock{LockClass::snapshot, 0};
-// Held shared by every mount. Who is about to take the barrier takes it first: whoever gives it up
-// writes everything back while work goes on.
+// Held shared by every mount. A mount takes it exclusively before the freeze lock. Its revoke makes
+// every mount write everything back while operations still go on, which keeps the freeze short.
 constexpr LockName preparation_lock{LockClass::snapshot, 1};
 
-// What one operation may need in the log: the blocks of a directory's path, split, and a few more.
+// The log space that one operation may need: the blocks of a directory's path, each split, and a
+// few more.
 constexpr std::uint64_t operation_log_bytes = 64u << 10;
-// To free a file: each of its small blocks, its inode and its attributes may be of another allocation group.
+// The log space needed to free a file. Each of its small blocks, its inode and its attributes may
+// belong to a different allocation group.
 constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
 
 // How far two mounts may disagree about the store's time, in nanoseconds.
@@ -83,34 +87,34 @@ struct FileState {
   cache::DirtyData dirty;
   std::uint64_t counted_bytes = 0, counted_runs = 0;  // what Core counts of `dirty`
 
-  // What the inode block does not say yet; the next commit logs it.
+  // Changes that the inode block does not show yet. The next commit logs them.
   std::optional<std::uint64_t> size;
   std::optional<std::int64_t> mtime, ctime;
-  std::uint64_t segment = 0;  // given to the file, not in its inode yet
-  bool left_inline = false;   // the inline data are in `dirty` or in the segment now
-  bool cut_tail = false;  // it became shorter: the next commit gives back what is behind the end
-  bool space_changed = false;          // holes were made, or room
-  bool has_holes = false;              // perhaps, although the inode does not show it
-  std::optional<std::uint64_t> space;  // bytes that its segment takes since then, if asked
+  std::uint64_t segment = 0;   // given to the file, not in its inode yet
+  bool left_inline = false;    // the inline data are in `dirty` or in the segment now
+  bool cut_tail = false;       // the file shrank; the next commit frees what is past the end
+  bool space_changed = false;  // holes were made or space was allocated
+  bool has_holes = false;      // it may have holes that the inode does not show
+  std::optional<std::uint64_t> space;  // bytes that its segment takes since, if the disk was asked
   bool data_written = false;           // data went to the segment ahead of the record
-  std::uint64_t early_bytes = 0;       // how many
+  std::uint64_t early_bytes = 0;       // the bytes of those data
   TimePoint dirty_since{};
   bool is_overdue = false;                     // a commit waits for its lock, which is in use
   bool was_read = false;                       // since the last fdatasync
   std::optional<std::uint64_t> promised_size;  // see FileSystem::promise_size()
 
-  std::uint64_t generation =
-      0;  // of the inode that was opened; another one means that it was reclaimed
+  // The generation of the inode that was opened. If the inode has another, it was reclaimed.
+  std::uint64_t generation = 0;
   std::uint32_t handles = 0, writers = 0;
   std::uint32_t synchronous_writers = 0;  // those of the writers that have O_DSYNC or O_SYNC
   std::weak_ptr<ReadersPin> readers_pin;  // the newest
-  Pin open_pin;  // the open lock, from when the inode's lock was given up with handles open
+  Pin open_pin;  // the open lock, taken if the inode's lock is released with handles open
   bool reclaim_on_close = false;
   bool may_be_linked = false;  // it never had a name, and may get one
   bool lost = false;           // dirty data were lost: Errc::io until the last handle is closed
   LogPosition last{};          // newest record of this inode
 
-  // They are logged, or lost. Core::count_dirty() has to follow.
+  // Called when the changes have been logged or lost. Core::count_dirty() must follow.
   void forget_changes() {
     dirty.clear();
     size.reset();
@@ -146,21 +150,23 @@ struct Core {
   Orphans* orphans = nullptr;
   LoggedData* logged_data = nullptr;
   NewBlocks* new_blocks = nullptr;
-  // For files that are written back side by side: the disk syncs many segments at once faster than
-  // each alone.
+  // A flush shared by files that are written back in parallel. The disk syncs many segments at once
+  // faster than one by one.
   SharedSync shared_flush{world.executor, [this] { return disk.flush_retained(); }};
 
   absl::flat_hash_map<InodeNumber, std::unique_ptr<FileState>> files;
-  // Inodes made here whose lock was never given up since: nobody else can have them open.
+  // Inodes that were made here and whose lock was never released. No other mount can have them
+  // open.
   NumberSet<InodeNumber> never_shared;
-  // Removed here and known to the kernel: in use, perhaps. Open pipes and devices are here, too.
+  // Directories, pipes, sockets and devices that were removed here while the kernel had them
+  // cached, so they may still be in use.
   absl::flat_hash_set<InodeNumber> removed_directories;
-  // Files of which this mount knows, since it has their lock, that the disk holds zeros where they
-  // will grow (docs/format.md, "The tail").
+  // Files for which the disk is known to hold zeros past the end (docs/format.md, "The tail"). That
+  // is known only while this mount holds their lock.
   NumberSet<InodeNumber> clean_tails;
   std::uint64_t dirty_bytes = 0, dirty_runs = 0;
-  // Files in the order in which they became dirty, for the background writer. An entry counts only
-  // while the file's dirty_since is still the entry's.
+  // Files in the order in which they became dirty, for the flusher. An entry counts only while its
+  // time equals the file's dirty_since.
   struct DirtySince {
     TimePoint since;
     InodeNumber inode;
@@ -212,12 +218,12 @@ struct Core {
     const auto entry = files.find(inode);
     if (entry != files.end() && entry->second->is_idle()) files.erase(entry);
   }
-  // Before the change that makes a clean file dirty.
+  // To be called before the change that makes a clean file dirty.
   void becomes_dirty(FileState& file) {
     file.dirty_since = world.clock.now();
     dirty_order.push_back({file.dirty_since, file.inode});
   }
-  // After each change of file.dirty.
+  // To be called after each change of file.dirty.
   void count_dirty(FileState& file) {
     dirty_bytes += file.dirty.bytes() - file.counted_bytes;
     file.counted_bytes = file.dirty.bytes();
@@ -230,13 +236,14 @@ struct Core {
     BlockRef here = find_inode(inode);
     return here ? Task<Result<BlockRef>>::ready(std::move(here)) : fetch_inode(inode);
   }
-  // Empty where that would wait or fail.
+  // The inode's block, or an empty reference if load_inode() would wait or fail.
   BlockRef find_inode(InodeNumber inode) {
     BlockRef block = cache.find(format::inode_block(raw(inode)));
     return block && !is_gone(inode, *block) ? std::move(block) : BlockRef();
   }
-  // Errc::stale if an earlier file of this number is still open here, after a lost lease. Before
-  // data are touched or a handle is added: requests come by number, and may be for that one.
+  // Errc::stale if an earlier file of this number is still open here, as can happen after a lost
+  // lease. Call it before touching data or adding a handle: requests come by number, and may mean
+  // the earlier file.
   Status check_handles(const BlockRef& block) const {
     const format::InodeView view(block.bytes());
     const auto file = files.find(InodeNumber{view.number()});
@@ -262,7 +269,8 @@ struct Core {
   }
 };
 
-// Attributes as the block and, for a file that is dirty here, its state say.
+// The attributes in the inode block, overlaid with the deferred changes in `file`, which may be
+// null.
 Attributes attributes_of(ByteView inode_block, const FileState* file);
 
 }  // namespace plumeria::fs

@@ -4,14 +4,14 @@ namespace plumeria::fs {
 
 Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint64_t request) {
   const Mode mode = lock.mode;
-  // It is unlocked all the same: others wait for that.
+  // An unlock takes effect even if the file has lost data, because others wait for it.
   const Status is_whole = lost_data_.check_lost(InodeNumber{lock.inode});
   if (mode != Mode::none) CO_TRY_STATUS(is_whole);
   Status status = co_await core_.clerk.set_file_lock(lock, wait, request);
   if (status && mode != Mode::none) {
     locked_files_.insert(InodeNumber{lock.inode});
   } else {
-    file_locks_dropped(InodeNumber{lock.inode});  // A conversion that was refused drops, too.
+    file_locks_dropped(InodeNumber{lock.inode});  // A refused conversion drops the lock too.
   }
   co_return status ? is_whole : status;
 }
@@ -19,7 +19,7 @@ Task<Status> FileLocks::set_file_lock(clerk::FileLock lock, bool wait, std::uint
 // Forgets a file that has no locks left. Otherwise a lost lease would fail everybody who has a file
 // open that was locked long ago.
 void FileLocks::file_locks_dropped(InodeNumber inode) {
-  if (core_.lease_lost) return;  // Then nobody has any, and it counts who had.
+  if (core_.lease_lost) return;  // The set must still show which files had locks.
   if (!core_.clerk.has_file_locks(raw(inode))) locked_files_.erase(inode);
 }
 

@@ -58,7 +58,7 @@ FileSystem::~FileSystem() = default;
 
 Task<Status> FileSystem::start() {
   CO_TRY_STATUS(co_await orphans_.start());
-  // Granted to the only mount, until another comes: docs/protocol.md, "Alone".
+  // Granted in single-mount mode, until another mount joins (docs/protocol.md, "Alone").
   (void)co_await core_.clerk.try_acquire(owners_lock, Mode::exclusive);
   core_.log.on_pressure([this] { write_back_.wake_trimmer(); });
   core_.cache.on_pressure([this] { write_back_.wake_trimmer(); });
@@ -81,22 +81,23 @@ Task<Status> FileSystem::stop() {
   orphans_.stop();
   look_ahead_.stop();
   flusher_.wake_log_syncer();
-  write_back_.notify_clean();  // The trimmer may end before it has made room for who waits for it.
+  // The trimmer may end before it has freed cache space for those that wait.
+  write_back_.notify_clean();
   write_back_.wake_flusher();
   write_back_.wake_trimmer();
   while (tasks_.running() > 0) {
-    // One of them may wait for room in the log.
+    // One of the tasks may be waiting for space in the log.
     if (core_.log.is_scarce()) (void)co_await core_.cache.checkpoint();
     co_await sleep_for(core_.world, 1ms);
   }
   while (status) {
     status = co_await write_back_.commit_everything();
-    // Who gives up a lock after this must not find anything to log.
+    // A revoke after this point must not find anything to log.
     if (status) status = co_await logged_data_.retire();
     if (status) status = co_await core_.cache.checkpoint();
     if (!status || core_.log.trimmed() == core_.log.end()) break;
-    // A lock is being given up meanwhile: what that writes is not all in place yet.
-    rarely<"fs: a lock is given up while the mount ends">();
+    // A revoke is under way, and not all that it writes is in place yet.
+    rarely<"fs: a lock is revoked while the mount ends">();
     co_await sleep_for(core_.world, 1ms);
   }
   co_return status;
@@ -105,7 +106,8 @@ Task<Status> FileSystem::stop() {
 void FileSystem::lose() {
   core_.lease_lost = true;
   core_.stopping = true;
-  // Nobody trims it any more. Not Errc::lost: some are in the middle of what must not be repeated.
+  // Nobody trims the log any more. The error is not Errc::lost, because some of the waiters are in
+  // the middle of something that must not be retried.
   core_.log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
   orphans_.stop();
   write_back_.notify_clean();

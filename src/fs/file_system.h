@@ -149,9 +149,9 @@ class FileSystem : public Operations {
   // Whether the file is open for writing on this mount.
   bool has_writer(InodeNumber inode) const { return open_files_.has_writer(inode); }
   // For a truncation that is answered before it is done: the file's attributes show `size` until
-  // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the data.
-  // Returns the attributes. Returns and promises nothing unless the file has a writer here, this
-  // mount surely holds its exclusive lock, and its inode is in the cache. Never waits.
+  // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
+  // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
+  // this mount surely holds its exclusive lock, and its inode is in the cache. Never waits.
   std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size) {
     return attributes_.promise_size(inode, size);
   }

@@ -1,24 +1,24 @@
 // The file system as its users see it: POSIX operations on inode numbers, for `fuse` and for the
-// simulator's workloads.
+// simulator's workloads. The calls in the other direction are in fs/upcalls.h.
 //
-// Coverage    What a reply tells may be cached by the caller without time limit, because locks are
-//             held; the pins come with the reply (Covered), and the caller hands the reply to the
-//             kernel before it drops them. When a lock goes, mount/kernel_cache.h is told.
-// Access      Permission bits are checked by the kernel (default_permissions), not here; what the
-//             kernel cannot know (whose a file is by now, and which one has a name, setgid
-//             inheritance, clearing of suid on write) is done here.
-// Access::under_revoke  The caller answers a request that blocks a revoke (docs/kernel.md): the
-//             operation takes no inode lock, because the revoked one is still held and nobody else
-//             pins it. Only read, write and setattr, between KernelCache::hold and
-//             KernelCache::release of this inode, while drop() runs.
-// Errc::again From read, write and a setattr of the size, with Access::normal: the inode's lock was
-//             being given up (Clerk::revoking) before the operation could pin it; nothing was done.
-//             The caller keeps the request until KernelCache::release and calls again. Such an
-//             operation never waits for a lock whose revoke has begun: the revoke may be waiting
-//             for the request's page. (One that waits since before that is served before the lock
-//             goes, as far as the mode that is held suffices.)
-// Threads     The executor's. Errors: POSIX halves of Errc; lost and unavailable become io in
-// `fuse`.
+// Caching      The caller may cache a reply without a time limit, because locks cover it. Their
+//              pins come with the reply (Covered), and the caller passes the reply to the kernel
+//              before it drops them. A revoke invalidates the cache (mount/kernel_cache.h).
+// Permissions  The kernel checks permission bits (default_permissions). What it cannot know is
+//              done here: who owns a file by now, which file has a name by now, the inheritance of
+//              the set-group-id bit, and the clearing of set-id bits by a write.
+// Revokes      With Access::under_revoke the caller answers a request that blocks a revoke
+//              (docs/kernel.md). The operation takes no inode lock, because the revoked one is
+//              still held and nobody else pins it. This is allowed only between hold() and
+//              release() of mount::KernelCache for this inode, while drop() runs.
+// Retry        With Access::normal, read, write and a setattr of the size fail with Errc::again if
+//              a revoke of the inode's lock began (Clerk::revoking) before they could pin it.
+//              Nothing was done; the caller keeps the request until KernelCache::release() and
+//              retries. Waiting could deadlock, because the revoke may be waiting for the request's
+//              page. An operation that was waiting before the revoke began is served before the
+//              lock is released, if the mode that is held suffices.
+// Threads      The executor's.
+// Errors       The POSIX values of Errc. `fuse` turns Errc::lost and Errc::unavailable into EIO.
 #pragma once
 
 #include <cstdint>
@@ -37,8 +37,9 @@ namespace plumeria::fs {
 
 enum class InodeNumber : std::uint64_t {};
 constexpr InodeNumber root_inode{1};
-// No file has it. What covers it covers what all kernels know of the owners of files: a name may be
-// kept only with it, because path names must lead to the present owner (docs/kernel.md, "Owners").
+// An inode number that no file has. Its lock covers what all kernels have cached about the owners
+// of files. A kernel may cache a dentry only under this lock, because a path must lead to the
+// file's present owner (docs/kernel.md, "Owners").
 constexpr InodeNumber all_owners{0};
 enum class HandleId : std::uint64_t {};
 
@@ -58,22 +59,23 @@ struct Attributes {
   std::uint64_t size = 0;    // bytes
   std::uint64_t blocks = 0;  // of 512 bytes
   WallTime atime{}, mtime{}, ctime{}, btime{};
-  bool is_lasting = true;  // else `blocks` is a guess, not to be cached: getattr() finds out
+  // false: `blocks` is a guess and must not be cached; getattr() makes it exact
+  bool is_lasting = true;
 };
 
 // The process on whose behalf an operation runs. The default is root.
 struct Caller {
   std::uint32_t uid = 0, gid = 0;
   std::uint32_t umask = 0;
-  std::vector<std::uint32_t> groups;  // besides gid; only where an operation says so
+  std::vector<std::uint32_t> groups;  // supplementary; filled only where an operation says so
   std::uint32_t thread = 0;           // its id, for fs::Upcalls; 0: unknown
 };
 
-// Somebody whose changes of a file's data cost it its set-id bits: set-user-id, and set-group-id if
-// the group may execute the file or he is not in that group.
+// A caller whose changes to a file's data clear the file's set-id bits: set-user-id always, and
+// set-group-id if the group may execute the file or the caller is not in that group.
 class Unprivileged {
  public:
-  // Asked only if it matters, because it may take long.
+  // May be slow, so it is called only when the answer matters.
   virtual bool is_in_group(std::uint32_t gid) const = 0;
 
  protected:
@@ -97,12 +99,12 @@ struct Changes {
   bool atime_now = false, mtime_now = false;
   // FATTR_KILL_SUIDGID: clear suid, and sgid if group-executable, and the file's capabilities.
   bool kill_suid = false;
-  bool kill_capabilities = false;  // those alone; follows from `size`
-  // With `kill_suid` alone: it is known to come from chown(2), and not ahead of a write.
+  bool kill_capabilities = false;  // clear only the capabilities; implied by `size`
+  // For `kill_suid` without other changes: it is known to come from chown(2), not ahead of a write.
   bool is_chown = false;
 };
 
-// A name in a directory, for the time of a call.
+// A name in a directory. The view is valid for the duration of a call.
 struct Dentry {
   InodeNumber parent{};
   std::string_view name;
@@ -112,7 +114,7 @@ struct DirectoryEntry {
   std::string name;
   InodeNumber inode{};
   std::uint32_t type = 0;    // S_IFMT bits
-  std::uint64_t cookie = 0;  // give it back to readdir to go on after this entry; stable, 63 bits
+  std::uint64_t cookie = 0;  // pass it to readdir to resume after this entry; stable, 63 bits
   std::optional<Attributes> attributes;  // readdir_plus, if the inode's lock is pinned for it
 };
 
@@ -127,8 +129,9 @@ struct FileSystemStatistics {
 };
 
 struct WriteReply {
-  std::uint64_t offset =
-      0;  // where it went: for O_APPEND possibly not where the kernel thought (docs/kernel.md)
+  // Where the data went. With O_APPEND the kernel may have expected another offset
+  // (docs/kernel.md).
+  std::uint64_t offset = 0;
   std::uint64_t written = 0;  // bytes
   bool changed_mode = false;  // set-id bits were cleared
 };
@@ -137,29 +140,29 @@ class Operations {
  public:
   virtual ~Operations() = default;
 
-  // Errc::no_entry is covered too: the pins cover the directory, so that a negative entry can be
-  // cached.
+  // A missing name is no error: the pins cover the directory, so the kernel can cache a negative
+  // dentry.
   struct LookupReply {
     std::optional<Attributes> attributes;  // nothing: no such name
     std::vector<clerk::Pin> pins;
   };
-  // "." is any inode itself, whatever it is; ".." a directory's parent.
+  // "." yields the inode itself, of whatever type, and ".." the parent of a directory.
   virtual Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) = 0;
-  // The kernel has dropped its last reference: the inode's lock may be idle, and a directory that
-  // was removed here is taken apart only now.
+  // The kernel has dropped its last reference to the inode. If it is a directory, pipe, socket or
+  // device that was removed here, it is reclaimed now.
   virtual void forget(InodeNumber inode) = 0;
-  // While the pin lasts nobody frees the inode, even if it loses its last link. It is in nobody's
-  // way. Requires: the inode is pinned, by the pins of a reply.
+  // Keeps the inode from being freed while the pin lasts, even if it loses its last link. The pin
+  // blocks nothing else. Requires: the pins of a reply still pin the inode.
   virtual Task<Result<clerk::Pin>> keep(InodeNumber inode) = 0;
 
   virtual Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) = 0;
-  // The same for a request that arrived while the inode's lock is given up: without its lock, as
-  // Access::under_revoke says; giving the lock up waits for the answer. (If it waited for the lock
-  // instead, where the kernel lets it, the kernel would ignore the size that it is told, and a
-  // read(2) that asked for it would end too early or too late.)
+  // A getattr for a request that arrived during a revoke of the inode's lock. It takes no lock (see
+  // Access::under_revoke), and the release waits for the answer. If it waited for the lock instead,
+  // the kernel would ignore the size in the reply, and a read(2) that asked for the size would end
+  // too early or too late.
   virtual Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode) = 0;
-  // The same for a request that may block a revoke, under a lock of that mode; Errc::again if the
-  // lock is being given up.
+  // A getattr, under a lock of `mode`, for a request that may block a revoke. Errc::again if the
+  // lock is being revoked.
   virtual Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode,
                                                                    lock::Mode mode) = 0;
   virtual Task<Result<Covered<Attributes>>> setattr(InodeNumber inode, Changes changes,
@@ -179,21 +182,22 @@ class Operations {
                                                  std::string name) = 0;
   virtual Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) = 0;
   virtual Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) = 0;
-  // flags: RENAME_NOREPLACE, RENAME_EXCHANGE, RENAME_WHITEOUT of <linux/fs.h>; others
-  // Errc::invalid. Errc::stale, and nothing is done: what would be moved is not what is meant.
+  // flags: RENAME_NOREPLACE, RENAME_EXCHANGE or RENAME_WHITEOUT of <linux/fs.h>; others give
+  // Errc::invalid. Errc::stale, with nothing done, if Upcalls::is_rename_source() objects.
   virtual Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                               std::string new_name, std::uint32_t flags, Caller caller) = 0;
 
-  // flags: open(2)'s; O_CREAT is the caller's business, O_TRUNC comes as a setattr. `writable`
-  // opens hold the inode exclusively before they return (docs/kernel.md).
+  // The `flags` of create() and open() are those of open(2). For open(), O_CREAT is the caller's
+  // business and O_TRUNC comes as a setattr. An open for writing obtains the inode's exclusive lock
+  // before it returns (docs/kernel.md).
   struct CreateReply {
     Covered<Attributes> entry;
     HandleId handle{};
   };
-  // Without a name (O_TMPFILE) the file is nowhere to be found, and goes with its last handle,
-  // unless link() gives it a name, which O_EXCL forbids.
-  // Without O_EXCL a regular file that is there is opened, and cut if O_TRUNC says so, if its
-  // permission bits let the caller (uid, gid, groups) do that; Errc::stale if it is no such file.
+  // With an empty name (O_TMPFILE) the file is in no directory. It is freed with its last handle
+  // unless link() gives it a name, which O_EXCL forbids. Without O_EXCL, an existing regular file
+  // is opened, and truncated if O_TRUNC says so, provided that its permissions allow this to the
+  // caller (uid, gid, groups). Errc::stale if the name is neither a regular file nor a directory.
   virtual Task<Result<CreateReply>> create(InodeNumber parent, std::string name, std::uint32_t mode,
                                            std::uint32_t flags, Caller caller) = 0;
   virtual Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) = 0;
@@ -202,20 +206,20 @@ class Operations {
   // Fewer bytes than asked for mean the end of the file.
   virtual Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                    Access access) = 0;
-  // `append`: at the end of the file as this mount knows it under the lock. `by`: null for
-  // one who may keep set-id bits; it outlives the call. `durable`: survives a crash when this
-  // returns, as after fsync(), for which the kernel would have to wait until it has the reply.
+  // `append`: write at the end of the file, as this mount knows it under the lock. `by`: null if
+  // the caller may keep set-id bits; otherwise it outlives the call. `durable`: the data survive a
+  // crash when this returns, as after fsync(), which the kernel could send only after the reply.
   virtual Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                          bool append, const Unprivileged* by, bool durable,
                                          Access access) = 0;
-  // The same for bytes of a shared mapping. Stores into a mapping make no file longer: what lies
-  // beyond the end is dropped (the kernel may believe in a longer file, and sends whole pages).
-  // As on Linux's own file systems, they clear no set-id bits.
+  // Writes bytes of a shared mapping. Stores into a mapping never extend a file, so bytes beyond
+  // the end are dropped (the kernel may believe the file to be longer, and sends whole pages). As
+  // on Linux's own file systems, they clear no set-id bits.
   virtual Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset,
                                                 SharedBytes data, Access access) = 0;
-  // Space of a regular file. `mode` as fallocate(2): 0 or FALLOC_FL_KEEP_SIZE makes room,
-  // PUNCH_HOLE (with KEEP_SIZE) makes a hole, ZERO_RANGE zeroes; others Errc::not_supported.
-  // `by` as for write().
+  // Changes the space of a regular file. `mode` is that of fallocate(2): 0 or FALLOC_FL_KEEP_SIZE
+  // allocates, PUNCH_HOLE (with KEEP_SIZE) makes a hole, and ZERO_RANGE zeroes; others give
+  // Errc::not_supported. `by` is as for write().
   virtual Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
                                  std::uint32_t mode, const Unprivileged* by, Access access) = 0;
   // SEEK_HOLE or SEEK_DATA. Errc::no_device (ENXIO) as lseek(2).
@@ -224,9 +228,9 @@ class Operations {
   virtual Task<Status> fsync(InodeNumber inode, bool data_only) = 0;
   virtual Task<Status> sync_everything() = 0;
 
-  // From `cookie` on (0: the start), at most `max` entries, "." and ".." first. `plus` adds
-  // attributes where they come without waiting for others; pins cover the directory and those
-  // inodes.
+  // Returns at most `max` entries after `cookie` (0: from the start), with "." and ".." first.
+  // `plus` adds the attributes that can be had without waiting for other mounts. The pins cover the
+  // directory and those inodes.
   virtual Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
                                                                      std::uint64_t cookie,
                                                                      std::size_t max,
@@ -234,13 +238,14 @@ class Operations {
 
   virtual Task<Result<FileSystemStatistics>> statfs() = 0;
 
-  // Extended attributes; names carry their namespace: "user.", "trusted.", "security.", or they are
-  // those of POSIX access control lists, whose permission bits follow the mode and the other way
-  // round. Other names are not supported. All of an inode must fit into its blocks
-  // (format/xattrs.h), else Errc::no_space. Nothing: there is none of that name.
+  // The name of an extended attribute begins with "user.", "trusted." or "security.", or is that of
+  // a POSIX access control list; others are not supported. An access list and the mode follow each
+  // other. All attributes of an inode must fit into its blocks (format/xattrs.h), or Errc::no_space
+  // results. getxattr() returns nothing if there is no attribute of that name.
   virtual Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode,
                                                                std::string name) = 0;
-  // The same for a request that may block a revoke, because a write(2) waits for it: as read().
+  // A getxattr for a request that may block a revoke, because a write(2) waits for it. It treats
+  // revokes as read() does.
   virtual Task<Result<std::optional<Bytes>>> getxattr_unless_revoked(InodeNumber inode,
                                                                      std::string name,
                                                                      Access access) = 0;

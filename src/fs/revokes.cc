@@ -28,7 +28,8 @@ Task<void> Revokes::prepare_release(LockName name, Mode keep) {
       status = co_await commit_files();
     } else {
       status = co_await core_.cache.write_back(name);
-      // The next owner of an allocation group may use small blocks that are free in it by now.
+      // The next owner of an allocation group may reuse its free small blocks, so the log must not
+      // hold data for them.
       const bool has_blocks = name.lock_class == LockClass::alloc_group && logged_data_.holds_any();
       if (status && has_blocks) status = co_await logged_data_.retire();
     }
@@ -40,11 +41,11 @@ Task<void> Revokes::prepare_release(LockName name, Mode keep) {
     if (core_.lease_lost) co_return;
   }
   if (name.lock_class == LockClass::alloc_group) allocator_.released(name.number);
-  // For the next snapshot: it comes back when this one is made.
+  // Request the lock again for the next snapshot. It is granted when this one is made.
   if (name == preparation_lock && keep == Mode::none && !core_.stopping) {
     tasks_.spawn(admission_.fetch(preparation_lock));
   }
-  // Nobody waits for it: without it names are only looked up again at each use.
+  // Nobody waits for this lock. Without it, dentries are merely looked up again at each use.
   if (name == owners_lock && keep == Mode::none && !core_.stopping)
     tasks_.spawn(admission_.fetch(owners_lock));
   if (name == freeze_lock) write_back_.end_snapshot();
@@ -68,7 +69,7 @@ Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
     if (keep == Mode::none && file != nullptr && file->handles > 0 && !file->open_pin) {
       auto pin = co_await core_.clerk.acquire(open_lock(inode), Mode::shared);
       FileState* now = core_.find_file(inode);
-      rarely<"fs: an open file's inode is given up">();
+      rarely<"fs: an open file's inode lock is revoked">();
       if (pin && now != nullptr && now->handles > 0) now->open_pin = std::move(*pin);
     }
     core_.forget_if_idle(inode);
@@ -124,7 +125,7 @@ Task<Status> Revokes::commit_dirty(InodeNumber inode) {
       co_return Status();
     }
     if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
-    // It is committed as its lock goes.
+    // The revoke commits the file.
     if (core_.clerk.revoking(inode_lock(inode))) co_await admission_.next_lock_change();
   }
 }

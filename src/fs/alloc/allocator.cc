@@ -18,18 +18,18 @@ namespace {
 constexpr std::uint64_t prefetch_batch = 256, batches_passed_over = 4, looks_per_known_inode = 32;
 // Operations that may be between pin() and the transaction that takes directory blocks.
 constexpr std::uint32_t operations_side_by_side = 32;
-// Free small blocks that the log holds data of: more of them are not looked at for one file.
+// The search for one file skips at most this many free small blocks whose data are in the log.
 constexpr std::size_t held_blocks_passed_over = 256;
 
 constexpr Duration give_back_pause = 5s;  // before an allocation group is tried again
 constexpr Duration sweep_time_max = 1s;   // at a time: a writer may be waiting
 constexpr Duration sweep_pause_per_alloc_group = 100ms;
 constexpr std::size_t discards_together = 64;
-constexpr Duration placed_search_pause =
-    1s;  // after one in vain: it takes the others' allocation groups
+// The pause after a fruitless search, which takes allocation groups away from other mounts.
+constexpr Duration placed_search_pause = 1s;
 constexpr Duration alloc_group_idle_max = 5s;
-// A search begins at the first allocation group again only so often that it costs this many looks for each
-// allocation group that is found. So of as many allocation groups one may be begun although others have room.
+// A search restarts at the first allocation group only so often that it costs this many looks for
+// each group found. So one in this many groups may be begun although others have free space.
 constexpr std::uint64_t looks_per_alloc_group_found = 64, alloc_groups_read_max = 256;
 
 // What one allocation group takes of the longest region.
@@ -58,8 +58,8 @@ Error never_written(std::uint64_t alloc_group) {
 
 }  // namespace
 
-bool Allocator::has_room(const format::AllocGroupView& alloc_group, const Needs& needs,
-                         Unit unit) const {
+bool Allocator::has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs,
+                             Unit unit) const {
   const std::uint64_t wanted = wanted_of(needs, unit);
   if (wanted == 0) return true;
   const bool small = unit == Unit::small_block;
@@ -68,9 +68,9 @@ bool Allocator::has_room(const format::AllocGroupView& alloc_group, const Needs&
   return alloc_group.used(unit) + busy + wanted + 1 <= format::units_per_alloc_group(unit);
 }
 
-bool Allocator::has_room(const format::AllocGroupView& alloc_group, const Needs& needs) const {
+bool Allocator::has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs) const {
   for (const Unit unit : all_units) {
-    if (!has_room(alloc_group, needs, unit)) return false;
+    if (!has_capacity(alloc_group, needs, unit)) return false;
   }
   return alloc_group.next_segment() + 1 < format::segments_per_alloc_group;
 }
@@ -100,8 +100,8 @@ Task<Result<PinnedAllocGroup>> Allocator::pin_number(std::uint64_t number) {
   co_return alloc_group;
 }
 
-// Whether anything of the allocation group was ever written. Blocks of zeros are what an unused allocation group has, but
-// also what a disk may make of a used one.
+// Whether anything in the allocation group was ever written. An unused group has a block of zeros,
+// but a faulty disk may also return zeros for a used one.
 Task<Result<bool>> Allocator::was_touched(std::uint64_t alloc_group) {
   const std::pair<Unit, std::uint64_t> regions[] = {
       {Unit::inode, format::inode_segment},
@@ -149,8 +149,8 @@ Task<Result<PinnedAllocGroup>> Allocator::pin(Needs needs) {
   const std::optional<std::uint64_t> before = current_;
   CO_TRY(std::optional<PinnedAllocGroup> current, co_await pin_current(needs));
   if (current) co_return std::move(*current);
-  // One operation looks for an allocation group, and those that came to the same end take it, too: each would
-  // pass over what another is about to lock.
+  // Only one operation searches for an allocation group, and the others take what it finds.
+  // Otherwise each would skip the group that another is about to lock.
   const Mutex::Guard guard = co_await search_.lock();
   if (current_ != before) {
     CO_TRY(current, co_await pin_current(needs));
@@ -164,7 +164,7 @@ bool Allocator::is_alloc_group_away() const {
                       core_.clerk.revoking(alloc_group_lock(*current_)));
 }
 
-// Nothing: there is none, or it lacks room or is damaged.
+// Returns nothing if there is no current allocation group, or it is too full or damaged.
 Task<Result<std::optional<PinnedAllocGroup>>> Allocator::pin_current(Needs needs) {
   if (!current_) co_return std::nullopt;
   const std::uint64_t number = *current_;
@@ -172,7 +172,7 @@ Task<Result<std::optional<PinnedAllocGroup>>> Allocator::pin_current(Needs needs
   auto alloc_group = co_await load(number, std::move(pin));
   if (!alloc_group && alloc_group.error().code != Errc::corrupt)
     co_return fail(std::move(alloc_group).error());
-  if (!alloc_group || !has_room(alloc_group->view(), needs)) co_return std::nullopt;
+  if (!alloc_group || !has_capacity(alloc_group->view(), needs)) co_return std::nullopt;
   const auto before = current_ == number ? std::exchange(inodes_at_release_, {}) : std::nullopt;
   if (!before || needs.stays || alloc_group->view().used(Unit::inode) <= *before)
     co_return std::move(*alloc_group);
@@ -190,7 +190,7 @@ void Allocator::make_current(std::uint64_t alloc_group) {
   inode_hint_ = alloc_group * format::units_per_alloc_group(Unit::inode);
 }
 
-// To another mount that takes inodes from it.
+// Leaves the allocation group to another mount that allocates inodes from it.
 void Allocator::leave(std::uint64_t alloc_group) {
   rarely<"fs: an allocation group is left to another mount that takes from it">();
   if (current_ == alloc_group) current_.reset();
@@ -207,17 +207,19 @@ std::uint64_t Allocator::first_to_search(const Needs& needs) {
   return number;
 }
 
-// It lacks room for some units, or cannot be had (nullptr).
+// Notes that the search has skipped an allocation group, because it lacks some units or cannot be
+// had (nullptr).
 void Allocator::passed_over(std::uint64_t number, const Needs& needs,
                             const format::AllocGroupView* alloc_group) {
   for (const Unit unit : all_units) {
     if (wanted_of(needs, unit) == 0 || search_from(unit) != number) continue;
-    if (alloc_group == nullptr || !has_room(*alloc_group, needs, unit)) ++search_from(unit);
+    if (alloc_group == nullptr || !has_capacity(*alloc_group, needs, unit)) ++search_from(unit);
   }
 }
 
-// The first from there on that may have room. They are read many at once and without their locks,
-// which will do for a hint; what cannot be read so is looked at under its lock.
+// Returns the first allocation group from `first` on that may meet `needs`. Many are read at once
+// and without their locks, which is good enough for a hint. One that cannot be read this way is
+// examined under its lock.
 Task<std::uint64_t> Allocator::skip_full_alloc_groups(std::uint64_t first, Needs needs) {
   for (std::uint64_t number = first;;) {
     const std::uint64_t count = std::clamp<std::uint64_t>(number - first, 4, alloc_groups_read_max);
@@ -231,13 +233,13 @@ Task<std::uint64_t> Allocator::skip_full_alloc_groups(std::uint64_t first, Needs
       const BlockRef here = core_.cache.find(id);
       if (!here && !format::verify(stored, id)) co_return number;
       const format::AllocGroupView alloc_group(here ? here.bytes() : stored, number);
-      if (has_room(alloc_group, needs)) co_return number;
+      if (has_capacity(alloc_group, needs)) co_return number;
       passed_over(number, needs, &alloc_group);
     }
   }
 }
 
-// Requires: search_.
+// Requires: search_ is held.
 Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
   if (!alloc_group_limit_) {  // A host's file may not reach as far as the last allocation group.
     CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
@@ -264,7 +266,8 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
     if (!alloc_group && alloc_group.error().code != Errc::corrupt)
       co_return fail(std::move(alloc_group).error());
     std::string damage = alloc_group ? "" : alloc_group.error().message();
-    // Data go to new small blocks before the record that takes the blocks, and the allocation group, into use.
+    // Data are written to new small blocks before the record that takes the blocks, and with them
+    // the allocation group, into use.
     const auto is_ours = [&] {
       return !alloc_group->block->never_written() || busy_small_blocks(number) > 0;
     };
@@ -286,7 +289,7 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
       passed_over(number, needs, nullptr);
       continue;
     }
-    if (!has_room(alloc_group->view(), needs)) {
+    if (!has_capacity(alloc_group->view(), needs)) {
       const format::AllocGroupView view = alloc_group->view();
       passed_over(number, needs, &view);
       continue;
@@ -298,12 +301,12 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
 }
 
 bool Allocator::inode_usable(InodeNumber inode) const {
-  // Somebody may still have a file open here whose creation was lost: two would be one.
+  // A file whose creation was lost may still be open here, and must not merge with a new one.
   if (const FileState* file = core_.find_file(inode); file != nullptr && file->handles > 0) {
     return false;
   }
-  // Who is about to open the file that was removed would open the new one, and whoever has a
-  // descriptor of its path (O_PATH) would get EIO.
+  // If the kernel still has the removed file cached, a process that is about to open it would open
+  // the new one, and a process with an O_PATH descriptor of it would get EIO.
   return known_to_take_ > 0 || upcalls_.cached_generation(inode) == 0;
 }
 
@@ -336,9 +339,8 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup&
   return std::nullopt;
 }
 
-// Fetches the locks of the next free inodes, with one message for all, if none is here. The next
-// pick_inode() begins at one that it can have, however many there are before whose locks others
-// keep.
+// Fetches the locks of the next free inodes in one message, unless one is here already. The next
+// pick_inode() starts at an inode whose lock is here, however many earlier ones other mounts hold.
 Task<void> Allocator::refill(bool stays) {
   const Mutex::Guard guard = co_await refilling_.lock();  // One batch serves all who wait.
   auto alloc_group = co_await pin({.inodes = 1, .stays = stays});
@@ -369,10 +371,10 @@ Task<void> Allocator::refill(bool stays) {
     if (names.empty()) inode_hint_ = first;
   }
   if (names.empty() && !busy) {
-    // Several, or each new file would look at all free inodes again.
+    // Allow several, or each new file would scan all free inodes again.
     const std::uint64_t some = 1 + (count - view.used(Unit::inode)) / looks_per_known_inode;
     if (std::exchange(known_to_take_, some) == 0) co_return;
-    // What is free are files whose creation was lost, and that are open here all the same.
+    // The only free inodes are files whose creation was lost, but which are still open here.
     known_to_take_ = alloc_groups_found_ = 0;
     current_.reset();
     search_from(Unit::inode) = alloc_group->number + 1;
@@ -387,7 +389,7 @@ Task<void> Allocator::refill(bool stays) {
     batches_refused_ = granted > 0 ? 0 : batches_refused_ + 1;
     if (granted > 0) co_return;
   }
-  alloc_group->pin.drop();  // Who waits holds nothing.
+  alloc_group->pin.drop();  // Hold nothing while waiting.
   if (!busy) {
     if (batches_refused_ < batches_passed_over) {
       inode_hint_ = names.back().number + 1;  // Another mount may be about to use these.
@@ -474,7 +476,8 @@ std::uint64_t Allocator::take_segment(Transaction& transaction,
   return format::AllocGroupEditor(edit(transaction, alloc_group)).take_segment();
 }
 
-// Hundreds of files are written back side by side: none goes through what the others have chosen.
+// Hundreds of files are written back in parallel, so the search starts past the blocks that the
+// others have reserved.
 std::vector<std::uint64_t> Allocator::reserve_small(const PinnedAllocGroup& alloc_group,
                                                     std::size_t count) {
   BusyBlocks& busy = busy_small_[alloc_group.number];
@@ -532,7 +535,8 @@ void Allocator::give_back_later() {
   gives_back_at_ = core_.world.clock.now() + give_back_pause;
 }
 
-// Goes on through the allocation groups that have small blocks, for what other mounts have freed.
+// Continues through the allocation groups that have small blocks, to discard what other mounts have
+// freed.
 Task<Status> Allocator::sweep(std::set<std::uint64_t> except, const bool* ends) {
   const disk::Segment segment{format::small_segment};
   const TimePoint until = core_.world.clock.now() + sweep_time_max;
@@ -556,7 +560,7 @@ Task<Status> Allocator::give_back(const bool* ends) {
   rarely<"fs: the space of free small blocks is given back">();
   give_back_later();
   postponed_bytes_ = 0;
-  // So that what has been freed until now may be used.
+  // Blocks that were freed so far become usable once the log is durable.
   if (core_.log.durable() < core_.log.end()) CO_TRY_STATUS(co_await core_.log.sync_all());
   CO_TRY_STATUS(co_await core_.logged_data->retire());
   const std::set<std::uint64_t> alloc_groups = std::exchange(to_give_back_, {});
@@ -579,9 +583,9 @@ Task<void> Allocator::give_back_in(std::uint64_t alloc_group) {
   if (!was_held && !takes_from(alloc_group)) core_.clerk.give_back(alloc_group_lock(alloc_group));
 }
 
-// A block that may be written for a new file may as well be discarded, and is reserved in the same
-// way until the flush, before which a remote disk may send the discard again. (A flush that fails
-// ends the lease.)
+// A block that may be written for a new file may also be discarded. It stays reserved until the
+// flush, because a remote disk may send the discard again until then. (A failed flush ends the
+// lease.)
 Task<Status> Allocator::discard_free_small_blocks(std::uint64_t number) {
   CO_TRY(Pin pin, co_await core_.clerk.try_acquire(alloc_group_lock(number), Mode::exclusive));
   CO_TRY(const PinnedAllocGroup alloc_group, co_await load(number, std::move(pin)));
@@ -626,7 +630,8 @@ Task<Result<bool>> Allocator::has_place(InodeNumber inode) {
   co_return is_there;
 }
 
-// The locks of one batch. Of inodes that the kernel knows only if there are no others.
+// Returns the locks of one batch of free inodes that have space on the disk. Inodes that the kernel
+// has cached are included only if there are no others.
 Task<Result<std::vector<LockName>>> Allocator::placed_free_inodes(
     const PinnedAllocGroup* alloc_group) {
   const disk::Segment segment{format::inode_segment};
@@ -670,10 +675,10 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
     auto alloc_group = co_await pin_number(number);
     if (!alloc_group && alloc_group.error().code != Errc::corrupt)
       co_return fail(std::move(alloc_group).error());
-    if (!alloc_group || !has_room(alloc_group->view(), needs)) continue;
+    if (!alloc_group || !has_capacity(alloc_group->view(), needs)) continue;
     CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*alloc_group));
     if (names.empty()) continue;
-    alloc_group->pin.drop();  // Who waits holds nothing.
+    alloc_group->pin.drop();  // Hold nothing while waiting.
     co_await core_.clerk.prefetch(names, Mode::exclusive, /*is_try=*/false);
     CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
     make_current(number);
@@ -683,7 +688,7 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
   }
 }
 
-void Allocator::give_idle_locks_back() {
+void Allocator::release_idle_locks() {
   if (core_.clerk.held(owners_lock) == Mode::exclusive) return;
   const TimePoint now = core_.world.clock.now();
   if (current_) last_used_[*current_] = now;

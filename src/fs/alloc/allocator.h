@@ -1,18 +1,20 @@
 // Hands out inodes, directory blocks, small blocks and data segments from the allocation groups
 // that this mount owns.
 //
-// An allocation group is owned by holding its lock exclusively; local operations share it, because changes of
-// its block are transactions that do not wait. A freed small block is not handed out again before
-// the record that freed it is durable: file data go to their place ahead of records, and must not
-// overwrite what the old owner gets back after a crash.
+// A mount owns an allocation group while it holds the group's lock exclusively. Its operations
+// share the group, because they change the group's block in transactions, which never wait.
 //
-// Sharing     A mount that has freed something in another's allocation group has its lock at hand, and may
-//             begin to take from it, too. Whichever of the two notices that moves on, unless the
-//             disk is full.
-// Reuse       Nobody is told of what another mount frees. So each gives back the allocation groups that it
-//             does not use, and looks at the old ones again before it begins a new one.
-// Damage      An allocation group whose block is damaged, or is empty while something of it was written, is
-//             named in the log and nothing is taken from it; other allocation groups serve.
+// Invariant  A freed small block is not handed out again until the record that freed it is durable.
+//            File data are written ahead of their record, and must not overwrite a block that its
+//            old owner gets back after a crash.
+// Sharing    A mount that has freed something in another mount's allocation group holds its lock,
+//            and may begin to allocate from it too. Whichever of the two notices this moves to
+//            another allocation group, unless the disk is full.
+// Reuse      No mount learns what another one frees. So each releases the allocation groups that it
+//            does not use, and looks at the old ones again before it begins a new one.
+// Threads    The executor's.
+// Errors     An allocation group is logged as damaged and skipped if its block is corrupt, or is
+//            empty although something in the group was written.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -37,7 +39,8 @@ using format::Unit;
 
 struct Needs {
   std::uint32_t inodes = 0, directory_blocks = 0, small_blocks = 0;
-  // The disk is full: an allocation group with inodes that have a place is not left to another mount.
+  // The disk is full: keep an allocation group whose free inodes have space on the disk, even if
+  // another mount uses it too.
   bool stays = false;
 };
 
@@ -46,7 +49,7 @@ struct PinnedAllocGroup {
   Pin pin;
   BlockRef block;
   std::uint64_t number = 0;
-  // Numbers start above it (docs/format.md, "Versions").
+  // The first version of a block allocated here (docs/format.md, "Versions").
   std::uint64_t next_version() const { return view().version_floor() + 1; }
   format::AllocGroupView view() const { return {block.bytes(), number}; }
 };
@@ -56,21 +59,22 @@ class Allocator {
   Allocator(Core& core, const Upcalls& upcalls)
       : core_(core), upcalls_(upcalls), search_(core.world.executor) {}
 
-  // An allocation group with room for `needs`. Waits for no inode lock, so it may be called with any of them
-  // held.
+  // Pins an allocation group that can meet `needs`. Waits for no inode lock, so the caller may hold
+  // any of them.
   Task<Result<PinnedAllocGroup>> pin(Needs needs);
-  // Whether that would have to wait for another mount, which may be dead.
+  // Whether pin() would have to wait for another mount, which may be dead.
   bool is_alloc_group_away() const;
-  // A certain allocation group, to free in it; waits for its owner if that is another mount. Errc::corrupt if
-  // it says that nothing of it is in use.
+  // Pins the given allocation group in order to free something in it. Waits for its owner if that
+  // is another mount. Errc::corrupt if the group's block says that nothing is in use.
   Task<Result<PinnedAllocGroup>> pin_number(std::uint64_t alloc_group);
-  // Several, sorted and without duplicates.
+  // Like pin_number() for several allocation groups. The result is sorted and has no duplicates.
   Task<Result<std::vector<PinnedAllocGroup>>> pin_numbers(std::vector<std::uint64_t> alloc_groups);
-  // Only if it is owned and in memory already.
+  // Pins the allocation group only if this mount owns it and has its block in memory.
   std::optional<PinnedAllocGroup> try_pin(std::uint64_t alloc_group);
 
-  // A free inode of the allocation group whose lock this mount holds, pinned exclusively; nothing if more
-  // locks must be fetched first: drop all pins, refill(), try again.
+  // pick_inode() returns a free inode of the allocation group whose lock this mount holds, pinned
+  // exclusively. It returns nothing if more inode locks must be fetched first; the caller then
+  // drops all pins, calls refill(), and retries.
   struct NewInode {
     InodeNumber number{};
     Pin pin;
@@ -78,43 +82,48 @@ class Allocator {
   std::optional<NewInode> pick_inode(const PinnedAllocGroup& alloc_group);
   Task<void> refill(bool stays);  // as in Needs
 
-  // In a transaction. take() gives nothing when the allocation group is full.
+  // take(), use(), free() and take_segment() run in a transaction. take() returns nothing if the
+  // allocation group is full.
   std::optional<std::uint64_t> take(Transaction& transaction, const PinnedAllocGroup& alloc_group,
                                     Unit unit);
   void use(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
            std::uint64_t number);
   void free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
             std::uint64_t number, std::uint64_t version);
-  // After the transaction that freed a directory block, or one of extended attributes.
+  // To be called after the transaction that freed a block of a directory or of extended attributes.
   void block_freed(const BlockRef& block);
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
 
-  // Small blocks chosen now and taken into use by a later transaction, while the allocation group stays
-  // pinned. Empty: not enough, unless LoggedData::retire() makes others usable.
+  // Chooses small blocks that a later transaction takes into use; the allocation group must stay
+  // pinned until then. Empty if there are not enough, although LoggedData::retire() may make more
+  // usable.
   std::vector<std::uint64_t> reserve_small(const PinnedAllocGroup& alloc_group, std::size_t count);
   void unreserve_small(const std::vector<std::uint64_t>& numbers);
   void small_blocks_freed(const std::vector<std::uint64_t>& numbers, LogPosition record);
 
-  // Of small blocks: how much more was freed here than used since the last give_back().
+  // How many more bytes of small blocks were freed here than used since the last give_back().
   std::uint64_t idle_bytes() const {
     return idle_bytes_ + (core_.world.clock.now() >= gives_back_at_ ? postponed_bytes_ : 0);
   }
-  // Discards free small blocks: in the allocation groups in which this mount has freed some, and for a second
-  // in the others, if a sweep is due. Allocation groups that other mounts have are left for later. Ends early
-  // when `*ends` is true.
+  // Discards free small blocks in the allocation groups in which this mount has freed some. If a
+  // sweep is due, it goes on in the others for up to a second. Allocation groups that other mounts
+  // hold are left for later. Ends early when `*ends` becomes true.
   Task<Status> give_back(const bool* ends);
-  bool may_give_back() const;  // It is worth a try.
-  void give_back_later();      // Not for some seconds, unless more is freed.
+  bool may_give_back() const;  // whether give_back() is worth a try
+  void give_back_later();      // postpones it for some seconds, unless more is freed
 
-  // Whether the disk has space for this inode already: it keeps that of all that were ever used.
+  // Whether this inode has space on the disk already. Every inode that was ever used keeps its
+  // space.
   Task<Result<bool>> has_place(InodeNumber inode);
-  // As refill(), with such inodes, whoever has their locks or their allocation group. Errc::no_space: none.
+  // Like refill(), but for inodes that have space on the disk, even if other mounts hold their
+  // locks or their allocation group. Errc::no_space if there are none.
   Task<Status> refill_with_placed(Needs needs);
 
   bool takes_from(std::uint64_t alloc_group) const { return current_ == alloc_group; }
-  // Of allocation groups that were not used for some seconds, if there are other mounts. To be called often.
-  void give_idle_locks_back();
-  // The allocation group's lock is gone.
+  // Releases the locks of allocation groups that were not used for some seconds, if there are other
+  // mounts. To be called often.
+  void release_idle_locks();
+  // To be called when the allocation group's lock is released.
   void released(std::uint64_t alloc_group);
 
  private:
@@ -132,8 +141,8 @@ class Allocator {
   Task<void> give_back_in(std::uint64_t alloc_group);
   Task<Status> discard_free_small_blocks(std::uint64_t alloc_group);
   Task<Result<bool>> was_touched(std::uint64_t alloc_group);
-  bool has_room(const format::AllocGroupView& alloc_group, const Needs& needs) const;
-  bool has_room(const format::AllocGroupView& alloc_group, const Needs& needs, Unit unit) const;
+  bool has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs) const;
+  bool has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs, Unit unit) const;
   std::uint64_t& search_from(Unit unit) { return search_from_[static_cast<std::size_t>(unit)]; }
   void forget_durably_freed();
   bool small_block_usable(std::uint64_t number) const;
@@ -147,46 +156,47 @@ class Allocator {
 
   Core& core_;
   const Upcalls& upcalls_;
-  std::uint64_t known_to_take_ = 0;  // inodes that the kernel knows: no others were left
+  // How many numbers that the kernel still has cached may be used, because no others were left.
+  std::uint64_t known_to_take_ = 0;
   std::optional<std::uint64_t> alloc_group_limit_;  // of this disk, once it was asked
   std::optional<std::uint64_t> current_;
-  std::optional<std::uint32_t> inodes_at_release_;  // in use in `current_`, if its lock has gone
-  bool revoked_in_vain_ = false;  // refill() has taken locks from others, and none is used yet
-  Mutex search_;                  // for an allocation group that becomes `current_`
-  // No allocation group below has room for this unit, as far as is known. What is freed lowers it: else files
-  // that come and go would take new blocks for ever.
+  std::optional<std::uint32_t> inodes_at_release_;  // used in `current_` when its lock went away
+  bool revoked_in_vain_ = false;  // refill() has revoked others' locks, and none is used yet
+  Mutex search_;                  // held during the search for a new `current_`
+  // For each unit, no allocation group below this one is known to have a free one. Freeing lowers
+  // it; otherwise files that come and go would take new blocks for ever.
   std::array<std::uint64_t, format::unit_kinds> search_from_{};
-  std::uint64_t alloc_groups_found_ =
-      0;  // since a search began at the first, or an allocation group had to be left
-  std::map<std::uint64_t, TimePoint>
-      last_used_;                 // of the allocation groups whose locks may be here
+  // Counted since a search last began at the first allocation group, or a group had to be left.
+  std::uint64_t alloc_groups_found_ = 0;
+  // The last use of each allocation group whose lock may be held here.
+  std::map<std::uint64_t, TimePoint> last_used_;
   std::uint64_t inode_hint_ = 0;  // where pick_inode() looks first
   std::uint64_t idle_bytes_ = 0;
   std::uint64_t postponed_bytes_ = 0;     // idle too, but not before `gives_back_at_`
   std::set<std::uint64_t> to_give_back_;  // allocation groups
   std::uint64_t sweep_from_ = 0;          // an allocation group
-  std::map<std::uint64_t, std::uint64_t>
-      discarded_at_;  // by alloc-group: its version when all free ones were
+  // For each allocation group, its version when all its free small blocks were discarded.
+  std::map<std::uint64_t, std::uint64_t> discarded_at_;
   TimePoint sweeps_at_{};
   TimePoint seeks_placed_at_{};
   std::uint64_t inodes_freed_ = 0;
   TimePoint gives_back_at_{};
   Mutex refilling_{core_.world.executor};
   std::uint64_t batches_refused_ = 0;  // in a row, of refill()
-  absl::flat_hash_set<std::uint64_t>
-      written_;  // allocation groups: zeros in their place would be damage
+  // Allocation groups that were written, so that a block of zeros in their place is damage.
+  absl::flat_hash_set<std::uint64_t> written_;
   absl::flat_hash_set<std::uint64_t> unusable_;  // allocation groups that are damaged
-  // Small blocks that are free in their allocation group and must not be taken yet: chosen, or freed by a
-  // record that may not be durable.
+  // Small blocks that are free in their allocation group but must not be taken yet: they are
+  // reserved, or were freed by a record that may not be durable.
   struct BusyBlocks {
     absl::flat_hash_set<std::uint64_t> reserved;
     std::uint64_t after_reserved = 0;  // behind the one that was chosen last
     absl::flat_hash_set<std::uint64_t> freed;
   };
   absl::flat_hash_map<std::uint64_t, BusyBlocks>
-      busy_small_;  // by allocation group; never iterated
-  std::deque<std::pair<LogPosition, std::uint64_t>>
-      freed_small_;  // of all allocation groups, by record
+      busy_small_;  // By allocation group. Never iterated.
+  // The freed small blocks of all allocation groups, in the order of their records.
+  std::deque<std::pair<LogPosition, std::uint64_t>> freed_small_;
 };
 
 }  // namespace plumeria::fs

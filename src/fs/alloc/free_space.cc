@@ -30,7 +30,7 @@ bool FreeSpace::fits_without_asking(std::uint64_t bytes) {
 Task<Result<FreeSpace::Fit>> FreeSpace::fit(std::uint64_t bytes, Reserve reserve) {
   if (fits_without_asking(bytes)) co_return Fit::surely;
   const TimePoint now = core_.world.clock.now();
-  if (now - space_asked_ > 1s) space_ = 0;  // Also for those who come before the answer.
+  if (now - space_asked_ > 1s) space_ = 0;  // also for callers that come before the answer
   space_asked_ = now;
   CO_TRY(const disk::Usage usage, co_await core_.disk.usage());
   segment_max_ = usage.segment_max;
@@ -124,7 +124,8 @@ Task<void> FreeSpace::discard_idle_space() {
       gives_back_at_once_ ? 0 : beyond(usage->available, space_reserve) / space_shares;
   if (idle <= little) co_return;
   idle_bytes_seen_ = 0;
-  (void)co_await find_space(/*ends_doubts=*/false);  // Who needs the space meets the error again.
+  // An error is ignored: a caller that needs the space will see it again.
+  (void)co_await find_space(/*ends_doubts=*/false);
 }
 
 Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
@@ -135,7 +136,7 @@ Task<Result<FileSystemStatistics>> FreeSpace::statfs() {
   statistics.blocks_total = usage->total / format::block_size;
   const std::uint64_t available = beyond(usage->available, core_.dirty_bytes + space_reserve);
   statistics.blocks_free = available / format::block_size;
-  // There is no limit to inodes but the space, so none are told, as by Btrfs.
+  // Only space limits the number of inodes, so none is reported, as on Btrfs.
   co_return statistics;
 }
 

@@ -62,7 +62,7 @@ std::vector<std::size_t> dirty_small_pages(const FileState& file) {
   return pages;
 }
 
-// Those that have no place yet.
+// The dirty small pages that have no place on the disk yet.
 std::vector<std::size_t> unplaced_pages(const InodeView& view, const FileState& file) {
   std::vector<std::size_t> pages = dirty_small_pages(file);
   pages.erase(std::remove_if(pages.begin(), pages.end(),
@@ -120,7 +120,7 @@ Task<Status> plan_small(Core& core, const FileState& file, SmallPlan& plan) {
     plan.alloc_group.reset();
     CO_TRY(plan.alloc_group, co_await core.allocator->pin(needs));
     plan.numbers = core.allocator->reserve_small(*plan.alloc_group, plan.pages.size());
-    // Too many of the free ones are such that a recovery would write what they held.
+    // Too many of the free blocks have old data in the log, which a recovery would write.
     if (plan.numbers.empty()) CO_TRY_STATUS(co_await core.logged_data->retire());
   }
   for (const std::size_t page : plan.pages) {
@@ -198,7 +198,7 @@ bool is_placed(const InodeView& view, const FileState& file) {
          (view.size() <= small_limit && unplaced_pages(view, file).empty());
 }
 
-// Before a small block that the file has is written over.
+// To be called before one of the file's small blocks is overwritten.
 Task<Status> retire_any_of(Core& core, BlockRef block) {
   if (!core.logged_data->holds_any_of(InodeView(block.bytes()))) co_return Status();
   co_return co_await core.logged_data->retire();
@@ -234,10 +234,12 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   if (!planned_small) co_return fail(std::move(planned_small).error());
   std::vector<Task<Status>> writes;
   write_placed(core, map, file, plan, writes);
-  // A record that shows bytes for the first time must not be durable before they are, or has them.
+  // A record that exposes bytes for the first time must not be durable before them, unless it
+  // contains them.
   const bool exposes = !plan.pages.empty() || file.segment != 0 || file.left_inline ||
                        (file.size && *file.size > view.size());
-  // Nor a later one that shows a tail which is cleared now: with data in the log it waits for none.
+  // A tail that is cleared now needs the flush too. A later record may expose it, and if that
+  // record holds its data, it waits for no flush.
   const bool clears_tail = file.dirty.end() > size;
   const bool flushes = (exposes || clears_tail) && !in_log && !planted(Fault::release_before_flush);
   Status written;
@@ -258,10 +260,10 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   if (written && map.segment() != 0 &&
       (file.space_changed || file.segment != 0 || view.segment_bytes() < size)) {
     const auto now = co_await core.disk.allocated(disk::Segment{map.segment()});
-    if (now) space = *now;  // Else st_blocks stays as it was.
+    if (now) space = *now;  // Otherwise st_blocks stays as it was.
   }
   if (!written) {
-    // What did go out must not be sent again when the blocks are somebody else's.
+    // Writes that did go out must not be retried once another mount may own their blocks.
     (void)co_await core.disk.flush();
     core.allocator->unreserve_small(plan.numbers);
     co_return fail(std::move(written).error());
@@ -269,13 +271,13 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   const LogPosition end = core.log.end();
   auto position = log_places(core, file, block, plan, in_log, space, *reservation);
   core.allocator->unreserve_small(plan.numbers);
-  // Data are flushed with the record behind them, before the lock goes. There is none if a change
-  // of attributes has logged the times already.
+  // Data are normally flushed with the record that follows them, before the lock is released. But
+  // there is no record if a change of attributes has logged the times already.
   if (position && *position == end && !flushes) CO_TRY_STATUS(co_await core.disk.flush_retained());
   co_return position;
 }
 
-// Where all that is dirty goes, if one write does it.
+// The address of the dirty data, if a single write covers them all.
 std::optional<disk::Address> single_place(const Map& map, const FileState& file) {
   if (file.dirty.runs().size() != 1 || file.dirty.bytes() > write_size_max) return {};
   std::uint64_t length = file.dirty.bytes();
@@ -285,7 +287,7 @@ std::optional<disk::Address> single_place(const Map& map, const FileState& file)
   return to;
 }
 
-// The disk has what was dirty, ahead of the record.
+// Notes that the disk has received dirty data ahead of their record.
 void went_out(Core& core, FileState& file, const cache::DirtyData& sent) {
   const std::uint64_t before = file.dirty.bytes();
   file.dirty.erase_unchanged(sent);
@@ -333,12 +335,12 @@ Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& bloc
 Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint64_t size) {
   auto reservation = co_await core.log.reserve(freeing_log_bytes, /*for_revoke=*/true);
   if (!reservation) co_return fail(std::move(reservation).error());
-  CO_TRY_STATUS(co_await core.orphans->make_room(2));
+  CO_TRY_STATUS(co_await core.orphans->reserve_entries(2));
   const FreedPages freed =
       plan_freed_pages(InodeView(block.bytes()), (size + block_size - 1) / block_size, small_count);
   auto alloc_groups = co_await core.allocator->pin_numbers(freed.alloc_groups);
   if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
-  CO_TRY_STATUS(co_await core.orphans->make_room(2));
+  CO_TRY_STATUS(co_await core.orphans->reserve_entries(2));
   const std::uint64_t segments[] = {InodeView(block.bytes()).data_segment(), file.segment};
   file.has_holes |= is_sparse(InodeView(block.bytes()));
   auto position = log_shrink(core, file, block, freed, *alloc_groups, size, *reservation);
@@ -484,7 +486,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size) {
     file.has_holes = true;
   } else if (Map(block.bytes(), &file).segment() != 0 &&
              (file.has_holes || space_of(InodeView(block.bytes()), &file, size) != page_up(size))) {
-    // What was reserved behind the end goes, as on Linux's own file systems.
+    // Space preallocated past the end is freed, as on Linux's own file systems.
     core.clean_tails.erase(inode);
     file.space_changed = true;
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
@@ -499,7 +501,8 @@ Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flu
   if (file == nullptr || !is_placed(InodeView(block.bytes()), *file)) co_return false;
   CO_TRY_STATUS(co_await retire_any_of(core, block));
   rarely<"fs: data are written over without a record">();
-  // The lock is pinned for as long, so not where readers would wait, or a log sync flushes anyway.
+  // The lock stays pinned during the flush. So the write does not include it if readers would wait,
+  // or if a sync of the log flushes anyway.
   const bool has_readers = std::exchange(file->was_read, false);
   const bool flushes = may_flush && !has_readers && core.log.durable() == core.log.end();
   const auto to = flushes ? single_place(Map(block.bytes(), file), *file) : std::nullopt;

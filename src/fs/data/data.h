@@ -1,9 +1,10 @@
-// File data: reads, deferred writes, their commit, truncation (docs/format.md, "File data";
-// ARCHITECTURE.md, "File data are deferred").
+// File data: reads, deferred writes, their commit, and truncation (docs/format.md, "File data").
 //
-// Every function requires that the inode's lock is pinned, or is being given up with nobody else
-// pinning it: exclusively, except for read_data(), which needs it shared (and exclusively while the
-// file is dirty here, which implies it). So room in the log is taken from the reserve for revokes.
+// Locks    Every function requires that the inode's lock is pinned, or is being revoked while
+//          nobody else pins it. The lock must be exclusive, except that read_data() needs only a
+//          shared one. (If the file is dirty here, this mount has the exclusive lock anyway.)
+// Log      A revoke may be waiting for the caller, so log space comes from the reserve for revokes.
+// Threads  The executor's.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,7 @@ std::uint64_t size_of(ByteView inode_block, const FileState* file);
 Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offset,
                               std::uint64_t length);
 
-// Takes the bytes into memory; the caller has made sure that they will find room.
+// Takes the bytes into memory. The caller has made sure that the disk has space for them.
 Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, SharedBytes data);
 
 // Dirty data of a large file go to the disk before their record, so that memory stays bounded. They
@@ -26,8 +27,8 @@ Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, Shared
 // and has a segment or wants_early_write().
 bool wants_early_write(ByteView inode_block, const FileState& file);
 Task<Status> write_early(Core& core, InodeNumber inode);
-// Whether write_data() may run while write_early() waits: it would not wait itself, and there is
-// room for its bytes.
+// Whether write_data() may run while write_early() waits: it would not have to wait itself, and its
+// bytes fit in memory.
 bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,
                          std::uint64_t offset, std::uint64_t length);
 
@@ -43,12 +44,12 @@ enum class SmallData : std::uint8_t {
 // clean, but the record is durable only after a sync of the log, which the caller asks for if it
 // needs it.
 Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small);
-// Whether that will pin an allocation group, as far as the cache tells. Needs no pin itself.
+// Whether commit_data() will pin an allocation group, as far as the cache tells. Needs no pin.
 bool commit_needs_alloc_group(Core& core, const FileState& file);
 
-// Writes out what is dirty if that needs no record, because it goes where the file has bytes
-// already; false: it was not, and commit_data() is needed. The times stay dirty. `may_flush`: a
-// single write may take the flush along that the caller is going to ask for.
+// Writes the dirty data if they only overwrite existing bytes and so need no record. Returns false
+// if that is not so; then commit_data() is needed. The times stay dirty. With `may_flush`, a single
+// write may include the flush that the caller is about to ask for.
 Task<Result<bool>> write_placed_data(Core& core, InodeNumber inode, bool may_flush);
 
 }  // namespace plumeria::fs

@@ -19,17 +19,19 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_data(InodeNumber inode, Mode mode,
   while (access == Access::under_revoke) {
     CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
     if (core_.clerk.releasing(lock)) {
-      // It was let through because the kernel forgets everything, and this revoke has begun since.
+      // The request was let through while the kernel's whole cache was invalidated, and this revoke
+      // has begun since, for a lock that may be too weak.
       if (!lock::covers(core_.clerk.held(lock), mode)) co_return fail(Errc::again);
       if (may_run_unpinned(inode, mode)) {
-        rarely<"fs: a request is answered under a lock that is given up">();
+        rarely<"fs: a request is answered under a lock that is revoked">();
         hold.under_revoke.emplace(*this, inode, mode);
         co_return hold;
       }
       co_await under_revoke_changed_.next();
       continue;
     }
-    // No lock goes: the kernel is made to forget because the lease runs out, or has run out.
+    // No lock is being revoked. The kernel's cache is being invalidated because the lease is
+    // running out, or has run out.
     if (auto pin = core_.clerk.try_local_to_forget(lock, mode)) {
       rarely<"fs: a request is answered because the lease runs out">();
       hold.pin = std::move(*pin);

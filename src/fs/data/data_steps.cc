@@ -45,7 +45,7 @@ Task<Status> take_segment(Core& core, FileState& file) {
   const Needs needs{};
   auto alloc_group = co_await core.allocator->pin(needs);
   if (!alloc_group) co_return fail(std::move(alloc_group).error());
-  CO_TRY_STATUS(co_await core.orphans->make_room(1));
+  CO_TRY_STATUS(co_await core.orphans->reserve_entries(1));
   Transaction transaction(core.cache);
   const std::uint64_t segment = core.allocator->take_segment(transaction, *alloc_group);
   core.orphans->add(transaction, Orphan{OrphanKind::pending_segment, segment});
@@ -103,7 +103,7 @@ Task<void> ask_for_space(Core& core, FileState& file, std::uint64_t segment) {
   const auto now = co_await core.disk.allocated(disk::Segment{segment});
   if (!now) co_return;  // st_blocks stays as it was.
   file.space = *now;
-  file.early_bytes = 0;  // They are in it.
+  file.early_bytes = 0;  // The disk's figure includes them.
 }
 
 FreedPages plan_freed_pages(const InodeView& view, std::uint64_t first, std::uint64_t last) {

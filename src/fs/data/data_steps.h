@@ -63,22 +63,23 @@ class Map {
 
 // Whether the next commit keeps all of the file in its inode.
 bool fits_inline(const format::InodeView& view, const FileState& file);
-// Before each change of the state that makes it dirty.
+// To be called before each change that makes the file dirty.
 void will_be_dirty(Core& core, FileState& file);
 void touch(Core& core, FileState& file, const format::InodeView& view);
 // Moves inline data to where `dirty` data are, because the file no longer fits into its inode.
 void leave_inline(Core& core, FileState& file, ByteView inode_block);
 // Gives the file a data segment, if it has none, which the next commit records.
 Task<Status> take_segment(Core& core, FileState& file);
-// Before what lies behind the file's end is changed in place: a crash must not undo the truncation
-// that made it the end after those bytes are gone.
+// To be called before bytes past the file's end are changed in place. Otherwise a crash could undo
+// the truncation that set this end after those bytes are gone.
 Task<Status> make_end_durable(Core& core, BlockRef block);
-// Before the file grows: what lies behind its end becomes zeros, durable before the record that
-// shows it (docs/format.md, "The tail").
+// To be called before the file grows. Zeroes what lies past its end; the zeros become durable
+// before the record that shows them (docs/format.md, "The tail").
 Task<Status> clear_tail(Core& core, FileState& file, BlockRef block);
-// The space of what a truncation has cut off its segment, if there was one.
+// Frees the space that a truncation has cut off the file's segment, if any.
 Task<Status> give_back_tail(Core& core, FileState& file, BlockRef block);
-// After holes were made in its segment, or room: for st_blocks, which is to tell it at once.
+// Asks the disk how much space the segment takes after holes were made or space was allocated, so
+// that st_blocks shows it at once.
 Task<void> ask_for_space(Core& core, FileState& file, std::uint64_t segment);
 
 // The small blocks of some pages, which are to be given back.
@@ -87,7 +88,7 @@ struct FreedPages {
   std::vector<std::uint64_t> numbers;       // of the blocks
   std::vector<std::uint64_t> alloc_groups;  // that they belong to
 };
-// Of the pages [first, last), as far as they are among the first small_count.
+// Plans to free the pages [first, last), as far as they are among the first small_count.
 FreedPages plan_freed_pages(const format::InodeView& view, std::uint64_t first, std::uint64_t last);
 // In a transaction that edits the inode. After its commit: Allocator::small_blocks_freed().
 void free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,

@@ -15,8 +15,8 @@ namespace plumeria::fs {
 // the file's end has its space given back, too.
 Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end);
 
-// Makes room for [offset, end), so that writes there need no further space, and the file that long
-// unless `keep_size`. Errc::no_space leaves the size as it was.
+// Allocates [offset, end), so that writes there need no further space, and extends the file to
+// `end` unless `keep_size` is set. Errc::no_space leaves the size unchanged.
 Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
                           bool keep_size);
 
@@ -31,15 +31,15 @@ Task<Result<bool>> has_places(Core& core, InodeNumber inode, std::uint64_t begin
 Task<Result<std::uint64_t>> seek_data(Core& core, InodeNumber inode, std::uint64_t offset,
                                       bool hole);
 
-// Bytes of whole blocks that hold the data of a file of `size`, or are going to: what is dirty gets
-// new ones as far as the size lets it. Needs no lock.
+// The bytes of whole blocks that hold the data of a file of `size`, or will hold them: dirty data
+// count as new blocks, up to the size. Needs no lock.
 std::uint64_t space_of(const format::InodeView& view, const FileState* file, std::uint64_t size);
-// Whether the inode tells of less space than size.
+// Whether the inode records less space than its size.
 bool is_sparse(const format::InodeView& view);
 // Whether space_of() may be too much: in a segment with holes only the disk knows which bytes are
 // new.
 bool is_space_guessed(const format::InodeView& view, const FileState& file);
-// Ends that: writes what is dirty, and asks the disk. Requires: is_space_guessed().
+// Makes space_of() exact: writes the dirty data and asks the disk. Requires: is_space_guessed().
 Task<void> measure_space(Core& core, InodeNumber inode);
 
 }  // namespace plumeria::fs

@@ -27,7 +27,8 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
                                  Access access) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   for (;;) {
-    // With a writer here pages need the exclusive lock. Readers can share one that is given up.
+    // With a writer here, pages need the exclusive lock. While that lock is being revoked, reads
+    // can share it.
     const bool is_revoked = access == Access::under_revoke &&
                             core_.clerk.releasing(inode_lock(inode)) &&
                             core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
@@ -71,8 +72,8 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
   WriteReply reply;
   if (data.empty()) co_return reply;
   Status has_space;
-  // The kernel's pages stay until this is answered: so the disk is not asked while the lease runs
-  // out, nor for a mapping whose lock goes.
+  // The kernel cannot invalidate its pages until this write is answered. So the disk is not asked
+  // for space while the lease runs out, nor for a mapping whose lock is being revoked.
   const bool under_revoke = access == Access::under_revoke;
   const std::uint64_t pages = page_up(offset % format::block_size + data.size());  // in bytes
   if (under_revoke && (!core_.clerk.usable() ||
@@ -114,7 +115,8 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
   if (reply.offset > longest || data.size() > longest - reply.offset) {
     co_return fail(Errc::file_too_big);
   }
-  // What was reserved, or is written over, needs none, if no snapshot needs what is there.
+  // Bytes that were preallocated or are overwritten need no new space, unless a snapshot needs the
+  // old contents.
   if (!has_space) {
     const bool is_needed = co_await free_space_.has_snapshots();
     if (is_needed) co_return fail(has_space.error());
@@ -128,7 +130,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
     CO_TRY_STATUS(co_await write_early(core_, inode));
   }
   reply.written = data.size();
-  // Most files have no attributes, so this is decided here.
+  // Most files have no extended attributes, so kill_privileges() can usually be skipped.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
   if (by != nullptr || (kind != WriteKind::mapped && has_attributes)) {
     const std::uint32_t mode = InodeView(block->bytes()).mode();
@@ -143,7 +145,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
   } else if (durable) {
     CO_TRY_STATUS(co_await commit_written(inode));
   } else if (const FileState& file = core_.file(inode); wants_early_write(block->bytes(), file)) {
-    // The file has the bytes: an error now would make the writer repeat them.
+    // The file has taken the bytes, so errors are ignored: they would make the writer repeat them.
     if (under_revoke || core_.stopping) {
       (void)co_await write_early(core_, inode);
     } else {
@@ -161,7 +163,8 @@ Task<void> FileIo::write_behind(InodeNumber inode, Pin exclusive) {
   co_await yield_to(core_.world.executor);
   if (!core_.lease_lost) (void)co_await write_early(core_, inode);
   writing_behind_.erase(inode);
-  // Else a writer who is faster than the disk leaves more for each flush, and last for the pause.
+  // Without this flush, a writer that is faster than the disk would leave more for each flush, and
+  // finally for the freeze.
   if (!core_.lease_lost && write_back_.awaits_snapshot())
     (void)co_await core_.disk.flush_retained();
   exclusive.drop();
@@ -187,7 +190,7 @@ bool FileIo::may_join_write_behind(InodeNumber inode, std::uint64_t offset, std:
 // for the lock again, and a pending revoke does not end before the write is answered. Requires: the
 // inode is held exclusively.
 Task<Status> FileIo::commit_written(InodeNumber inode) {
-  // A lock that goes may be past the point where the log is made to say that its data are in place.
+  // A revoke may already have retired the logged data, so no more may be logged under it.
   const bool is_revoked = core_.clerk.releasing(inode_lock(inode));
   const SmallData small = is_revoked ? SmallData::flushed : SmallData::logged;
   Status done = co_await commit_data(core_, inode, small);
@@ -229,7 +232,8 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
   const std::uint64_t longest =
       reserves ? std::min(file_size_max, free_space_.segment_max()) : file_size_max;
   if (offset > longest || length > longest - offset) co_return fail(Errc::file_too_big);
-  // What the file has there needs none, unless it is zeroed and a snapshot needs it.
+  // Space that the file has there already is not needed again, unless the range is zeroed and a
+  // snapshot needs the old contents.
   if (!has_space) {
     const bool is_needed = co_await free_space_.has_snapshots();
     if (is_needed && (mode & zero) != 0) co_return has_space;
@@ -273,7 +277,8 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
       CO_TRY(written, co_await write_placed_data(core_, inode, disk_is_remote_));
     }
     if (!written) {
-      // Its room comes from the reserve, but it queues with the others, whom it would keep out.
+      // The commit's log space comes from the reserve. It queues with the other operations all the
+      // same, because it would starve them otherwise.
       CO_TRY(wal::Reservation turn, co_await admission_.wait_for_log_space());
       CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
       turn = {};
@@ -281,13 +286,13 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
     }
     write_back_.notify_clean();
   } else if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
-    // Another mount may have changed it, and makes that durable before it gives the lock up.
+    // Another mount may have changed the file. It makes that durable before it releases the lock.
     CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   }
   // The lease may have gone meanwhile, and the data with it.
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   if (!data_only || core_.log.durable() < core_.log.end()) co_return co_await core_.log.sync_all();
-  // What the disk was to send again if need be has gone with the lease.
+  // Writes that the disk client kept for a retry are gone if the lease has ended.
   CO_TRY_STATUS(co_await core_.disk.flush_retained());
   co_return core_.lease_lost ? fail(Errc::lost) : Status();
 }

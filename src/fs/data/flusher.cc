@@ -17,23 +17,22 @@ constexpr std::size_t commits_in_flight = 256;
 
 Task<void> Flusher::background() {
   while (!core_.stopping) {
-    // What is dirty now, not what becomes dirty meanwhile: else this would go on for ever.
+    // Commit only what is dirty now. Otherwise this round could go on for ever.
     const TimePoint begun = core_.world.clock.now();
     while (!core_.stopping && co_await commit_oldest(begun)) {
     }
     if (core_.stopping) break;
-    // What was changed without data becomes durable within the interval as well.
+    // Changes without file data become durable within the interval as well.
     if (core_.log.end() > core_.log.durable()) {
       const Status synced = co_await core_.log.sync_all();
       if (!synced) break;
-      if (core_.dirty_bytes > write_back_.dirty_data_max())
-        continue;  // Writers have called meanwhile.
+      if (core_.dirty_bytes > write_back_.dirty_data_max()) continue;  // Writers came meanwhile.
     }
     if (core_.stopping) break;
-    // What kept writers waiting may have been removed instead of written.
+    // The data that kept writers waiting may have been removed instead of written.
     if (core_.dirty_bytes <= write_back_.dirty_data_max()) write_back_.notify_clean();
     tasks_.spawn(free_space_.discard_idle_space());
-    allocator_.give_idle_locks_back();
+    allocator_.release_idle_locks();
     const TimePoint next = core_.world.clock.now() + write_back_interval_ / 2;
     const TimerId timer = core_.world.executor.at(next, [this] { write_back_.wake_flusher(); });
     do {
@@ -80,7 +79,8 @@ Task<bool> Flusher::commit_oldest(TimePoint begun) {
     tasks_.spawn(commit_when_alloc_group_is_back());
   }
   if (commits.empty()) co_return false;
-  // One may still come to wait for an allocation group that a dead mount has, which the next ones do not need.
+  // A commit may still have to wait for an allocation group that a dead mount holds. The next
+  // commits may not need that group, so the wait for these ones has a deadline.
   const auto left = std::make_shared<std::size_t>(commits.size());
   for (Task<Status>& commit : commits) tasks_.spawn(count_commit(std::move(commit), left));
   const TimePoint end = core_.world.clock.now() + write_back_interval_ / 2;
@@ -97,7 +97,7 @@ Task<bool> Flusher::commit_oldest(TimePoint begun) {
 Task<void> Flusher::commit_when_alloc_group_is_back() {
   rarely<"fs: write-back waits for its allocation group">();
   while (!without_alloc_group_.empty() && !core_.stopping) {
-    (void)co_await allocator_.pin({});  // The commits meet an error again.
+    (void)co_await allocator_.pin({});  // If this fails, the commits will see the error.
     std::vector<Task<Status>> commits;
     while (!without_alloc_group_.empty() && !core_.stopping && commits.size() < commits_in_flight) {
       commits.push_back(write_back_.commit_one(without_alloc_group_.front()));
@@ -115,7 +115,8 @@ Task<void> Flusher::count_commit(Task<Status> commit, std::shared_ptr<std::size_
   --committing_;
   --*left;
   committed_.notify_all();
-  // Else those who wait would call again at once, and nobody rest while all is pinned.
+  // Waking writers while too much is dirty would make them wake the flusher again at once, and both
+  // would spin while all files are pinned.
   if (core_.dirty_bytes <= write_back_.dirty_data_max()) write_back_.notify_clean();
 }
 

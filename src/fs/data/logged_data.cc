@@ -49,7 +49,7 @@ Task<Status> LoggedData::retire() {
   credit_ -= std::min<std::uint32_t>(credit_, 2);
   const LogPosition last = last_;
   wal::Reservation reservation = std::move(reservation_);
-  if (reservation.left() < retire_bytes) {  // It went with one that failed.
+  if (reservation.left() < retire_bytes) {  // A call that failed has used it up.
     CO_TRY(reservation, co_await core_.log.reserve(retire_bytes, /*for_revoke=*/true));
   }
   std::vector<disk::Segment> flushed(1, disk::Segment{format::small_segment});

@@ -1,9 +1,10 @@
-// Data of small files that the log holds as well as their blocks, so that one flush makes a new
-// file and the record that shows it durable (docs/format.md, "Data in the log").
+// Tracks data of small files that are in the log as well as in their blocks. Logging the data lets
+// one flush make both a new file and its record durable (docs/format.md, "Data in the log").
 //
-// A recovery of this mount writes them to their blocks again. So until the log has forgotten them,
-// or says that they are in place, such a block is neither changed nor used again, and no other
-// mount gets it.
+// Invariant  A recovery of this mount would write the logged data to their blocks again. So such a
+//            block is not changed, reused or handed to another mount until the record has left the
+//            log, or is retired: a later record says that its data are in place.
+// Threads    The executor's.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -29,21 +30,22 @@ class LoggedData {
 
   explicit LoggedData(Core& core) : core_(core), retiring_(core.world.executor) {}
 
-  // Whether to log data that could be, which spares a flush. Not for a while if retire(), which
-  // takes two, was needed too often of late: some programs write over what they have just synced.
+  // Whether to log data that qualify, which saves a flush. False for a while if retire(), which
+  // costs two flushes, was needed too often lately: some programs overwrite what they have just
+  // synced.
   bool is_worth_it();
 
-  // `record` holds the data of these small blocks. `reservation` is for a record of retire_bytes: who
-  // gives up a lock must not have to wait for room in the log.
+  // Notes that `record` holds the data of these small blocks. `reservation` is for a record of
+  // retire_bytes, because a revoke must not have to wait for space in the log.
   void logged(const std::vector<std::uint64_t>& blocks, LogPosition record,
               wal::Reservation reservation);
-  // Whether a recovery may write the block; any block; any that the inode has.
+  // Whether a recovery may write this block, any block at all, or any block of the inode.
   bool holds(std::uint64_t block) const;
   bool holds_any() const { return counts(last_); }
   bool holds_any_of(const format::InodeView& inode) const;
 
-  // From then on a recovery leaves alone all blocks that were logged before the call. Takes a flush
-  // and a sync of the log, which those who call together share.
+  // After this, a recovery does not write any block that was logged before the call. Costs a flush
+  // and a sync of the log, which concurrent callers share.
   Task<Status> retire();
 
  private:
@@ -55,14 +57,14 @@ class LoggedData {
   Mutex retiring_;
   wal::Reservation reservation_;  // while holds_any()
   LogPosition last_{};            // newest record that holds data
-  LogPosition in_place_{};        // the log says it, durably, of all records up to here
-  // The record of each block. Never iterated but to forget.
+  LogPosition in_place_{};        // all records up to here are durably retired
+  // The record of each block. Iterated only to erase entries.
   absl::flat_hash_map<std::uint64_t, LogPosition> records_;
-  std::size_t forget_above_ = 4096;  // then it is worth a look at which still count
+  std::size_t forget_above_ = 4096;  // above this size, obsolete entries are erased
 
   static constexpr std::uint32_t credit_max = 8, declined_in_a_row = 64;
   std::uint32_t credit_ = credit_max;  // flushes spared, less those of retire()
-  std::uint32_t declined_ = 0;         // since there was none left
+  std::uint32_t declined_ = 0;         // refusals since the credit ran out
 };
 
 }  // namespace plumeria::fs

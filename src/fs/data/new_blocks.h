@@ -1,8 +1,8 @@
 // Writes the new small blocks of files and makes them durable. Hundreds of files are written back
-// side by side, into blocks that follow each other: all that come in one turn of the executor share
-// a few long writes and one flush, instead of two messages to the disk for each.
+// in parallel, into adjacent blocks. All that arrive in one turn of the executor share a few long
+// writes and one flush, instead of sending two messages to the disk each.
 //
-// Threads: the executor's.
+// Threads  The executor's.
 #pragma once
 
 #include <memory>
@@ -18,14 +18,14 @@ class NewBlocks {
  public:
   explicit NewBlocks(Core& core) : core_(core) {}
 
-  // `blocks`, in both: whole blocks that the caller has reserved, by their offset in the segment of
-  // small blocks.
+  // In both methods, `blocks` are whole blocks that the caller has reserved, keyed by their offset
+  // in the segment of small blocks.
 
-  // Adds the writes that it takes to `writes`, none of them begun.
+  // Appends the necessary writes to `writes`, without starting them.
   void write(const cache::DirtyData& blocks, disk::Durability durability,
              std::vector<Task<Status>>& writes);
-  // Writes them, then does what flush_retained() does. `blocks` outlives the call. Nobody fails
-  // for the blocks of another.
+  // Writes the blocks, then does what flush_retained() does. `blocks` outlives the call. No caller
+  // fails because of another caller's blocks.
   Task<Status> write_and_flush(const cache::DirtyData& blocks);
 
  private:

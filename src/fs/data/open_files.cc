@@ -35,8 +35,8 @@ HandleId OpenFiles::add_handle(InodeNumber inode, std::uint64_t generation, std:
 
 Task<Result<HandleId>> OpenFiles::open(InodeNumber inode, std::uint32_t flags) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  // With a writer here, pages may be cached only under the exclusive lock; so it is had before the
-  // first store can happen.
+  // With a writer here, pages may be cached only under the exclusive lock. So it is taken before
+  // the first store into a mapping can happen.
   const bool exclusive =
       opens_for_writing(flags) && !planted(Fault::fuse_pages_under_shared_with_writer);
   const Mode mode = exclusive ? Mode::exclusive : Mode::shared;

@@ -68,7 +68,7 @@ Task<Status> WriteBack::commit_or_lose(InodeNumber inode) {
   }
   lost_data_.note_lost(inode);
   upcalls_.lost_data(inode);
-  // What did go out must not be sent again when the lock is somebody else's.
+  // Writes that did go out must not be retried once another mount may own their blocks.
   co_return co_await core_.disk.flush_retained();
 }
 

@@ -72,7 +72,7 @@ Attributes Creation::format_new(Transaction& transaction, const BlockRef& block,
 Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string name,
                                                  NewInode kind) {
   if (kind.has_name) CO_TRY_STATUS(check_name(name));
-  // On a full disk an inode will do that was used before.
+  // On a full disk, an inode that was used before will do, because it has its space already.
   const Status has_space = co_await free_space_.wait_for_space(2 * format::block_size);
   if (!has_space) {
     if (has_space.error().code != Errc::no_space || !kind.has_name)
@@ -127,7 +127,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
         continue;
       }
     }
-    if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.make_room(1));
+    if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
     const BlockRef block =
         core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
     Transaction transaction(core_.cache);

@@ -22,9 +22,9 @@ Task<Result<BlockRef>> load_block(Core& core, std::uint64_t number, std::uint64_
   co_return std::move(*block);
 }
 
-// Reads the leaf there, and others beside it that are not here: as many as the directory has blocks
-// here already. So who works in a directory that others work in, too, and loses it with each
-// revoke, reads it again in a few steps, and a look at one name reads little.
+// Reads the leaf at `index` and its uncached neighbours, as many as the directory has blocks cached
+// already. So a mount that loses a shared directory with each revoke reads it again in a few steps,
+// while a lookup of one name reads little.
 Task<void> read_leaves(Core& core, BlockRef parent, std::size_t index, std::uint64_t directory) {
   const LockName lock = inode_lock(InodeNumber{directory});
   const std::size_t size = format::inner_size(parent.bytes());
@@ -226,7 +226,7 @@ Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint
       const std::size_t index = format::inner_find(block->bytes(), cookie);
       number = format::inner_child(block->bytes(), index).block;
       path.indices.push_back(index);
-      // Where there is more than one inner block, a few leaves are no great part of it.
+      // If there is more than one inner block, a few leaves are only a small part of the directory.
       const bool reads_ahead = level == 2 && (walks || view.directory_levels() == 2);
       if (reads_ahead && !core.cache.find(format::directory_block(number))) {
         co_await read_leaves(core, *block, index, view.number());

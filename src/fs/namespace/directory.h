@@ -1,7 +1,8 @@
-// Names in one directory: the inline list or the B+ tree of docs/format.md, "Directory".
+// The entries of one directory: the inline list or the B+ tree of docs/format.md, "Directory".
 //
-// Every function requires that the directory's lock is pinned: exclusively to change, shared to
-// look.
+// Locks    Every function requires that the directory's lock is pinned: shared to read, and
+//          exclusively to change.
+// Threads  The executor's.
 #pragma once
 
 #include <cstdint>
@@ -32,7 +33,7 @@ struct FoundName {
   std::uint64_t cookie = 0;
 };
 
-// `walks`: the leaves beside it will be wanted, too.
+// With `walks`, the caller will want the neighbouring leaves too.
 Task<Result<DirectoryPath>> directory_path(Core& core, BlockRef inode, std::uint64_t cookie,
                                            bool walks = false);
 
@@ -43,8 +44,8 @@ struct NamePath {
 };
 Task<Result<NamePath>> find_name(Core& core, BlockRef inode, const std::string& name);
 
-// In a transaction. Splits blocks as needed, from `alloc_group`; Errc::no_space undoes nothing: abandon
-// the transaction.
+// Runs in a transaction. Splits blocks as needed, allocating from `alloc_group`. Errc::no_space
+// undoes nothing, so the caller must abandon the transaction.
 Status insert_name(Core& core, Transaction& transaction, DirectoryPath& path,
                    const PinnedAllocGroup& alloc_group, const std::string& name, InodeNumber inode,
                    std::uint8_t type);

@@ -85,7 +85,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
   if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
-  CO_TRY_STATUS(co_await orphans_.make_room(3));
+  CO_TRY_STATUS(co_await orphans_.reserve_entries(3));
   LinkDrop drop = plan_link_drop(child->child, 1);
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
@@ -172,7 +172,7 @@ void Links::after_link_drop(LinkDrop& drop, LogPosition position) {
   }
   FileState* file = core_.find_file(inode);
   if (may_outlive_names(upcalls_, InodeView(drop.child.bytes()))) {
-    // Taken apart when the kernel lets go of it.
+    // It is reclaimed when the kernel drops its last reference.
     core_.removed_directories.insert(inode);
   } else if (file != nullptr && file->handles > 0) {
     file->reclaim_on_close = true;

@@ -85,7 +85,7 @@ Task<void> LookAhead::follow_removal(InodeNumber directory, std::uint64_t cookie
   walk->window = goes_on ? window : 0;
 }
 
-// Not by Clerk::prefetch(), which leaves a shared lock as it is.
+// Clerk::prefetch() would not do, because it does not upgrade a shared lock.
 Task<bool> LookAhead::take_exclusively(InodeNumber inode) {
   const std::uint64_t request = *requests_.insert(++last_request_).first;
   const auto pin = co_await core_.clerk.acquire_until_cancelled(inode_lock(inode), Mode::exclusive,
@@ -149,7 +149,7 @@ Task<std::vector<ListedName>> LookAhead::names_after(InodeNumber directory, std:
   co_return std::move(names).value_or(none);
 }
 
-// Those whose locks are not here.
+// Returns the next inodes whose locks are not here.
 Task<std::vector<InodeNumber>> LookAhead::next_inodes(InodeNumber directory, std::uint64_t cookie,
                                                       std::size_t max) {
   std::vector<InodeNumber> inodes;

@@ -1,15 +1,17 @@
-// Takes the locks, and reads the inodes, of files that are probably looked up next.
+// Prefetches the locks and inodes of files that will probably be looked up next.
 //
-// Who walks through a directory that another mount filled has to wait at each file for its lock,
-// which the other one holds, and then for the disk. After a second lookup in a row that had to
-// wait, what follows in the directory is fetched at once: one message of requests, one write-back
-// there, one read here for inodes side by side. Like the read-ahead of a file, the window grows as
-// long as the lookups go on.
+// A program that walks a directory filled by another mount waits at each file, first for the lock
+// that the other mount holds and then for the disk. After two lookups in a row have had to wait,
+// the following entries are fetched together: one message of lock requests, one write-back on the
+// other mount, and one read of adjacent inodes here. As with the read-ahead of a file, the window
+// grows while the lookups go on.
 //
-// Who removes them needs each lock exclusively. That takes a file out of other mounts' caches, so
-// it is done ahead only for who leaves no name out, in the order of the directory, as `rm -r` does.
+// Removing the files needs each lock exclusively, which evicts the file from other mounts' caches.
+// So those locks are prefetched only for a program that removes every entry in directory order, as
+// `rm -r` does.
 //
-// Threads: the executor's. Ownership: borrows the core.
+// Ownership  Borrows the core.
+// Threads    The executor's.
 #pragma once
 
 #include <cstdint>
@@ -29,20 +31,22 @@ class LookAhead {
 
   // A lookup in `directory` had to ask for the lock of what it found. True: fetch() is due.
   bool missed(InodeNumber directory);
-  // Fetches what comes after `cookie`, and then from the beginning. A task of its own: it holds
-  // nothing while it waits for locks. Ends early, without a word, where something cannot be had.
+  // Fetches the entries after `cookie`, wrapping around to the beginning. Runs as a task of its
+  // own, and holds nothing while it waits for locks. Ends early and silently if something cannot be
+  // had.
   Task<void> fetch(InodeNumber directory, std::uint64_t cookie);
-  // The name at `cookie` was removed, and the lock of its file had to be asked for. As fetch().
+  // To be called when the entry at `cookie` was removed and its file's lock had to be requested.
+  // Runs like fetch().
   Task<void> follow_removal(InodeNumber directory, std::uint64_t cookie);
-  // Takes the locks of these, shared, and reads the inodes; as far as they are not here, with one
-  // message and few reads. `is_try`: without taking a lock from anybody. Nothing for those whose
-  // lock could not be had.
+  // Takes the shared locks of these inodes and reads them, with one message and few reads for all
+  // that are not here. With `is_try`, no lock is revoked from another mount. The result is empty
+  // for each inode whose lock could not be had.
   Task<std::vector<std::optional<Pin>>> take(std::vector<InodeNumber> inodes, bool is_try);
-  // The block of an inode whose lock is held is not here: a mount keeps far more locks than blocks.
-  // If that was so of one nearby just before, reads it with its neighbours, which were probably
-  // made with it. Waits for no lock.
+  // To be called when an inode's lock is held but its block is not cached; a mount keeps many more
+  // locks than blocks. If the same has just happened to an inode nearby, reads the block with its
+  // neighbours, which were probably made with it. Waits for no lock.
   Task<void> read_around(InodeNumber inode);
-  // fetch() ends soon from now on, whoever has the locks that it waits for.
+  // Makes fetch() end soon, whichever mounts hold the locks that it waits for.
   void stop();
 
  private:
@@ -52,11 +56,11 @@ class LookAhead {
     TimePoint missed{};
     bool fetching = false;
     bool removes = false;
-    std::uint64_t removed = format::cookie_dotdot;  // the last cookie that was told
+    std::uint64_t removed = format::cookie_dotdot;  // the cookie of the last removal
   };
   Walk* find(InodeNumber directory, bool removes = false);
   Walk& begin_walk(InodeNumber directory, bool removes);
-  // None where they cannot be had without waiting for a lock.
+  // Returns no entries if it would have to wait for a lock.
   Task<std::vector<ListedName>> names_after(InodeNumber directory, std::uint64_t cookie,
                                             std::size_t max);
   Task<bool> take_exclusively(InodeNumber inode);

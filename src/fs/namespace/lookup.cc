@@ -33,7 +33,8 @@ Task<Result<Operations::LookupReply>> NameLookup::lookup(InodeNumber parent, std
     if (child->child) {
       const FileState* file = core_.find_file(child->name.found->inode);
       reply.attributes = attributes_of(child->child.bytes(), file);
-      // Uncovered if it lost data here: getattr() says so, and is to be asked each time.
+      // A file that has lost data here stays uncovered, so that the kernel calls getattr() each
+      // time and gets the error.
       if (file == nullptr || !file->lost) reply.pins.push_back(std::move(child->child_pin));
     }
     co_return reply;

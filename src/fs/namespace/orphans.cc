@@ -16,10 +16,11 @@ namespace {
 // How often orphans that somebody else has open, and lists of slots without owner, are looked at
 // again.
 constexpr Duration retry_interval = 5s;
-// So many share the two flushes that it takes to free a segment.
+// This many segments share the two flushes that it takes to free one.
 constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
 constexpr std::size_t inodes_together = 256, lists_at_once = 64;
-// In one record: each may go to another block of our list, and that be logged whole.
+// The most entries that one record adopts. Each may go to a different block of our list, and each
+// such block may be logged whole.
 constexpr std::size_t adopted_together = 12;
 static_assert(format::record_size_bound(adopted_together + 1) <= operation_log_bytes);
 
@@ -36,7 +37,7 @@ void warn_unless_reclaimed(Orphan orphan, const Status& status) {
 
 Orphans::Orphans(Core& core) : core_(core), wake_(core.world.executor) {}
 
-// A damaged block is named once; what stands in it waits until somebody has repaired it.
+// A damaged block is logged once. Its entries wait until it has been repaired.
 Task<Result<std::optional<BlockRef>>> Orphans::load(std::uint32_t slot, std::uint64_t number) {
   const format::BlockId id = format::orphan_block(slot, number);
   auto block = co_await core_.cache.get(id, slot_lock(slot));
@@ -81,7 +82,7 @@ Task<Status> Orphans::start() {
   co_return Status();
 }
 
-Task<Status> Orphans::make_room(std::size_t count) {
+Task<Status> Orphans::reserve_entries(std::size_t count) {
   while (free_places_.size() < count) {
     const std::uint64_t number = blocks_.size();
     CO_TRY(std::optional<BlockRef> block, co_await load(core_.slot, number));
@@ -160,7 +161,8 @@ Task<void> Orphans::run() {
   }
 }
 
-// The first of the queue: inodes share a message for their open locks, segments their flushes.
+// Reclaims the first entries of the queue together. Inodes share one message for their open locks,
+// and segments share their flushes.
 Task<void> Orphans::reclaim_some() {
   std::vector<Orphan> inodes, segments;
   std::vector<LockName> open_locks;
@@ -219,7 +221,8 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
     if (stopping_) break;
     reclaiming_since_ = core_.world.clock.now();
   }
-  CO_TRY_STATUS(co_await core_.disk.flush_retained());  // Else the entries may go without them.
+  // The discards must be durable before the entries are removed.
+  CO_TRY_STATUS(co_await core_.disk.flush_retained());
   for (const Orphan orphan : discarded) {
     CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/false));
     std::erase(inherited_, orphan);
@@ -227,7 +230,7 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
   co_return Status();
 }
 
-// Then it is looked at again when that ends.
+// An inode that is in use here is looked at again when that use ends.
 bool Orphans::is_in_use_here(InodeNumber inode) {
   if (core_.removed_directories.contains(inode)) return true;
   FileState* file = core_.find_file(inode);
@@ -247,7 +250,8 @@ Task<Result<Pin>> Orphans::keep_openers_out(InodeNumber inode) {
 Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   const Orphan orphan{OrphanKind::inode, raw(inode)};
   if (is_in_use_here(inode)) co_return fail(Errc::again);
-  // Only a hint as yet; but who has it open would lose its pages with the inode's lock, each time.
+  // This is only a hint so far. But without it, a mount that has the file open would lose its pages
+  // with the inode's lock at every attempt.
   CO_TRY_STATUS(co_await keep_openers_out(inode));
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
   if (!pin) co_return fail(std::move(pin).error());
@@ -255,7 +259,8 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   if (!block) co_return fail(std::move(block).error());
   const format::InodeView view(block->bytes());
   if ((*block)->never_written() || view.is_free() || view.links() > 0) {
-    // With its pin: who takes its last link meanwhile would count on this entry.
+    // Drop the entry while the inode is pinned. Otherwise an operation that removes the last link
+    // meanwhile would rely on this entry.
     co_return co_await drop_entry(orphan, /*has_lock=*/true);
   }
   if (is_in_use_here(inode)) co_return fail(Errc::again);
@@ -264,8 +269,8 @@ Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
   co_return co_await free_inode(inode, std::move(*block));
 }
 
-// Block by block from the right, so that what is left is a whole index after each step. Requires:
-// the inode is pinned exclusively.
+// Frees the index block by block from the right, so that a valid index remains after each step.
+// Requires: the inode is pinned exclusively.
 Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
   for (;;) {
     if (stopping_) co_return fail(Errc::shut_down);  // The next mount goes on with it.
@@ -286,7 +291,8 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
   }
 }
 
-// Leaves their first block, and returns it; nothing if there is none, or they are damaged.
+// Frees all blocks of extended attributes but the first, and returns that one. Returns an empty
+// reference if there is none, or the blocks are damaged.
 Task<Result<BlockRef>> Orphans::take_xattrs_apart(BlockRef inode_block) {
   auto all = co_await load_xattrs(core_, inode_block);
   if (!all && all.error().code != Errc::corrupt) co_return fail(std::move(all).error());
@@ -307,7 +313,7 @@ Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   std::vector<std::uint64_t> numbers = alloc_groups_to_free(block.bytes());
   auto alloc_groups = co_await core_.allocator->pin_numbers(std::move(numbers));
   if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
-  CO_TRY_STATUS(co_await make_room(2));
+  CO_TRY_STATUS(co_await reserve_entries(2));
   Transaction transaction(core_.cache);
   const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *alloc_groups);
   remove(transaction, orphan);
@@ -388,7 +394,7 @@ void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosit
   }
 }
 
-// Slots that nobody owns (their lock can be had): what stands in their lists moves to ours.
+// Moves the entries of slots that nobody owns (their lock can be had) into our list.
 Task<void> Orphans::adopt_foreign_lists() {
   for (std::uint64_t next = format::orphan_segment_base; !stopping_;) {
     const auto segments = co_await core_.disk.list_segments(disk::Segment{next}, lists_at_once);
@@ -426,10 +432,10 @@ Task<Status> Orphans::adopt(std::uint32_t slot) {
   co_return Status();
 }
 
-// From entry `first` of a block of another list on.
+// Adopts entries of a block of another list, starting at `first`.
 Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
   CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes));
-  CO_TRY_STATUS(co_await make_room(adopted_together));
+  CO_TRY_STATUS(co_await reserve_entries(adopted_together));
   Transaction transaction(core_.cache);
   MutableByteView bytes = transaction.edit(block);
   for (std::size_t i = first; i < first + adopted_together && i < format::orphans_per_block; ++i) {

@@ -1,12 +1,14 @@
-// The orphan list of this mount's slot, and the reclaiming of what stands in it (docs/format.md,
+// The orphan list of this mount's slot, and the reclaiming of its entries (docs/format.md,
 // "Orphan lists").
 //
-// An inode whose last link went away while it may be open somewhere, and a data segment whose file
-// let it go, are put into the list by the same transaction. A background task frees them: an inode
-// when its open lock can be had exclusively, a segment when the record that freed it is durable.
-// Lists of slots that no mount owns are taken care of in passing.
+// A background task frees the entries: an inode when its open lock can be had exclusively, and a
+// segment when the record that freed it is durable. It also adopts the lists of slots that no mount
+// owns.
 //
-// Damage      A damaged block of a list is named in the log and left alone.
+// Invariant  The transaction that removes the last link of an inode that may be open somewhere, or
+//            takes a data segment from its file, also puts the inode or segment into the list.
+// Threads    The executor's.
+// Errors     A damaged block of a list is logged and skipped.
 #pragma once
 
 #include <cstdint>
@@ -25,25 +27,25 @@ namespace plumeria::fs {
 using format::Orphan;
 using format::OrphanKind;
 
-// What freeing an inode set free besides.
+// The blocks and segments that were freed together with an inode.
 struct FreedInode {
   std::vector<std::uint64_t> small_blocks;
   std::vector<std::uint64_t> segments;
 };
 // The allocation groups that must be pinned for free_inode_in().
 std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block);
-// In a transaction: the inode, its small blocks, and its segments, which go to the orphan list (two
-// places are needed), and the one block of its extended attributes, if it has a good one: `xattrs`,
-// for Allocator::block_freed(). Requires: links 0, not open anywhere, a directory without index
-// blocks.
+// In a transaction, frees the inode and its small blocks, and puts its segments into the orphan
+// list, which needs two free entries. Also frees `xattrs`, the one remaining block of extended
+// attributes, if it is not empty; pass that to Allocator::block_freed() afterwards. Requires: the
+// inode has no links, is not open anywhere, and has no directory index blocks.
 FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
                          const BlockRef& xattrs, const std::vector<PinnedAllocGroup>& alloc_groups);
-// After the commit at `position`.
+// To be called after that transaction was committed at `position`.
 void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosition position);
 
 class Orphans {
  public:
-  // So long it is worth waiting for the space of an orphan.
+  // How long it is worth waiting for the space of an orphan.
   static constexpr Duration timeout = 2s;
 
   explicit Orphans(Core& core);
@@ -51,18 +53,19 @@ class Orphans {
   // Takes the slot's lock and reads what a former owner of the slot left.
   Task<Status> start();
   // Makes sure that `count` more entries fit. Before a transaction that adds that many.
-  Task<Status> make_room(std::size_t count);
-  // In a transaction. Requires: make_room() before, with nothing waited for in between.
+  Task<Status> reserve_entries(std::size_t count);
+  // In a transaction. Requires: reserve_entries() before, with nothing waited for in between.
   void add(Transaction& transaction, Orphan orphan);
-  // In the transaction that frees it. No effect if it does not stand in this slot's list.
+  // To be called in the transaction that frees the orphan. No effect if it is not in this slot's
+  // list.
   void remove(Transaction& transaction, Orphan orphan);
 
-  // In the transaction that takes the segment from its file.
+  // To be called in the transaction that takes the segment from its file.
   void let_go(Transaction& transaction, std::uint64_t segment);
 
   // Lets the background task look at `orphan` now.
   void look_at(Orphan orphan);
-  // A pending segment whose file has lost its changes: no inode will name it.
+  // Frees a pending segment whose file has lost its changes, so that no inode will name it.
   void abandon(std::uint64_t segment);
   // Runs until stop().
   Task<void> run();

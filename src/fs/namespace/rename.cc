@@ -125,7 +125,7 @@ Task<Result<bool>> Rename::is_below(InodeNumber directory, InodeNumber ancestor)
     if (!pin) co_return fail(std::move(pin).error());
     auto block = co_await core_.load_inode(at);
     if (!block && block.error().code != Errc::stale) co_return fail(std::move(block).error());
-    // That lock keeps nobody from removing it.
+    // The rename lock does not keep the directory from being removed.
     if (!block || !InodeView(block->bytes()).is_directory()) co_return fail(Errc::no_entry);
     if (!visited.emplace(at, InodeView(block->bytes()).generation()).second) {
       co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(at), " (its own ancestor)"));
@@ -177,8 +177,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (!source) co_return fail(std::move(source).error());
   CO_TRY_STATUS(links_.check_sticky(*from, *source, request.caller));
   const bool source_is_directory = InodeView(source->bytes()).is_directory();
-  // Who writes a file anew and puts it in the place of the old one would replace it by less than he
-  // wrote, and if he does not sync, this is the last time to tell him.
+  // A program that writes a new file and renames it over the old one must not replace it by less
+  // than it wrote. If it does not sync, this is the last opportunity to report the loss.
   if (!source_is_directory && core_.check_handles(*source)) {
     CO_TRY_STATUS(lost_data_.report_loss(source_number));
   }
@@ -198,7 +198,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
       if (source_is_directory && !target_is_directory) co_return fail(Errc::not_directory);
       if (!source_is_directory && target_is_directory) co_return fail(Errc::is_directory);
       if (target_is_directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
-      // Who replaces a file by a new one does not want to find neither after a crash.
+      // A program that replaces a file must find either the old or the new data after a crash.
       CO_TRY_STATUS(co_await commit_data(core_, source_number, SmallData::logged));
       core_.forget_if_idle(source_number);
     }
@@ -222,7 +222,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
     if (!pinned) co_return fail(std::move(pinned).error());
     alloc_group = std::move(*pinned);
   }
-  CO_TRY_STATUS(co_await orphans_.make_room(3));
+  CO_TRY_STATUS(co_await orphans_.reserve_entries(3));
   std::optional<Allocator::NewInode> whiteout;
   if (leaves_whiteout) whiteout = allocator_.pick_inode(*alloc_group);
   if (leaves_whiteout && !whiteout) {
@@ -256,7 +256,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
                                 source_number, source_type));
     }
   }
-  // Links that ".." entries are.
+  // Each ".." entry counts as a link of the parent.
   std::int64_t from_links = 0;
   std::int64_t to_links = 0;
   if (request.parent != request.new_parent) {

@@ -29,7 +29,8 @@ AclEntry* group_class(Acl& acl) {
   return of_mask != nullptr ? of_mask : find(acl, group_obj);
 }
 
-// Each of the three that must be there once, in order, and a mask where users or groups are named.
+// A valid list has its entries in order, each of the three mandatory ones exactly once, and a mask
+// if it names users or groups.
 bool is_valid(const Acl& acl) {
   std::uint16_t last = 0;
   bool named = false;

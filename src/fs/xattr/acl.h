@@ -1,8 +1,10 @@
 // POSIX access control lists, as acl(5) and the withdrawn POSIX 1003.1e draft 17 describe them, in
 // the form in which Linux passes them as extended attributes (<linux/posix_acl_xattr.h>).
 //
-// The kernel checks permissions by them; what it leaves to a FUSE file system is done here: what a
-// new file inherits, and that the list and the permission bits say the same.
+// The kernel uses the lists to check permissions. This file does what the kernel leaves to a FUSE
+// file system: computing what a new file inherits, and keeping list and permission bits consistent.
+//
+// Threads  Any: the functions have no state.
 #pragma once
 
 #include <cstdint>

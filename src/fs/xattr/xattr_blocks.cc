@@ -9,13 +9,14 @@
 namespace plumeria::fs {
 namespace {
 
-// So many blocks of attributes an operation's room in the log pays for, beside inode and allocation group.
+// An ordinary operation's log reservation covers this many attribute blocks, besides the inode and
+// the allocation group.
 constexpr std::size_t xattr_blocks_usual = 8;
 constexpr std::uint64_t xattr_log_bytes =
     operation_log_bytes + (format::xattr_blocks_max - xattr_blocks_usual) * format::block_size;
 static_assert(xattr_log_bytes <= wal::record_size_max);
 
-// Up to the name `last`, if there is one.
+// Loads the chain of blocks, only up to the name `last` if that is given.
 Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std::string* last) {
   const format::InodeView inode(inode_block.bytes());
   const LockName lock = inode_lock(InodeNumber{inode.number()});
@@ -90,12 +91,13 @@ bool may_have(const Core& core, const format::Xattrs& xattrs) {
   return format::blocks_for(xattrs) <= (has_chains ? format::xattr_blocks_max : 1);
 }
 
-// Out of what is kept for revokes, as a lock is pinned, for which others may wait with their room.
+// Uses the log's reserve for revokes: the caller pins a lock, for which others may be waiting while
+// they hold reservations.
 Task<Status> reserve_log_to_save(Core& core, const XattrBlocks* all,
                                  wal::Reservation* reservation) {
   if (format::blocks_for(all->xattrs) <= xattr_blocks_usual) co_return Status();
   rarely<"fs: extended attributes need a long record">();
-  *reservation = {};  // Those who wait for room must not have any.
+  *reservation = {};  // A caller must hold no reservation while it waits for one.
   CO_TRY(*reservation, co_await core.log.reserve(xattr_log_bytes, /*for_revoke=*/true));
   co_return Status();
 }

@@ -33,7 +33,8 @@ Status check_xattr_name(const std::string& name) {
   return fail(Errc::not_supported);
 }
 
-// What is left of a list that is set as the access list, if the permission bits do not say it all.
+// An access list, split into its permission bits and the value to store. There is no value if the
+// bits say it all.
 struct AccessList {
   std::uint32_t permissions = 0;
   std::optional<Bytes> value;
@@ -127,7 +128,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   CO_TRY(const LogPosition position, transaction.commit(reservation));
   if (FileState* file = core_.find_file(inode)) file->last = position;
   static_cast<wal::Reservation&>(reservation) = {};
-  // The change is made. Blocks that are left do no harm, and go with the next one.
+  // The change is made. Spare blocks that remain do no harm, and the next change frees them.
   (void)co_await free_spare_xattr_blocks(core_, block, &all);
   co_return 0;
 }
@@ -174,7 +175,7 @@ Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name
     return {};
   };
   Status removed = co_await change_xattrs(inode, std::move(edit));
-  // Of an access control list it is said that there shall be none; the bits of the mode stay.
+  // Removing an access control list that does not exist succeeds. The bits of the mode stay.
   if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
   co_return removed;
 }
