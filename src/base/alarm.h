@@ -1,6 +1,7 @@
 // One timer that rings at the earliest of the times that it was set to.
 //
-// Threads: the executor's. Ownership: borrows the executor.
+// Ownership  Borrows the executor.
+// Threads    The executor's.
 #pragma once
 
 #include <utility>
@@ -16,8 +17,8 @@ class Alarm {
   Alarm(const Alarm&) = delete;
   Alarm& operator=(const Alarm&) = delete;
 
-  // At the latest at `at`; TimePoint::max(): never, unless it was set before. Once it has rung it
-  // is to be set again.
+  // Makes the alarm ring at `at` or earlier. TimePoint::max() changes nothing. After it has rung it
+  // has to be set again.
   void set(TimePoint at) {
     if (at >= at_) return;
     cancel();

@@ -1,9 +1,11 @@
 // Waiting for one another on one executor: Promise/Future, Event, Semaphore, Mutex, sleep, gather.
 //
-// A waiter is always resumed through the executor, never on the stack of the one who wakes it, so
-// that a caller's state is consistent when others run. Waiters wake in the order in which they
-// began to wait. Threads: all of one executor; none of these is thread-safe. Ownership: an Event,
-// Semaphore or Mutex outlives its waiters, except when the executor was stopped.
+// A waiter is always resumed through the executor, never on the stack of the task that wakes it, so
+// that task's state is consistent when others run. Waiters wake in the order in which they began to
+// wait.
+//
+// Ownership  An Event, Semaphore or Mutex outlives its waiters, unless the executor was stopped.
+// Threads    One executor's; none of these is thread-safe.
 #pragma once
 
 #include <deque>

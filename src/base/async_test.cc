@@ -77,7 +77,7 @@ TEST_F(AsyncTest, ASemaphoreServesInOrderAndLetsNobodyOvertake) {
   Semaphore semaphore(executor, 2);
   scope.spawn(take(semaphore, 3, "large", seen));
   scope.spawn(take(semaphore, 1, "small", seen));
-  EXPECT_FALSE(semaphore.try_acquire(1)) << "there is room, but others wait";
+  EXPECT_FALSE(semaphore.try_acquire(1)) << "there are permits, but others wait";
   semaphore.release(1);
   executor.run();
   EXPECT_THAT(seen, ElementsAre("large"));

@@ -1,9 +1,9 @@
 // Bytes: owned, viewed and shared; and a little-endian encoder and decoder for everything that is
 // written to the disk or sent over the network.
 //
-// Reader never reads past its end: once a read does not fit, ok() is false, every later read
-// returns zeros or an empty view, and the caller checks ok() once at the end. Ownership: views
-// borrow.
+// Ownership  Views borrow their bytes.
+// Errors     Reader never reads past its end. Once a read does not fit, ok() is false and every
+//            later read returns zeros or an empty view, so the caller checks ok() once at the end.
 #pragma once
 
 #include <array>

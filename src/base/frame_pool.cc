@@ -10,9 +10,9 @@ constexpr std::size_t kept_bytes_max = 512u << 10;
 #endif
 
 struct PoolKeeper {
-  PoolKeeper() { frame_pool.room = kept_bytes_max; }
+  PoolKeeper() { frame_pool.capacity_left = kept_bytes_max; }
   ~PoolKeeper() {
-    frame_pool.room = 0;
+    frame_pool.capacity_left = 0;
     for (FreeFrame*& list : frame_pool.lists) {
       while (list != nullptr) ::operator delete(std::exchange(list, list->next));
     }

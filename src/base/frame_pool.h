@@ -1,8 +1,8 @@
-// Memory for the frames of coroutines. One request of the kernel makes and ends dozens, each for a
-// moment; what has ended is kept for the next of its size.
+// Memory for coroutine frames. One kernel request creates and destroys dozens of short-lived
+// frames, so a freed frame is kept for the next one of its size.
 //
-// Threads  Each keeps its own, half a MiB at most, until it ends. A frame may end on any thread.
-// Memory   With the address sanitizer nothing is kept, so that it sees who uses a frame too long.
+// Threads    Each thread has its own pool of at most half a MiB. Any thread may free a frame.
+// Memory     With the address sanitizer nothing is kept, so that it detects use after free.
 #pragma once
 
 #include <array>
@@ -20,10 +20,11 @@ struct FreeFrame {
   FreeFrame* next;
 };
 
-// Without a destructor: frames may end after those of their thread have run.
+// Has no destructor, because frames may be freed after the thread's destructors have run.
 struct FramePool {
   std::array<FreeFrame*, frame_classes> lists{};  // by size, in steps
-  std::size_t room = 0;  // bytes; none before the thread's first frame, and after its end
+  // How many more bytes the pool may keep. 0 before the thread's first frame and after its end.
+  std::size_t capacity_left = 0;
 };
 inline constinit thread_local FramePool frame_pool;
 
@@ -37,7 +38,7 @@ inline void* allocate_frame(std::size_t size) {
   using namespace frame_detail;
   const std::size_t steps = steps_of(size);
   if (steps >= frame_classes || frame_pool.lists[steps] == nullptr) return allocate_new(size);
-  frame_pool.room += steps * frame_step;
+  frame_pool.capacity_left += steps * frame_step;
   return std::exchange(frame_pool.lists[steps], frame_pool.lists[steps]->next);
 }
 
@@ -45,8 +46,9 @@ inline void* allocate_frame(std::size_t size) {
 inline void free_frame(void* frame, std::size_t size) {
   using namespace frame_detail;
   const std::size_t steps = steps_of(size);
-  if (steps >= frame_classes || frame_pool.room < steps * frame_step) return give_back(frame);
-  frame_pool.room -= steps * frame_step;
+  if (steps >= frame_classes || frame_pool.capacity_left < steps * frame_step)
+    return give_back(frame);
+  frame_pool.capacity_left -= steps * frame_step;
   frame_pool.lists[steps] = new (frame) FreeFrame{frame_pool.lists[steps]};
 }
 

@@ -1,4 +1,4 @@
-// For tests of how much room a structure takes.
+// For tests of how much memory a structure takes.
 #pragma once
 
 #include <malloc.h>

@@ -1,6 +1,8 @@
 // Messages to the operator: one line each, with a severity; where they go is decided in main().
 //
-// log_info(...) etc. take fmt-free text: build it with absl::StrCat. Threads: any.
+// The functions take finished text, not format strings: build it with absl::StrCat.
+//
+// Threads    Any.
 #pragma once
 
 #include <string_view>
@@ -12,7 +14,7 @@ enum class Severity { debug, info, warning, error };
 using LogSink = void (*)(Severity severity, std::string_view text);
 
 // The sink must be thread-safe and outlive its use. The default drops everything below `warning`
-// and writes the rest to standard error. Returns the sink before.
+// and writes the rest to standard error. Returns the previous sink.
 LogSink set_log_sink(LogSink sink);
 void log_line(Severity severity, std::string_view text);
 

@@ -1,5 +1,5 @@
-// A set of numbers that lie close together, as those of inodes that are made one after the other
-// do: then each takes a few bits.
+// A set of numbers that takes a few bits for each if they lie close together, as the numbers of
+// inodes that are created one after the other do.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

@@ -1,13 +1,17 @@
-// A map of very many values that are seldom looked at, most of which can be said in few bytes while
-// nothing happens to them.
+// A map of very many values that are rarely used, most of which fit into a few bytes while idle.
 //
-// `Packed` is a key and its value in few bytes: `Packed::of(key, value)` gives nothing if just now
-// the value needs more room; `key()` and `value()` give back both. Whoever asks for a value gets it
-// whole, and it stays so until pack(), which the owner calls where he has no references.
+// A mount may know a million files: their locks at the clerk and at the lock server, and what the
+// kernel caches of each. Idle entries are therefore kept *packed*, in a B-tree. Hash tables of
+// whole entries take three times the memory, and stall for some hundred milliseconds when they
+// grow.
+//
+// `Packed` is a key and its value in a few bytes. `Packed::of(key, value)` returns nothing if the
+// value cannot be packed at present; `key()` and `value()` unpack. Looking a value up makes it
+// *whole*, and it stays whole until pack(), which the owner calls when it holds no references.
 //
 // Invariant  A key is packed or whole, never both.
 // Ownership  References to values last until pack() or erase().
-// Order      That of calls and of keys decides everything, so it is the same in every run.
+// Order      Iteration depends only on the keys and the order of calls, so every run is the same.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -29,7 +33,7 @@ class PackedMap {
   PackedMap& operator=(const PackedMap&) = delete;
 
   bool contains(const Key& key) const { return places_.contains(key) || packed_.contains(key); }
-  // Null if there is none. (To make a value whole changes nothing that anybody can see.)
+  // Null if there is none. It is const because unpacking a value changes nothing observable.
   const Value* find(const Key& key) const {
     const auto place = places_.find(key);
     if (place != places_.end()) return &place->second->value;
@@ -59,7 +63,7 @@ class PackedMap {
   }
   std::size_t size() const { return whole_.size() + packed_.size(); }
 
-  // `see` takes a key and a value, and leaves the map alone.
+  // `see` takes a key and a value, and must not change the map.
   template <class See>
   void for_each(See see) const {
     for_each_whole(see);
@@ -69,14 +73,15 @@ class PackedMap {
     }
   }
 
-  // The same in two parts, for who can tell from few bytes, or knows that he wants no packed one.
+  // The two halves of for_each(), for callers that can decide from the packed form, or need no
+  // packed entry.
   template <class See>
   void for_each_whole(See see) const {
     for (const Whole& one : whole_) see(one.key, one.value);
   }
   const auto& packed() const { return packed_; }
 
-  // What `see` makes of one value, which stays packed if it is. Requires: contains(key).
+  // Returns the result of `see` for one value, without making it whole. Requires: contains(key).
   template <class See>
   auto look_at(const Key& key, See see) const {
     const auto place = places_.find(key);
@@ -84,8 +89,8 @@ class PackedMap {
     return see(packed_.find(key)->value());
   }
 
-  // If many are whole, packs those that can be of the ones that have been for longest. Takes no
-  // longer than it took to make them whole, and a millisecond at most. All references end here.
+  // If many values are whole, packs those that allow it, oldest first. Takes no longer than it took
+  // to unpack them, and a millisecond at most. Invalidates all references.
   void pack() {
     if (whole_.size() <= whole_max) looks_due_ = 0;
     const std::size_t looks = std::min(looks_due_, looks_max);
@@ -105,7 +110,7 @@ class PackedMap {
 
  private:
 #ifdef __SANITIZE_ADDRESS__
-  static constexpr std::size_t whole_max = 0;  // It sees references that are used for too long.
+  static constexpr std::size_t whole_max = 0;  // exposes references that are kept too long
 #else
   static constexpr std::size_t whole_max = 5000;
 #endif
@@ -128,14 +133,14 @@ class PackedMap {
   Value& add_whole(const Key& key, Value value) const {
     whole_.push_back({key, std::move(value)});
     places_.emplace(key, std::prev(whole_.end()));
-    looks_due_ += 2;  // so that at most half of the whole ones could be packed, if many cannot
+    looks_due_ += 2;  // so at most half of the whole values are packable, if many are not
     return whole_.back().value;
   }
 
-  mutable std::list<Whole> whole_;  // in the order in which they became it
+  mutable std::list<Whole> whole_;  // in the order in which they became whole
   mutable absl::flat_hash_map<Key, typename std::list<Whole>::iterator> places_;
   mutable absl::btree_set<Packed, Order> packed_;
-  mutable std::size_t looks_due_ = 0;  // by pack()
+  mutable std::size_t looks_due_ = 0;  // how many values pack() may examine
 };
 
 }  // namespace plumeria

@@ -1,8 +1,10 @@
 // Marks for paths that run rarely: the simulator reports those that its runs never reached.
 //
-//   if (!queue.empty()) rarely<"log: an operation waits for room">();
+//   if (!queue.empty()) rarely<"log: an operation waits for space">();
 //
-// Costs one addition where it stands. Each text is one mark, wherever it is used. Any thread.
+// A mark costs one addition. Each text is one mark, wherever it is used.
+//
+// Threads    Any.
 #pragma once
 
 #include <algorithm>

@@ -1,8 +1,8 @@
 // Result<T>: a value, or the Error that the caller has to expect.
 //
-// Errors are values; no exception crosses a directory. `Errc` has two halves: what POSIX calls return
-// (named after the errno without its E; only `fuse` and `cli` translate to errno), and what the
-// world does to us, which travels up to the one place that can act on it.
+// Errors are values; no exception crosses a source directory. `Errc` has two halves. The first is
+// what POSIX calls return (only `fuse` and `cli` translate to errno). The second is what the world
+// does to us, which is passed up to the one place that can act on it.
 #pragma once
 
 #include <string>
@@ -51,15 +51,15 @@ enum class Errc {
   not_a_store,  // foreign or missing store
   version,      // a store or a peer of another format or protocol version
   in_use,       // somebody else holds the store
-  log_full,     // no room in the log until blocks are written back
+  log_full,     // no space in the log until blocks are written back
   shut_down,    // this part is being stopped
 };
 
 // "no such file or directory", "lease is over", …: for messages to people.
 std::string_view describe(Errc code);
 
-// Nearly every call hands one up if it gets one. So nothing that is done with it is inline, and all
-// is `cold`: the compiler then moves these paths out of the way of those that succeed.
+// Nearly every function passes errors up. So whatever makes, moves or destroys an Error is out of
+// line and `cold`, and the compiler moves those paths away from the ones that succeed.
 struct Error {
   [[gnu::cold]] Error(Errc its_code, std::string its_what);
   [[gnu::cold]] Error(const Error&);

@@ -1,4 +1,4 @@
-// Tasks side by side that can only fail or succeed.
+// Runs tasks concurrently whose only result is success or an error.
 #pragma once
 
 #include <utility>

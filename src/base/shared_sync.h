@@ -1,7 +1,8 @@
-// Group commit: one sync runs at a time, and all who come meanwhile share the next. Each caller is
-// covered by a sync that began after he came, and is told its result.
+// Group commit: one sync runs at a time, and all callers that arrive meanwhile share the next. Each
+// caller is covered by a sync that began after its call, and gets that sync's result.
 //
-// Threads: the executor's. A caller that is destroyed while it waits leaves the others waiting.
+// Ownership  A caller that is destroyed while it waits leaves the others waiting.
+// Threads    The executor's.
 #pragma once
 
 #include <functional>
@@ -31,7 +32,7 @@ class SharedSync {
     own->ended.notify_all();
     co_return own->result;
   }
-  // Then it may be destroyed, also before all who have shared the last sync have returned.
+  // An idle object may be destroyed, even before all callers of the last sync have returned.
   bool is_idle() const { return !running_ && !next_; }
 
  private:

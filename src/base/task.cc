@@ -53,8 +53,8 @@ void TaskScope::spawn(Task<void> task) {
 
 TaskContext current_task_context() { return task_context; }
 
-// From one who waits to the one who awaits it, up to the root. Their promises differ in type, but
-// all begin with a PromiseBase, at the same place of their frames (none is aligned to more than
+// Walks from the coroutine through its awaiters up to the root. Their promises differ in type, but
+// all begin with a PromiseBase at the same offset in their frames (none is aligned to more than
 // 16).
 void go_on_with(std::coroutine_handle<> coroutine) {
   using AnyTask = std::coroutine_handle<task_detail::PromiseBase>;

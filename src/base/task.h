@@ -1,15 +1,17 @@
 // Task<T>: a lazy coroutine with one awaiter. TaskScope: owner of coroutines that nobody awaits.
 //
-// A Task starts when it is awaited. Its frame, with the parameters, goes with the Task object, or
-// as soon as it ends if it has not waited. It never uses symmetric transfer: a child that finishes
-// at once returns to its parent like a function call, so that loops of thousands of such awaits
-// need no tail calls (GCC gives none in sanitizer builds).
+// A Task starts when it is awaited. Its frame, with the parameters, is destroyed with the Task
+// object, or as soon as it ends if it never waited. It never uses symmetric transfer: a child that
+// finishes at once returns to its parent like a function call, so that loops of thousands of such
+// awaits need no tail calls (GCC gives none in sanitizer builds).
 //
-// A function on the path of every request, which seldom has to wait, may be no coroutine and return
-// `Task<T>::ready(value)` when it need not. It has then done its work at the call, so its callers
-// await it before they do anything else.
+// One thread limits a busy mount, and most requests find their locks held and their blocks cached.
+// So functions on the path of every request (Clerk::acquire, BlockCache::get) are plain functions
+// that return `Task<T>::ready(value)` when they need not wait, which saves a coroutine. They have
+// then done their work at the call, so callers must await them before they do anything else.
 //
-// Threads: all of one executor. Errors: exceptions must not leave a coroutine (std::terminate).
+// Threads    One executor's.
+// Errors     An exception must not leave a coroutine (std::terminate).
 //
 // GCC 12 destroys some temporaries of a co_await expression twice, so: never build an aggregate
 // with braces, a lambda coroutine, or a conditional operator inside a co_await expression; name it
@@ -82,7 +84,7 @@ class [[nodiscard]] Task {
 
   Task() = default;  // to be assigned to
   explicit Task(Handle handle) : handle_(handle) {}
-  // One that has ended, with the result that T's constructor makes of these.
+  // A finished task whose result is constructed from `parts`.
   template <class... Parts>
   static Task ready(Parts&&... parts) {
     return Task(std::in_place, std::forward<Parts>(parts)...);

@@ -1,8 +1,11 @@
-// Which spawned task runs now. It and all that it awaits, to any depth, are one *task context*: what an
-// application called, for instance. So a checker can tell which locks belong together.
+// Identifies the spawned task that is running. That task and all that it awaits, to any depth, form
+// one *task context*, such as one call of an application. A checker uses it to tell which locks
+// belong together.
 //
-// Only executors of tests keep account of it (go_on_with); with others it costs a number for each
-// task that is spawned, and says nothing. Threads: each has an account of its own.
+// Only the executors of tests track it (go_on_with). With other executors it costs one number for
+// each spawned task and means nothing.
+//
+// Threads    Each thread has its own current context.
 #pragma once
 
 #include <coroutine>
@@ -10,13 +13,13 @@
 
 namespace plumeria {
 
-// Each has another number.
+// Every task context has a different number.
 enum class TaskContext : std::uint64_t { none = 0 };
 
 // Meaningful in a coroutine and what it calls, not in a callback of the executor.
 TaskContext current_task_context();
 
-// This coroutine, which waits for something in the executor, is about to be resumed.
+// The executor calls this just before it resumes `coroutine`.
 void go_on_with(std::coroutine_handle<> coroutine);
 
 }  // namespace plumeria

@@ -1,7 +1,9 @@
 // For unit tests: an executor whose time passes only when the test says so.
 //
 // run() does everything that is posted, at the present time; advance() goes on to later timers.
-// Threads: one. Ownership: outlives whatever was posted to it.
+//
+// Ownership  Outlives whatever was posted to it.
+// Threads    One.
 #pragma once
 
 #include <algorithm>

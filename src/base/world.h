@@ -1,9 +1,10 @@
-// The seams through which code above `os` reaches the world: time, chance and waiting. (Disk and
-// network have interfaces of their own: disk/disk.h, net/transport.h.)
+// The seams through which code above `os` reaches the world: time, randomness and waiting. (Disk
+// and network have interfaces of their own: disk/disk.h, net/transport.h.)
 //
-// Production implements them in `os`, simulation in `sim`; nothing above may call a clock, a random
-// device, a thread or a socket. Threads: every call comes from the executor's own thread, except
-// where said otherwise.
+// Production implements them in `os`, simulation in `sim`. No code above them may use a clock, a
+// random device, a thread or a socket directly.
+//
+// Threads    Every call comes from the executor's own thread, unless stated otherwise.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -34,14 +35,14 @@ class Random {
 enum class TimerId : std::uint64_t { none = 0 };
 using Callback = absl::AnyInvocable<void()>;
 
-// Runs callbacks and resumes coroutines, one at a time, in the order they were posted. One executor
-// a mount.
+// Runs callbacks and resumes coroutines, one at a time, in the order they were posted. Each mount
+// has one executor.
 class Executor {
  public:
   virtual ~Executor() = default;
   virtual void post(Callback callback) = 0;
-  virtual void resume(
-      std::coroutine_handle<> coroutine) = 0;  // The same for a suspended coroutine, cheaper.
+  // Posts the resumption of a suspended coroutine, which is cheaper than a callback.
+  virtual void resume(std::coroutine_handle<> coroutine) = 0;
   virtual TimerId at(TimePoint when, Callback callback) = 0;
   virtual void cancel(TimerId timer) = 0;  // No effect on one that has run.
 };
