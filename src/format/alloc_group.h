@@ -1,18 +1,28 @@
 // Allocation groups and orphan lists (docs/format.md, "Allocation").
 //
-// Allocation group p, under the lock allocation group:<p>, hands out inodes [p·8192, …), directory blocks [p·4096, …) and
-// small blocks [p·16384, …), and the numbers of data segments. Allocation groups exist without limit; one that
-// was never written is all free. Number 0 of each kind is never handed out.
+// Allocation group p is covered by a lock of its own. It hands out inodes [p·8192, …), directory
+// blocks [p·4096, …), small blocks [p·16384, …) and the numbers of data segments. An allocation
+// group that was never written is entirely free. Number 0 of each kind is never handed out.
 //
-//  32  u64 version_floor       highest version of any block that was freed here; a new use starts
-//  above it, so versions never fall 40  u64 next_segment        running number of the next data
-//  segment; never reused 48  u32 used_inodes   52 u32 used_directory_blocks   56 u32
-//  used_small_blocks   60 u32 0 64  bitmap of inodes (1024 bytes), of directory blocks (512), of
-//  small blocks (2048); a set bit is in use
+//   32  u64 version_floor          highest version of any block that was freed here; a new use
+//                                  starts above it, so versions never fall
+//   40  u64 next_segment           running number of the next data segment; never reused
+//   48  u32 used_inodes
+//   52  u32 used_directory_blocks
+//   56  u32 used_small_blocks
+//   60  u32 0
+//   64  bitmaps                    of inodes (1024 bytes), directory blocks (512) and small blocks
+//                                  (2048); a set bit means in use
 //
-// An orphan list, under the lock slot:<s>, is block k of segment orphan_segment(s): header, 48 {u64
-// kind, u64 number} × 253; kind 0 is a free place. What it names is to be looked at: an inode that
-// may have no links left, or a data segment that may have no owner. Entries are hints, never proof.
+// An orphan list is covered by the lock slot:<s>. Its blocks lie in segment orphan_segment(s):
+//
+//   48  {u64 kind, u64 number} × 253   kind 0 is a free entry
+//
+// An entry names something to examine: an inode that may have no links left, or a data segment that
+// may have no owner. Entries are hints, never proof.
+//
+// Ownership  Views and editors borrow their block.
+// Errors     The check functions return Errc::corrupt.
 #pragma once
 
 #include <cstdint>
@@ -80,9 +90,10 @@ class AllocGroupView {
     return load<std::uint32_t>(block_.data() + 48 + 4 * static_cast<std::size_t>(unit));
   }
   bool is_used(Unit unit, std::uint64_t number_in_store) const;
-  // The first free number of this allocation group at or after `from` (numbers of the store), never 0.
+  // The first free number of this allocation group at or after `from`; never 0. Both are store-wide
+  // numbers.
   std::optional<std::uint64_t> find_free(Unit unit, std::uint64_t from) const;
-  // The same of those that are used, 0 included.
+  // The first used number at or after `from`, which may be 0.
   std::optional<std::uint64_t> find_used(Unit unit, std::uint64_t from) const;
 
  private:
@@ -95,12 +106,12 @@ class AllocGroupView {
 class AllocGroupEditor {
  public:
   explicit AllocGroupEditor(MutableByteView block) : block_(block) {}
-  // Requires: it was the other way before.
+  // Requires: the bit has the opposite value now.
   void set_used(Unit unit, std::uint64_t number_in_store, bool used);
   void raise_floor(std::uint64_t version);
   void raise_next_segment(std::uint64_t next);
-  std::uint64_t
-  take_segment();  // The full segment number. Requires: next_segment() < segments_per_alloc_group.
+  // Returns the full segment number. Requires: next_segment() < segments_per_alloc_group.
+  std::uint64_t take_segment();
 
  private:
   MutableByteView block_;
@@ -112,10 +123,10 @@ Status check_alloc_group(ByteView block, std::uint64_t number);
 constexpr std::size_t orphans_per_block = (block_size - 48) / 16;
 enum class OrphanKind : std::uint64_t {
   none = 0,
-  inode = 1,            // free it if it has no links and nobody has it open
-  segment = 2,          // its file has let it go: discard it
-  pending_segment = 3,  // given to a file whose inode does not name it yet: while the slot's owner
-                        // lives it is in use
+  inode = 1,    // free it if it has no links and nobody has it open
+  segment = 2,  // its file no longer uses it: discard it
+  // Given to a file whose inode does not name it yet. It is in use while the slot's owner lives.
+  pending_segment = 3,
 };
 struct Orphan {
   OrphanKind kind = OrphanKind::none;

@@ -4,11 +4,11 @@
 //   4  u16 type       BlockType
 //   6  u16 flags      0
 //   8  u64 version    grows with every logged change, never falls
-//  16  u64 checksum   XXH3 of the 4096 bytes with this field zero, seeded with the block's address;
-//  only right on disk 24  u64 owner      number of the one lock that covers it: the
-//  inode, slot or allocation group
+//  16  u64 checksum   XXH3 of the rest of the block, seeded with the block's address; valid only
+//                     on disk, not while the block is changed in memory
+//  24  u64 owner      number of the one lock that covers it: the inode, slot or allocation group
 //
-// A block of zeros only was never written: version 0, any lock.
+// A block of all zeros was never written. It has version 0 and may belong to any lock.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -65,10 +65,10 @@ inline void set_version(MutableByteView block, std::uint64_t version) {
 // Zeroes the block and writes its header.
 void format_block(MutableByteView block, BlockType type, std::uint64_t owner,
                   std::uint64_t version);
-// Sets the checksum; last thing before the block goes to the disk.
+// Sets the checksum. This is the last step before the block is written to the disk.
 void seal(MutableByteView block, BlockId id);
-// What read() brought: Errc::corrupt, naming the block and what is wrong, unless it is whole or all
-// zero.
+// Checks a block that was read. Unless it is intact or all zeros, returns Errc::corrupt with the
+// block's name and what is wrong.
 Status verify(ByteView block, BlockId id);
 
 }  // namespace plumeria::format

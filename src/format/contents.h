@@ -7,8 +7,8 @@
 
 namespace plumeria::format {
 
-// A block that verify() passed: Errc::corrupt, naming it, if it cannot be what its place asks for.
-// Blocks that were never written pass. Does not look at other blocks.
+// Returns Errc::corrupt, naming the block, if its contents are impossible for its region. Blocks
+// that were never written pass. Looks at no other block. Requires: it passed verify().
 Status check_contents(ByteView block, BlockId id);
 
 }  // namespace plumeria::format

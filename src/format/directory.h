@@ -5,19 +5,26 @@
 // hands out, so they never change while the entry exists. "." and ".." are not stored; their
 // cookies are 1 and 2, which no name has.
 //
-// A list fills its area with entries, each saying how long it is (a run of free bytes belongs to
-// the entry before it):
-//   0 u64 cookie   8 u64 inode (0: free)   16 u16 length   18 u8 name length   19 u8 type (S_IFMT
-//   >> 12)   20 name
-// Lengths are multiples of 4 and sum up to the area's size; an area of zeros is an empty list.
+// An entry list fills its area with entries. Free bytes belong to the entry before them.
 //
-// A small directory keeps its list in the inode's inline area. A larger one is a B+ tree of
-// directory blocks under the directory's lock:
-//   leaf  (BlockType::directory_leaf):  header, 32 u64 low cookie, 40 u64 0, 48 list
-//   inner (BlockType::directory_inner): header, 32 u64 low cookie, 40 u32 level (1: children are
-//   leaves), 44 u32 count, 48 {u64 low cookie, u64 block}…
-// The header's owner is the directory's inode number. Low cookies have their last 3 bits zero; the
-// leftmost path has 0.
+//    0  u64 cookie
+//    8  u64 inode         0: the entry is free
+//   16  u16 length        a multiple of 4; the lengths add up to the area's size
+//   18  u8  name length
+//   19  u8  type          S_IFMT >> 12
+//   20  name
+//
+// An area of zeros is an empty list. A small directory keeps its list in the inode's inline area. A
+// larger one is a B+ tree of directory blocks under the directory's lock:
+//
+//   BlockType::directory_leaf    BlockType::directory_inner
+//   32  u64 low cookie           32  u64 low cookie
+//   40  u64 0                    40  u32 level (1: the children are leaves)
+//   48  entry list               44  u32 count
+//                                48  {u64 low cookie, u64 block} for each child
+//
+// The header's owner is the directory's inode number. The last 3 bits of a low cookie are zero, and
+// the blocks on the leftmost path have low cookie 0.
 #pragma once
 
 #include <cstdint>
@@ -52,7 +59,7 @@ struct EntryView {
 std::optional<EntryView> find_entry(ByteView area, std::uint64_t base, std::string_view name);
 // The lowest cookie at or above `base` that no entry of this hash has; nothing if all are taken.
 std::optional<std::uint64_t> free_cookie(ByteView area, std::uint64_t base);
-// False: no room, nothing changed.
+// Returns false, and changes nothing, if the entry does not fit.
 bool insert_entry(MutableByteView area, const EntryView& entry);
 // Requires: an entry with this cookie exists.
 void remove_entry(MutableByteView area, std::uint64_t cookie);
@@ -87,9 +94,9 @@ void inner_remove(MutableByteView block, std::size_t index);
 // Moves the children from `index` on to the empty inner block `to`.
 void inner_split(MutableByteView from, MutableByteView to, std::size_t index);
 
-// A block that verify() passed, as a block of the index of `directory`.
+// Checks a block as part of the index of `directory`. Requires: it passed verify().
 Status check_directory_block(ByteView block, BlockId id, std::uint64_t directory);
-// Of that, only that it is a part of this directory.
+// Checks only that the block belongs to `directory`.
 Status check_directory_owner(ByteView block, BlockId id, std::uint64_t directory);
 
 }  // namespace plumeria::format

@@ -78,7 +78,7 @@ TEST(EntryList, BehavesLikeAMap) {
   EXPECT_FALSE(model.empty());
 }
 
-TEST(EntryList, RemovedRoomIsUsedAgain) {
+TEST(EntryList, RemovedSpaceIsUsedAgain) {
   Bytes area(200);
   ASSERT_TRUE(insert_entry(area, entry(std::string(100, 'a'), 1, 8)));
   ASSERT_FALSE(insert_entry(area, entry(std::string(100, 'b'), 2, 16)));

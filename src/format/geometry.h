@@ -1,8 +1,9 @@
 // How much of the disk a block takes, and where (docs/format.md, "Size of inodes").
 //
-// In memory, in the log and for its checksum every block has 4 KiB. A store may keep less of each
-// inode: the rest is zero, always, and has no place on the disk. Whoever reads or writes a block
-// that may be an inode goes through here.
+// In memory, in the log and for its checksum every block has 4 KiB, so transactions, the log and
+// checksums know only one size. A store may keep less of each inode (`mkfs --inode-size`): the rest
+// is always zero and is not stored. Small inodes therefore save space and writes, but not memory.
+// All code that reads or writes a block that may be an inode goes through Geometry.
 #pragma once
 
 #include <bit>
@@ -29,8 +30,8 @@ struct Geometry {
   }
   std::uint64_t offset(BlockId id) const { return id.number * stride(id.segment); }
 
-  // Of blocks that follow each other: from what the disk has to whole blocks, and back. Packing
-  // requires that what is left out is zero.
+  // Convert consecutive blocks from their stored form to whole blocks, and back. pack() requires
+  // that the bytes it leaves out are zero.
   Bytes unpack(std::uint64_t segment, Bytes stored) const;
   Bytes pack(std::uint64_t segment, Bytes blocks) const;
   // Whether nothing but zeros would be left out.

@@ -1,4 +1,4 @@
-// The inode: one block a file, under the lock inode:<number> (docs/format.md, "Inode").
+// The inode: one block per file, under the lock inode:<number> (docs/format.md, "Inode").
 //
 //  32  u64 generation          differs each time the number is used again
 //  40  u32 mode                type and permission bits as in st_mode; 0: free
@@ -73,8 +73,8 @@ class InodeView {
   ByteView inline_area() const { return block_.subspan(inline_at, inline_capacity()); }
   ByteView inline_data() const { return block_.subspan(inline_at, inline_length()); }
 
-  // What the mtime of the next change must be above, whatever the clock says. One that is
-  // ahead of the ctime was chosen by somebody, and does not count.
+  // The mtime of the next change must be above this, whatever the clock says. An mtime that is
+  // ahead of the ctime was set explicitly, and does not count.
   std::int64_t mtime_floor() const { return std::min(mtime(), ctime()); }
 
   bool is_free() const { return mode() == 0; }
@@ -134,10 +134,11 @@ class InodeEditor {
   MutableByteView block_;
 };
 
-// A block that verify() passed, as inode `number`: Errc::corrupt with what is wrong. A block of
-// zeros is a free inode that was never used and is refused here like any other type.
+// Checks a block as inode `number`, and returns Errc::corrupt with what is wrong. A block of zeros
+// (a free inode that was never used) is refused like a block of another type. Requires: it passed
+// verify().
 Status check_inode(ByteView block, std::uint64_t number);
-// Also of a type that there is, and of a number that is used.
+// As check_inode(), and also refuses an unknown file type and an inode number that is never used.
 Status check_inode_strictly(ByteView block, std::uint64_t number);
 
 }  // namespace plumeria::format

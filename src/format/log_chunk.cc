@@ -12,7 +12,7 @@ constexpr std::uint32_t chunk_magic = 0x434d4c50;  // "PLMC"
 constexpr std::size_t chunk_checksum_at = 64;
 constexpr std::size_t initial_capacity = 4096;
 
-// Of a chunk with its padding.
+// `chunk` includes its padding.
 std::uint64_t chunk_checksum(ByteView chunk) {
   return checksum(chunk.subspan(chunk_header_size), checksum(chunk.first(chunk_checksum_at)));
 }

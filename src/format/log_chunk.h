@@ -1,11 +1,11 @@
 // A log on the disk: two header blocks and a ring of chunks (docs/format.md, "Log").
 //
-//   block 0, 1    log headers, written in turn: the one of the higher generation counts, and while
-//                 it is being replaced the other one is left alone
+//   block 0, 1    log headers, written in turn. The one with the higher generation counts, and a
+//                 new header overwrites the other one.
 //   8192 … size   the ring. The log is an endless stream of bytes; position p of it lies at
 //                 8192 + p % (size - 8192), so that a chunk may go round the ring's end.
 //
-// A chunk is written at once and is whole or not there. It begins at a multiple of 512:
+// A chunk is written at once, and counts only if it is complete. It begins at a multiple of 512:
 //
 //    0  u32 magic "PLMC"     4  u16 format version 1   6  u16 0
 //    8  u64 lease           16  u32 slot              20  u32 payload length
@@ -16,17 +16,18 @@
 //   64  u64 checksum        XXH3 of bytes 72 to the end, seeded with XXH3 of bytes 0 to 63
 //   72  payload: records, each {u32 length, bytes}; zeros up to a multiple of 512
 //
-// The valid log is the chain of chunks from the header's start on: each of the header's lease, at
-// its position, with its predecessor's checksum. What `durable` says must be part of the chain;
-// so a damaged chunk in the middle is told from a torn end.
+// The valid log is the chain of chunks from the header's start on. Each must have the header's
+// lease, lie at its own position, and name its predecessor's checksum. Everything that a `durable`
+// field covers must be part of the chain, which tells damage in the middle from a torn end.
 //
 // A log header is a block (format/block.h); its version is the generation, its owner the slot:
 //
 //   32  u16 format version 1   34  u16 state (LogState)   36  u32 slot
 //   40  u64 lease              48  u64 start (position)   56  u64 predecessor
 //   64  u64 first record expected at the start            72  u64 size of the log in bytes
+//   80  u64 durable            everything before it was durable when the header was written
 //
-// Values only.
+// Threads  Any; this header has only values and pure functions.
 #pragma once
 
 #include <cstdint>
@@ -46,8 +47,8 @@ constexpr std::uint64_t log_sector = 512;
 constexpr std::uint16_t log_format_version = 1;
 
 enum class LogState : std::uint16_t {
-  empty = 0,   // nobody's: no record counts
-  in_use = 1,  // of the lease
+  empty = 0,   // no owner: no record counts
+  in_use = 1,  // owned by `lease`
 };
 
 struct LogHeader {
@@ -121,7 +122,7 @@ class ChunkBuilder {
   std::uint64_t records_ = 0;
 };
 
-// What the first bytes of a chunk claim, not yet proven by its checksum; nothing if they are none.
+// Decodes a chunk's header without verifying the checksum; nothing if `bytes` begin with none.
 std::optional<ChunkHeader> peek_chunk(ByteView bytes);
 // The chunk that `bytes` begin with, if it is there with all its bytes as they were written.
 std::optional<ChunkHeader> decode_chunk(ByteView bytes);

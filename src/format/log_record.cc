@@ -135,7 +135,7 @@ Status check_change(const Change& change) {
 }  // namespace
 
 std::size_t RecordBuilder::begin_change(BlockId id, std::uint64_t version, ChangeKind kind) {
-  constexpr std::size_t usual_size = 1000;  // It would grow eight times on the way there.
+  constexpr std::size_t usual_size = 1000;  // Saves about eight reallocations.
   const std::size_t at = bytes_.size();
   bytes_.reserve(usual_size);
   bytes_.resize(at + change_header_size);

@@ -12,10 +12,12 @@
 // applies only to the version right before its own, and never touches the version and the checksum
 // (bytes 8 to 23): apply_change() sets the version, seal() the checksum.
 //
-// Data are the whole content of a small block of a file that was new, without its zero tail. "Data
-// in place" is about all records before it (docs/format.md, "Data in the log").
+// A "data" change is the whole content of a newly allocated small block, without its zero tail. A
+// "data in place" change says that the data of earlier records are durable in their blocks
+// (docs/format.md, "Data in the log").
 //
-// Ownership: Change borrows the record's bytes. Threads: any; values only.
+// Ownership  A Change borrows the record's bytes.
+// Threads    Any; this header has only values and pure functions.
 #pragma once
 
 #include <cstdint>
@@ -38,7 +40,8 @@ constexpr std::uint64_t record_size_bound(std::uint64_t blocks) { return blocks 
 
 struct Change {
   BlockId block;
-  // After the change; of data 0; of "data in place" the last record whose data are.
+  // The block's version after the change. For data it is 0. For "data in place" it is the number of
+  // the last record whose data are in place.
   std::uint64_t version = 0;
   ChangeKind kind{};
   ByteView payload;
@@ -52,7 +55,7 @@ class RecordBuilder {
   // The difference of the two; `after` has the version that follows that of `before` (a CHECK).
   // Becomes an image where that is shorter.
   void add_delta(BlockId id, ByteView before, ByteView after);
-  // Of the small block of that number.
+  // Adds the content of the small block `number`.
   void add_data(std::uint64_t number, ByteView block);
   // The data of all records up to `last` are durable in their blocks.
   void add_data_in_place(std::uint64_t last);

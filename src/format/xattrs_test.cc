@@ -14,7 +14,7 @@ using testing::HasSubstr;
 constexpr std::uint64_t inode = 7;
 constexpr std::uint64_t first = 3;
 
-// In the blocks from `first` on; `spare` more hold what was there before.
+// Lays the attributes out in blocks numbered from `first`, followed by `spare` stale blocks.
 std::vector<Bytes> blocks_with(const Xattrs& xattrs, std::size_t spare = 0) {
   const Bytes row = encode_xattrs(xattrs);
   std::vector<Bytes> blocks(blocks_for(xattrs) + spare, Bytes(block_size));
