@@ -1,11 +1,12 @@
-// Two ends of a network inside one process: what one sends, the other one's handler gets in a later
-// turn of the executor, in order, never lost. The embedded mount talks to its own lock server so.
+// Two ends of a network inside one process. What one end sends reaches the other's handler in a
+// later turn of the executor, in order and without loss. The embedded mount uses this to talk to
+// its own lock server.
 //
-// Both ends may connect() to the other, any number of times (the address does not matter); each
-// time makes a new pair of peers, connected in the next turn.
+// Either end may connect() to the other any number of times; the address is ignored. Each call
+// makes a new pair of peers, which are connected in the next turn.
 //
-// Threads     The executor's. Ownership: Loopback owns both ends and may go while messages are
-// under way: they are dropped.
+// Ownership  Loopback owns both ends. It may be destroyed with messages in flight, which are lost.
+// Threads    The executor's.
 #pragma once
 
 #include <memory>

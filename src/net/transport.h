@@ -1,15 +1,16 @@
-// The network as the code above `os` sees it: messages that may be lost, delayed, doubled and
+// The network as the code above `os` sees it: messages that may be lost, delayed, duplicated and
 // reordered.
 //
-// Production carries them over TCP (so mostly they are none of that, until a connection breaks);
-// the simulated network does all of it. Whoever needs more numbers, repeats and recognizes its
-// messages itself.
+// In production they travel over TCP, so little of that happens until a connection breaks. The
+// simulated network does all of it. A protocol that needs more must number, retry and deduplicate
+// its messages itself.
 //
-// Threads     All calls and all handlers on the executor's thread.
-// Ownership   Handlers are called until they are removed with an empty one; the Transport outlives
-// its users. Limits      One message carries at most `message_size_max` bytes; longer ones are a
-// CHECK at the sender and end the
-//             connection at the receiver. Lock messages keep to 64 KiB by themselves.
+// Ownership  The Transport outlives its users. A handler is called until it is replaced by an empty
+//            one.
+// Threads    All calls and all handlers run on the executor's thread.
+// Limits     A message carries at most `message_size_max` bytes. A longer one fails a CHECK at the
+//            sender and ends the connection at the receiver. The lock protocol keeps its messages
+//            within 64 KiB.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -24,12 +25,12 @@
 
 namespace plumeria::net {
 
-// Someone at the other end. A client's id for its server stays the same across reconnects; a server
-// sees a new id for each connection, so whoever must recognize a client puts its identity into the
-// messages.
+// The other end of a connection. A client's id for its server stays the same across reconnects. A
+// server sees a new id for each connection, so a protocol that must recognize a client puts the
+// client's identity into its messages.
 enum class PeerId : std::uint64_t { none = 0 };
 
-// Who the message is for, at the receiver.
+// Which part of the receiver a message is for.
 enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3 };
 constexpr std::size_t channels = 4;  // above the number of each
 
@@ -43,7 +44,7 @@ class Transport {
  public:
   // `message` is valid during the call only.
   using MessageHandler = absl::AnyInvocable<void(PeerId from, ByteView message)>;
-  // `connected` false: what was sent and not answered may be lost. True: a (new) connection stands.
+  // If `connected` is false, unanswered messages may be lost. If true, a new connection is up.
   using ConnectionHandler = absl::AnyInvocable<void(PeerId peer, bool connected)>;
 
   virtual ~Transport() = default;
@@ -57,22 +58,22 @@ class Transport {
   // and spares a copy). To a peer that is not connected the message is dropped.
   virtual void send(PeerId to, Channel channel, Bytes head, SharedBytes payload = {}) = 0;
 
-  // One handler a channel, one connection handler for each user; `user` is the same channel.
+  // Each channel has one message handler and one connection handler.
   virtual void on_message(Channel channel, MessageHandler handler) = 0;
   virtual void on_connection(Channel channel, ConnectionHandler handler) = 0;
 
   // Bytes queued for this peer and not yet taken by the network: for back-pressure.
   virtual std::size_t queued(PeerId peer) const = 0;
 
-  // Server side: whether this is an ordinary user of the server's machine, who has shown no
-  // certificate. He may have locks of programs, and nothing of the file system.
+  // Server side: whether the peer is an ordinary user of the server's machine who has shown no
+  // certificate. Such a peer may take locks for programs, but has no access to the file system.
   virtual bool is_unprivileged(PeerId /*peer*/) const { return false; }
 
-  // Ends one connection, with the reason for the log (garbage, a session that is over, …). A
-  // client's connects again.
+  // Ends one connection and logs the reason (garbage, a disk session that is over, …). On the
+  // client side the connection is then made again.
   virtual void disconnect(PeerId peer, std::string_view reason) = 0;
 
-  // Ends what connect() began, for good: the id means nobody any more.
+  // Undoes connect() for good: the id is no longer valid.
   virtual void forget(PeerId peer) = 0;
 
   // Why the last attempt to connect failed, for messages to people; empty when connected or not yet
