@@ -24,15 +24,16 @@ using format::ChunkHeader;
 using format::log_ring_start;
 using format::LogHeader;
 
-// So long after the last round a header tells how far the log is durable.
+// This long after the last round, a header is written that records how far the log is durable.
 constexpr Duration marker_delay = 10ms;
 
-// Kept for giving up locks: several records even of the smallest log, no waste of a large one.
+// The space kept for revokes: enough for several records even in the smallest log, and capped so
+// that a large log wastes little.
 std::uint64_t revoke_reserve(std::uint64_t ring) {
   return std::min<std::uint64_t>(ring / 4, 4u << 20);
 }
 
-// A chunk whose place and checksum are settled: written, or being written.
+// A chunk whose position and checksum are fixed, because it is written or being written.
 struct Chunk {
   std::uint64_t end = 0;
   LogPosition last{};
@@ -59,12 +60,12 @@ struct Log::State : std::enable_shared_from_this<State> {
     header.log_size = log_size;
   }
 
-  // Room.
+  // Space.
   std::uint64_t used() const { return closed_end + pending_size - header.start; }
   std::uint64_t limit(bool for_revoke) const {
     return for_revoke ? ring : ring - revoke_reserve(ring);
   }
-  bool has_room(std::uint64_t bytes, bool for_revoke) const {
+  bool has_space(std::uint64_t bytes, bool for_revoke) const {
     return used() + reserved + bytes <= limit(for_revoke);
   }
   double pressure() const {
@@ -72,7 +73,7 @@ struct Log::State : std::enable_shared_from_this<State> {
                              static_cast<double>(limit(/*for_revoke=*/false)));
   }
   bool is_scarce() const { return pressure() > trim_above; }
-  Task<Status> wait_for_room(std::uint64_t bytes, bool for_revoke);
+  Task<Status> wait_for_space(std::uint64_t bytes, bool for_revoke);
   void fail_pending_reservations(const Error& why);
   void admit();
   void give_back(std::uint64_t bytes);
@@ -101,7 +102,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   const lock::LeaseNumber lease;
   const double trim_above;
 
-  std::optional<Error> no_more_room;  // why nobody waits for it
+  std::optional<Error> wait_refusal;  // if set, reserve() fails with it instead of waiting
   std::optional<Error> sealed;
   LogHeader header;       // the newest durable one; what is before its start may be overwritten
   LogHeader next_header;  // what the next round writes, if its start is later
@@ -121,8 +122,8 @@ struct Log::State : std::enable_shared_from_this<State> {
 
   bool pumping = false;
   bool header_wanted = false;
-  std::uint64_t marked_durable = 0;  // the highest durable end that a header on the disk tells
-  TimerId marker_timer{};            // runs only while nobody pumps
+  std::uint64_t marked_durable = 0;  // the highest durable end that a header on the disk records
+  TimerId marker_timer{};            // runs only while pump() does not
   bool joinable = false;             // the round has not begun to flush
   std::vector<Promise<Status>> joined, joining_next;
   TaskScope scope;
@@ -133,13 +134,13 @@ struct Log::State : std::enable_shared_from_this<State> {
   std::uint64_t syncs = 0, bytes_written = 0;
 };
 
-// ---- Room ----
+// ---- Space ----
 
-Task<Status> Log::State::wait_for_room(std::uint64_t bytes, bool for_revoke) {
+Task<Status> Log::State::wait_for_space(std::uint64_t bytes, bool for_revoke) {
   auto& queue = for_revoke ? revoke_waiters : waiters;
-  if (no_more_room) co_return fail(*no_more_room);
+  if (wait_refusal) co_return fail(*wait_refusal);
   Promise<Status> granted(world.executor);
-  rarely<"log: an operation waits for room">();
+  rarely<"log: an operation waits for space">();
   queue.push_back(ReservationWaiter{granted, bytes});
   if (next_header.start > header.start) {
     header_wanted = true;
@@ -151,7 +152,7 @@ Task<Status> Log::State::wait_for_room(std::uint64_t bytes, bool for_revoke) {
 
 void Log::State::admit() {
   const auto admit_from = [this](std::deque<ReservationWaiter>& queue, bool for_revoke) {
-    while (!queue.empty() && has_room(queue.front().bytes, for_revoke)) {
+    while (!queue.empty() && has_space(queue.front().bytes, for_revoke)) {
       reserved += queue.front().bytes;
       queue.front().granted.set(Status{});
       queue.pop_front();
@@ -207,7 +208,7 @@ void Log::State::want_round() {
 
 Task<void> Log::State::pump() {
   while (!sealed && (!joining_next.empty() || header_wanted)) {
-    co_await yield_to(world.executor);  // Who is about to sync or append shares the round.
+    co_await yield_to(world.executor);  // Lets tasks about to sync or append share the round.
     if (!sealed) co_await round();
   }
   pumping = false;
@@ -224,9 +225,10 @@ void Log::State::write_marker_later() {
   });
 }
 
-// Each chunk vouches for those before it; for the last one, once nothing follows, a header does.
-// Nobody waits for it: the next flush covers it. It goes to the place of the next header, so the
-// one that counts stays, and that place is free as long as the next one is not durable.
+// Writes the durable-LSN marker. Each chunk proves that those before it were durable; when no chunk
+// follows the last one, this header does so. Nobody waits for it, and the next flush covers it. It
+// goes into the block of the next header, which is free until that one is durable, so the header
+// that counts is untouched.
 Task<void> Log::State::write_marker() {
   LogHeader written = header;
   written.generation = header.generation + 1;
@@ -238,7 +240,7 @@ Task<void> Log::State::write_marker() {
   const Status status = co_await disk.write(to, std::move(block), lease, disk::Durability::retain);
   if (!status) seal(status.error());
   marked_durable = written.durable;
-  co_await pump();  // What has been asked for meanwhile.
+  co_await pump();  // Serves what was requested meanwhile.
 }
 
 Task<void> Log::State::round() {
@@ -255,7 +257,7 @@ Task<void> Log::State::round() {
   admit();
   was_scarce = is_scarce();
   if (!waiters.empty() || !revoke_waiters.empty()) {
-    // What was trimmed while this round was under way can help them already.
+    // Records that were trimmed during this round can already free space for the waiters.
     if (next_header.start > header.start) header_wanted = true;
     post_pressure();
   }
@@ -314,7 +316,7 @@ Task<Status> Log::State::write_and_flush() {
   const LogPosition target = closed;
   const std::uint64_t target_end = closed_end;
   if (writes.size() == 1) {
-    // Nobody joins: what he wrote before he came may come too late for the flush.
+    // No caller may join this round now: what it wrote before it came might miss the flush.
     Write& only = writes.front();
     CO_TRY_STATUS(co_await disk::write_and_flush(disk, only.to, std::move(only.bytes), lease));
   } else {
@@ -347,7 +349,7 @@ void Log::State::seal(Error error) {
 }
 
 void Log::State::fail_pending_reservations(const Error& why) {
-  no_more_room = why;
+  wait_refusal = why;
   for (auto* queue : {&revoke_waiters, &waiters}) {
     for (const ReservationWaiter& waiter : std::exchange(*queue, {})) waiter.granted.set(fail(why));
   }
@@ -355,9 +357,9 @@ void Log::State::fail_pending_reservations(const Error& why) {
 
 // ---- Start, trim ----
 
-// The slot is ours because nobody owns it, so whatever records the log has are in place. To find
-// some is a fault all the same, unless a header is damaged: then the other one, which is older, has
-// to be believed as far as it goes, and the damaged one is written again.
+// The slot was free, so all records of its log are in place. Finding any is an error all the same,
+// unless a header is damaged. Then the other, older header has to be believed as far as it goes,
+// and the damaged one is written again.
 Task<Status> Log::State::take_over() {
   CO_TRY(const LogState state, co_await read_log_header(disk, slot));
   LogContents found{.header = state.header, .end = state.header.start};
@@ -389,7 +391,8 @@ Task<Status> Log::State::take_over() {
   header.state = format::LogState::in_use;
   header.lease = raw(lease);
   header.start = found.end;
-  // The ring holds users' bytes of earlier rounds, which must not pass for this lease's chunks.
+  // The ring holds users' bytes from earlier passes, which must not be taken for this lease's
+  // chunks.
   header.predecessor = world.random.next();
   header.first = 1;
   header.durable = header.start;
@@ -449,7 +452,7 @@ std::optional<Reservation> Log::try_reserve(std::uint64_t bytes, bool for_revoke
   State& state = *state_;
   const std::uint64_t total = bytes + record_overhead;
   const auto& queue = for_revoke ? state.revoke_waiters : state.waiters;
-  if (state.sealed || !queue.empty() || !state.has_room(total, for_revoke)) return {};
+  if (state.sealed || !queue.empty() || !state.has_space(total, for_revoke)) return {};
   state.reserved += total;
   state.usage_grew();
   return Reservation(this, total);
@@ -464,7 +467,7 @@ Task<Result<Reservation>> Log::reserve(std::uint64_t bytes, bool for_revoke) {
     co_return fail(Errc::log_full, absl::StrCat("log of slot ", state.slot, " (", bytes,
                                                 " bytes are more than it can ever hold)"));
   }
-  CO_TRY_STATUS(co_await state.wait_for_room(total, for_revoke));
+  CO_TRY_STATUS(co_await state.wait_for_space(total, for_revoke));
   co_return Reservation(this, total);
 }
 

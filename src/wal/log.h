@@ -2,22 +2,23 @@
 // (docs/format.md, "Log"; Frangipani, section 4).
 //
 // A record is the bytes of one atomic metadata change (format/log_record.h). Records are numbered
-// from 1 on (LogPosition) and kept in memory until a sync writes them, all that wait in one chunk
-// or a few, each whole or not there after a crash.
+// from 1 (LogPosition) and stay in memory until a sync writes all waiting ones, in one chunk or a
+// few. After a crash each chunk is either complete or absent.
 //
-// Invariant   trimmed() <= durable() <= end(), and all only grow.
-// Rounds      At most one round is under way: write all chunks and, if records were trimmed, the
-//             header; flush; wake those who waited for it. Who comes too late waits for the next.
-// Damage      Every chunk tells how far the log was durable before it, and when no chunk follows
-//             for a while a header does: so what is missing from it is noticed.
-// Room        Is set aside by reserve() before an operation takes its first lock, so that append()
-//             never waits. Part of the ring is kept for giving up locks, because writing back under
-//             a lock is what makes room for the others. A trimmed record's room is used again only
-//             when the header that says so is durable.
-// Ownership   Borrows the disk, which outlives the log. Reservations must not outlive the log.
-// Threads     The executor's; sync(), reserve() and finish() wait.
-// Errors      The first failed write or flush seals the log: from then on every call returns its
-//             error, the mount stops, and another one recovers it as if it had died.
+// Invariant  trimmed() <= durable() <= end(), and all only grow.
+// Rounds     At most one round is in progress. It writes all chunks and, if records were trimmed,
+//            the header; flushes; and wakes its waiters. A caller that arrives too late for a round
+//            waits for the next.
+// Damage     Every chunk records how far the log was durable before it. When no chunk follows for a
+//            while, a header does (the durable-LSN marker). So a reader notices missing records.
+// Space      An operation calls reserve() before it takes its first lock, so append() never waits.
+//            Part of the ring is kept for revokes, because writing back under a lock is what frees
+//            space for everybody else. The space of a trimmed record is reused only when the header
+//            that records the trim is durable.
+// Ownership  Borrows the disk, which outlives the log. Reservations must not outlive the log.
+// Threads    The executor's; sync(), reserve() and finish() wait.
+// Errors     The first failed write or flush seals the log: from then on every call returns that
+//            error, and the log is recovered as if its mount had died.
 #pragma once
 
 #include <cstdint>
@@ -47,9 +48,9 @@ constexpr double trim_above_default = 0.5;  // how full the log gets before it i
 
 class Log;
 
-// Room in the log that was set aside for one operation; what is not used goes back when it is
-// destroyed. reserve(n) pays for one record of up to n bytes, or for several if each but the first
-// was counted with record_overhead more.
+// Log space that is set aside for one operation. The unused rest is returned on destruction.
+// reserve(n) pays for one record of up to n bytes, or for several if n includes record_overhead for
+// each but the first.
 class Reservation {
  public:
   Reservation() = default;
@@ -63,7 +64,7 @@ class Reservation {
   ~Reservation();
   // The largest record that it still pays for.
   std::uint64_t left() const { return bytes_ > record_overhead ? bytes_ - record_overhead : 0; }
-  // Room for one record of up to `bytes`, taken out of this one, which must have it.
+  // Splits off a reservation for one record of up to `bytes`. Requires: this one has that much.
   Reservation split(std::uint64_t bytes);
 
  private:
@@ -82,7 +83,7 @@ struct LogStatus {
 class Log {
  public:
   // `size` in bytes, a multiple of 4096, at least log_size_min: that of the store's superblock.
-  // `trim_above` is a pressure, from 0 to less than 1.
+  // `trim_above` is the pressure() above which the log is_scarce(), from 0 to less than 1.
   Log(World world, disk::VirtualDisk& disk, std::uint32_t slot, std::uint64_t size,
       lock::LeaseNumber lease, double trim_above = trim_above_default);
   ~Log();
@@ -94,52 +95,54 @@ class Log {
   // records (they were not recovered), or is damaged. Everything else requires that it succeeded.
   Task<Status> start();
 
-  // Sets aside room for a record of `bytes`, waiting until there is some (first come, first
-  // served). To be called before an operation takes its first lock. `for_revoke` draws on the
-  // reserve that is kept for giving up locks, and never waits behind others: for everybody who has
-  // a lock pinned, as those others may wait for it with their room. Errc::log_full only
-  // when the log is too small for it even when empty.
+  // Reserves space for a record of `bytes`, waiting until there is enough (first come, first
+  // served). An operation calls this before it takes its first lock. With `for_revoke` it draws on
+  // the space that is kept for revokes and never waits behind ordinary callers. Every caller that
+  // has a lock pinned must set it, or it could deadlock with operations that hold reservations and
+  // wait for that lock. Errc::log_full only if the record would not fit into an empty log.
   Task<Result<Reservation>> reserve(std::uint64_t bytes, bool for_revoke = false);
-  // Nothing where that would wait or fail.
+  // As reserve(), but returns nothing where that would wait or fail.
   std::optional<Reservation> try_reserve(std::uint64_t bytes, bool for_revoke = false);
-  // It will not be trimmed any more: whoever waits in reserve(), or would, fails with `why`.
+  // For when the log will not be trimmed any more: calls of reserve() that are waiting, or would
+  // have to wait, fail with `why`.
   void fail_pending_reservations(const Error& why);
 
   // Keeps the record in memory; a crash loses it until sync(). Pays with `reservation`, which must
-  // have room for it (a CHECK).
+  // be large enough (a CHECK).
   Result<LogPosition> append(ByteView record, Reservation& reservation);
 
-  // All records up to `last` survive a crash of anything when this returns. Concurrent callers
-  // share writes and flushes (group commit). There is always a flush that began after the call,
-  // also when the records are durable already: it covers everything that was acknowledged to the
-  // caller before, such as file data. Who needs the records only compares durable() first.
+  // When this returns, all records up to `last` survive any crash. Concurrent callers share writes
+  // and flushes (group commit). A flush always begins after the call, even if the records are
+  // already durable, so it covers everything that was acknowledged to the caller before, such as
+  // file data. A caller that needs only the records can check durable() first.
   Task<Status> sync(LogPosition last);
   Task<Status> sync_all() { return sync(end()); }
 
-  // Records up to `last` are not needed any more: their blocks are in place and a flush that began
-  // after that has returned. Whole chunks are trimmed, of what is durable. Waits for nothing: the
-  // header is written by the next round, and by one of its own when room is scarce.
+  // Declares the records up to `last` unneeded: their blocks are in place, and a flush that began
+  // after that has returned. Only whole, durable chunks are trimmed. Does not wait: the next round
+  // writes the header, and a round is started for it when space is scarce.
   Task<Status> trim(LogPosition last);
 
   // After everything is written back, flushed and trimmed (a CHECK): marks the log empty and its
   // owner gone, durably. Every later call returns Errc::shut_down.
   Task<Status> finish();
-  // Returns when no write of it is on its way. Before it is destroyed while the executor goes on.
+  // Returns when no write of the log is in flight. Call it before destroying the log if the
+  // executor keeps running.
   Task<void> settled();
 
   LogPosition end() const;  // last record appended
   LogPosition durable() const;
   LogPosition trimmed() const;  // last record of the last chunk trimmed
-  // Up to here no recovery can see the records any more, even if it has to do with the older one of
-  // the log's two headers. Not above trimmed().
+  // No recovery can see the records up to here any more, even if it has to fall back on the older
+  // of the log's two headers. Never above trimmed().
   LogPosition forgotten() const;
   LogStatus status() const;
-  // How full, from 0 to 1, with what is reserved; at 1 reserve() waits.
+  // How full the log is, from 0 to 1, including reservations. At 1 reserve() waits.
   double pressure() const;
-  // It is time to write blocks back and to trim.
+  // Whether it is time to write blocks back and to trim.
   bool is_scarce() const;
-  // Called (posted to the executor) when somebody waits for room, again after each round that did
-  // not help him, and when it becomes scarce.
+  // The callback is posted to the executor when space becomes scarce, when a caller begins to wait
+  // for space, and again after each round that leaves it waiting.
   void on_pressure(Callback callback);
 
  private:

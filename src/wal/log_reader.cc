@@ -34,8 +34,8 @@ class Window {
     const std::uint64_t from = position - position_;
     co_return bytes_.slice(from, bytes_.size() - from);
   }
-  // The first position from `position` on, and before `limit`, at which something begins like a
-  // chunk; else `limit` or one behind it. What the disk calls a hole is not read.
+  // The first position in [`position`, `limit`) at which the bytes look like the start of a chunk;
+  // if there is none, `limit` or a position beyond it. Holes of the disk are not read.
   Task<Result<std::uint64_t>> find_claim(std::uint64_t position, std::uint64_t limit) {
     while (position < limit) {
       if (position < position_ || position >= position_ + bytes_.size()) {
@@ -56,7 +56,7 @@ class Window {
  private:
   static constexpr std::uint64_t first_step = 64u << 10;
 
-  // To where data may be, but no further than the ring's end.
+  // The next position that may hold data, but no further than the ring's end.
   Task<Result<std::uint64_t>> skip_hole(std::uint64_t position) {
     const disk::Address here = address(slot_, log_ring_start + position % ring_);
     CO_TRY(const auto data, co_await disk_.next_extent(here.segment, here.offset));
@@ -65,7 +65,7 @@ class Window {
     co_return position + (hole - hole % log_sector);
   }
 
-  // Most logs are short, so it begins with little.
+  // Most logs are short, so the first reads are small.
   Task<Status> fill(std::uint64_t position, std::uint64_t needed) {
     const std::uint64_t place = position % ring_;
     const std::uint64_t step =
@@ -200,7 +200,7 @@ Task<Status> look_for_damage(Window& window, const LogContents& contents, std::u
                                   contents.end, ", but lease ", chunk->header.lease,
                                   " has written on to position ", chunk->header.end(), ")"));
     }
-    at += chunk->header.size();  // What looks like a chunk inside of it is somebody's data.
+    at += chunk->header.size();  // What looks like a chunk inside it is a file's data.
   }
   co_return Status{};
 }
@@ -264,7 +264,7 @@ Task<Result<LogContents>> read_log(disk::VirtualDisk& disk, std::uint32_t slot,
   if (!in_use && !state.other_damaged && state.header.generation > 0) co_return contents;
 
   const std::uint64_t ring = log_size - log_ring_start;
-  // The last chunk that somebody may have written begins before the start, one round further.
+  // No chunk can begin later than one full turn of the ring after the start.
   Window window(disk, slot, ring, state.header.start + ring + format::chunk_size_max);
   if (in_use) CO_TRY_STATUS(co_await visit_chain(window, contents, ring, visitor));
   if (check == DamageCheck::whole_ring) {

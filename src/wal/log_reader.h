@@ -1,8 +1,11 @@
 // Reads a log back: for replay, for its next owner, and for people (docs/format.md, "Log").
 //
-// Reading changes nothing and takes no lock; what is appended meanwhile may or may not be seen.
-// Errors: Errc::corrupt names the log or the chunk that is damaged. A torn end, as a crash leaves
-// it, is no error: the log ends before it.
+// Reading changes nothing and takes no lock. Records that are appended meanwhile may or may not be
+// seen.
+//
+// Threads    The executor's.
+// Errors     Errc::corrupt names the damaged log or chunk. A torn end, as a crash leaves it, is no
+//            error: the log ends before it.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -24,7 +27,7 @@ struct LogState {
   format::LogHeader header;  // the one that counts; generation 0: the log was never used
   std::optional<format::LogHeader> other;  // the older one, if it was ever written and is whole
   bool other_damaged = false;  // the other one is not whole: torn by a crash, or damaged
-  std::string damage;          // then: names it
+  std::string damage;          // if other_damaged: which block, and what is wrong
 };
 Task<Result<LogState>> read_log_header(disk::VirtualDisk& disk, std::uint32_t slot);
 
@@ -32,9 +35,9 @@ struct LogRecord {
   LogPosition number{};
   format::ChunkHeader chunk;  // of the chunk that it is in
   ByteView bytes;
-  SharedBytes memory;  // keeps `bytes`
+  SharedBytes memory;  // owns `bytes`
 };
-// An error ends the reading and is its result.
+// An error from the visitor ends the reading and becomes its result.
 using RecordVisitor = absl::AnyInvocable<Status(const LogRecord&)>;
 
 struct LogContents {
@@ -58,16 +61,16 @@ Task<Result<LogContents>> read_log(disk::VirtualDisk& disk, std::uint32_t slot,
                                    std::uint64_t log_size, DamageCheck check,
                                    RecordVisitor visitor);
 
-// For repair: the header with which `lease` took the log over, where it is the damaged one of the
-// two. Nothing unless the first chunk of the lease is there, which proves what stood in it.
+// For repair: rebuilds the header with which `lease` took the log over, if that is the damaged one
+// of the two. Returns nothing unless the lease's first chunk is there to prove its contents.
 Task<Result<std::optional<format::LogHeader>>> lost_first_header(disk::VirtualDisk& disk,
                                                                  std::uint32_t slot,
                                                                  std::uint64_t log_size,
                                                                  lock::LeaseNumber lease);
 
-// Marks the log as empty: its records up to what was read are in place, and a flush has returned
-// since. Durable only after a flush. Errc::mismatch if the log is not as it was read: somebody else
-// has emptied it and it may have a new owner.
+// Marks the log as empty, which is durable only after a flush. Requires: the records in `read` are
+// in place, and a flush has returned since. Errc::mismatch if the log has changed since it was
+// read: somebody else has emptied it, and it may have a new owner.
 Task<Status> mark_empty(disk::VirtualDisk& disk, LogContents read, lock::LeaseNumber lease);
 
 }  // namespace plumeria::wal

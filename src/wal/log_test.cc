@@ -214,7 +214,7 @@ TEST_F(LogTest, ATornHeaderLeavesTheOtherOneUsable) {
   EXPECT_EQ(read(left).error().message(), "log of slot 3, block 1 (bad magic): damaged");
 }
 
-TEST_F(LogTest, ALostHeaderWhoseRoomWasUsedAgainIsReported) {
+TEST_F(LogTest, ALostHeaderWhoseSpaceWasUsedAgainIsReported) {
   start_log();  // header 1, in block 1
   for (int i = 0; i < 3; ++i) append(std::string(200'000, 'x'));
   sync();
@@ -354,7 +354,7 @@ TEST_F(LogTest, SyncFlushesAlsoWithoutARecord) {
   EXPECT_EQ(disk.writes, writes);
 }
 
-TEST_F(LogTest, ReserveWaitsForRoomInOrder) {
+TEST_F(LogTest, ReserveWaitsForSpaceInOrder) {
   start_log();
   std::vector<Reservation> held;
   while (log->pressure() < 0.7) held.push_back(*wait_for(log->reserve(record_size_max / 4)));
@@ -367,7 +367,7 @@ TEST_F(LogTest, ReserveWaitsForRoomInOrder) {
 
   const auto revoke = start(scope, log->reserve(100, /*for_revoke=*/true));
   executor.advance(1ms);
-  EXPECT_TRUE(revoke->has_value()) << "giving up a lock never waits behind others";
+  EXPECT_TRUE(revoke->has_value()) << "a revoke never waits behind others";
 
   held.clear();
   executor.advance(1ms);
@@ -375,7 +375,7 @@ TEST_F(LogTest, ReserveWaitsForRoomInOrder) {
   EXPECT_GE((**big)->left(), 500'000u);
 }
 
-TEST_F(LogTest, NobodyWaitsForRoomThatWillNotBeMade) {
+TEST_F(LogTest, NobodyWaitsForSpaceThatWillNotBeMade) {
   start_log();
   while (log->pressure() < 0.7) append(std::string(30'000, 'x'));
   sync();
@@ -390,7 +390,7 @@ TEST_F(LogTest, NobodyWaitsForRoomThatWillNotBeMade) {
   }
 }
 
-TEST_F(LogTest, TrimmedRoomIsUsedOnlyWhenItsHeaderIsDurable) {
+TEST_F(LogTest, TrimmedSpaceIsUsedOnlyWhenItsHeaderIsDurable) {
   start_log();
   while (log->pressure() < 0.95) append(std::string(30'000, 'x'));
   sync();
@@ -409,24 +409,24 @@ TEST_F(LogTest, TrimmedRoomIsUsedOnlyWhenItsHeaderIsDurable) {
 }
 
 TEST_F(LogTest, PressureIsToldWhenHalfIsPassedAndWhenSomebodyWaits) {
-  int told = 0;
-  log->on_pressure([&told] { ++told; });
+  int notified = 0;
+  log->on_pressure([&notified] { ++notified; });
   start_log();
   while (log->pressure() <= 0.5) {
-    EXPECT_EQ(told, 0);
+    EXPECT_EQ(notified, 0);
     append(std::string(30'000, 'x'));
   }
   executor.run();
-  EXPECT_EQ(told, 1);
+  EXPECT_EQ(notified, 1);
   while (log->pressure() < 0.95) append(std::string(30'000, 'x'));
   executor.run();
-  EXPECT_EQ(told, 1);
+  EXPECT_EQ(notified, 1);
   TaskScope scope;
   const auto reservation = start(scope, log->reserve(200'000));
   executor.run();
-  EXPECT_EQ(told, 2);
+  EXPECT_EQ(notified, 2);
   sync();
-  EXPECT_GE(told, 3) << "the round did not help";
+  EXPECT_GE(notified, 3) << "the round did not help";
 }
 
 TEST_F(LogTest, MoreThanTheLogCanHoldIsAnError) {
