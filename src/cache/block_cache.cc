@@ -143,8 +143,8 @@ BlockRef BlockCache::create(BlockId id, LockName lock) {
   return BlockRef(this, block);
 }
 
-// A process that was stopped past its lease can read what others wrote since, and it would not fit
-// to what it has in memory: what was read counts only while the lease is known to last.
+// A process that was stopped past its lease can read what other mounts wrote since, which would not
+// match what it has in memory. So a read counts only if the lease is known to have lasted.
 Task<Status> BlockCache::confirm_lease() {
   while (!clerk_.lasts()) {
     rarely<"cache: the lease may have ended during a read">();
@@ -198,8 +198,8 @@ Task<void> BlockCache::read_ahead(std::vector<Wanted> wanted) {
   co_await gather(world_.executor, std::move(reads));
 }
 
-// Blocks that follow each other and are `loading_`. Those that are not as they should be leave, and
-// the first error is returned.
+// Reads consecutive blocks that are marked `loading_`. Those that fail leave the cache, and the
+// first error is returned.
 Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
   counters_.reads += run.size();
   const BlockId first = run.front()->id();
@@ -294,16 +294,16 @@ Task<Status> BlockCache::write_back(LockName lock) {
   }
 }
 
-// Who takes a lock that was not used of late, as a mount that reads what another has unpacked,
-// takes those beside it next. One write serves them all. Where the log has yet to be synced
-// somebody works on the blocks, and waits for the lock.
+// A mount that takes a lock which was not used recently, for example to read what another has
+// unpacked, usually takes the neighbouring ones next, so one write serves them all. That does not
+// hold for blocks whose records are not durable yet: those are being worked on.
 void BlockCache::add_neighbours(std::vector<BlockRef>& blocks) {
   const auto is_old = [this](const Block* block) { return block->last_ <= log_.durable(); };
   for (const BlockRef& block : blocks) {
     if (!is_old(block.block_)) return;
   }
   const BlockId here = blocks.front()->id();
-  const LockName lock = blocks.front()->lock();  // whose blocks are there already
+  const LockName lock = blocks.front()->lock();  // its blocks are already in `blocks`
   const auto add = [&](BlockId id) {
     const auto entry = dirty_.find(id);
     if (entry == dirty_.end() || entry->second->writing_ || !is_old(entry->second)) return false;
@@ -321,11 +321,11 @@ void BlockCache::add_neighbours(std::vector<BlockRef>& blocks) {
 // Writes those of `blocks` that are dirty to their places: log first. A block whose copy is on its
 // way already is waited for.
 Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
-  // All take them in this order: nobody has one that another, whom he waits for, waits for.
+  // All callers take the blocks in this order, so that two of them cannot deadlock.
   std::sort(blocks.begin(), blocks.end(),
             [](const BlockRef& a, const BlockRef& b) { return a->id() < b->id(); });
   std::vector<BlockRef> taken;
-  std::vector<std::pair<BlockId, Bytes>> copies;  // each of blocks that follow each other
+  std::vector<std::pair<BlockId, Bytes>> copies;  // each a run of consecutive blocks
   LogPosition last{};
   for (BlockRef& reference : blocks) {
     Block* block = reference.block_;
@@ -351,7 +351,7 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
     taken.push_back(reference);
   }
   Status status;
-  // What is durable needs no further flush: it covered the file data that were written before, too.
+  // Durable records need no further flush: theirs also covered the file data written before them.
   if (last > log_.durable() && !planted(Fault::release_before_flush)) {
     status = co_await log_.sync(last);
   }
@@ -409,8 +409,8 @@ Task<Status> BlockCache::checkpoint() {
     CO_TRY_STATUS(co_await write_blocks(std::move(batch)));
   }
   all.clear();
-  // What is acknowledged before the flush begins is covered by it; what comes later waits for the
-  // next. So do records that hold data and change no block.
+  // The flush covers what was acknowledged before it begins. Later writes wait for the next
+  // checkpoint, and so do later records that hold data and change no block.
   const std::size_t covered = unflushed_.size();
   const LogPosition end = log_.end();
   if (!planted(Fault::trim_before_flush)) CO_TRY_STATUS(co_await disk_.flush());

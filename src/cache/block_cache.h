@@ -1,20 +1,19 @@
-// Metadata blocks in memory, each under the one lock that covers it; and Transactions, which change
-// them.
+// Metadata blocks in memory, each under the one lock that covers it, and the Transactions that
+// change them.
 //
-// A block is kept in its on-disk form. It enters by get() (read and verified) or create() (known to
-// be free); a Transaction changes it and logs the change; it goes to its place on the disk after
-// its log record is durable and before its lock is given up; it leaves by drop() with its lock, or
-// by eviction when it is clean and nobody holds a BlockRef.
+// A block is kept in its on-disk form. It enters the cache by get() (read and verified) or create()
+// (known to be free). A Transaction changes it and logs the difference. It is written in place
+// after its log record is durable and before its lock is released. It leaves by drop() when its
+// lock is released, or by eviction when it is clean and has no BlockRef.
 //
-// Images      The first record of a block after it entered, and after each beginning of a
-// write-back, is a full image (docs/format.md, "Log"). So the records
-//             from `first` on, the first one since the last finished write-back began, suffice to
-//             rebuild it, and the log is trimmed up to the lowest `first` of all blocks that are
-//             not in place and flushed.
-// Invariant   A block is dirty only while its lock is held exclusively by this mount.
-// Threads     The executor's. Transactions do not wait, so they are atomic for everyone else.
-// Ownership   Borrows the disk and the log, which outlive it.
-// Errors      Errc::corrupt from get() names the block. Failed writes leave blocks dirty.
+// Images     A block's first record after it entered the cache, and after each start of a
+//            write-back, is a full image (docs/format.md, "Log"). Call that record `first`. The
+//            records from `first` on suffice to rebuild the block, so the log can be trimmed up to
+//            the lowest `first` of all blocks that are not yet in place and flushed.
+// Invariant  A block is dirty only while this mount holds its lock exclusively.
+// Ownership  Borrows the disk, the log and the clerk, which outlive it.
+// Threads    The executor's. Transactions do not wait, so they are atomic for everyone else.
+// Errors     Errc::corrupt from get() names the block. Failed writes leave blocks dirty.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -106,7 +105,7 @@ class Block {
   bool needs_image_ = true;      // the next record must be an image
   bool dropped_ = false;         // no longer in the cache; dies with its last reference
   LogPosition first_{};          // lowest record since the last write-back began; none: clean
-  LogPosition first_writing_{};  // the same for the copy that is on its way
+  LogPosition first_writing_{};  // `first_` of the copy that is being written
   LogPosition last_{};           // newest record
   std::size_t index_in_lock_ = 0;
   Block* newer_ = nullptr;  // least-recently-used list of the unreferenced
@@ -148,51 +147,60 @@ struct BlockCacheStatus {
 
 class BlockCache {
  public:
-  // `capacity` in blocks: clean ones are evicted beyond it; see pressure() for the others.
+  // `capacity` is in blocks. Beyond it clean blocks are evicted; for dirty ones see pressure().
   BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, clerk::Clerk& clerk,
              std::uint64_t capacity, format::Geometry geometry);
   ~BlockCache();
   BlockCache(const BlockCache&) = delete;
   BlockCache& operator=(const BlockCache&) = delete;
 
-  // The block, read and verified if it is not here. Requires: its lock is held. Errc::lost if the
-  // lease ended during the read.
+  // Returns the block, reading and verifying it if it is not cached. A cached block costs no
+  // coroutine (see Task::ready). Requires: its lock is held. Errc::lost if the lease ended during
+  // the read.
   Task<Result<BlockRef>> get(BlockId id, LockName lock);
-  // Reads those that are not here, blocks that follow each other in one read. Requires: their locks
-  // are held until it returns. What is damaged, or cannot be read, is left to get() to find.
+  // Reads the blocks that are not cached, consecutive ones in one read. Damage and read errors are
+  // left for get() to report. Requires: their locks are held until it returns.
   struct Wanted {
     BlockId id;
     LockName lock;
   };
   Task<void> read_ahead(std::vector<Wanted> blocks);
-  // What was read from the disk before this returns counts: the lease has lasted until then. Waits
-  // while that is not sure; Errc::lost if it ended.
+  // Succeeds if the lease has lasted until now, so that what was read from the disk before is
+  // valid. Waits while that is uncertain; Errc::lost if the lease ended. This is needed because the
+  // disk fences writes, but not reads.
   Task<Status> confirm_lease();
-  // If it is here, else an empty reference. Never waits.
+  // The block if it is cached, else an empty reference. Never waits.
   BlockRef find(BlockId id);
-  // A block whose old content does not matter because it is free, without reading it: here as zeros
-  // if it was not here. The transaction that takes it into use formats it with a version above the
-  // floor of its allocation group.
+  // Returns a free block without reading it, since its old content does not matter. If it was not
+  // cached it is all zeros. The transaction that takes it into use formats it with a version above
+  // the floor of its allocation group.
   BlockRef create(BlockId id, LockName lock);
 
-  // Makes durable in the log and writes to its place everything dirty under `lock`; acknowledged,
-  // not flushed, when it returns.
+  // Syncs the log for all dirty blocks under `lock` and writes them in place. On return the writes
+  // are acknowledged, but not flushed.
+  //
+  // If the blocks' records are already durable, up to 128 neighbouring dirty blocks of other locks
+  // go along in the same write. A mount that reads a tree which another has just unpacked asks for
+  // their locks next.
   Task<Status> write_back(LockName lock);
-  // Forgets everything under `lock`. Requires: nothing of it is dirty.
+  // Removes all blocks under `lock` from the cache. Requires: none of them is dirty.
   void drop(LockName lock);
 
-  // After the transaction that freed it in the allocation group of this lock, which is pinned. One that is not
-  // in place yet is written back under that lock, unless create() takes it before: its records are
-  // in the log, and no replay may miss their base or write them over the next owner's.
+  // Call after the transaction that freed `block`, with the lock of its allocation group pinned. A
+  // block that is not in place yet moves under that lock and is written back like any other, unless
+  // create() reuses it first. Nobody needs its content, but its records are in the log, and a
+  // replay must neither miss their base nor write them over the next owner's. Writing it before it
+  // is freed would cost a sync of the log for each block.
   void freed(const BlockRef& block, LockName alloc_group);
 
   // Writes everything dirty back, flushes, and trims the log as far as that allows.
   Task<Status> checkpoint();
 
-  std::size_t count(LockName lock) const;  // blocks that are here under it
+  std::size_t count(LockName lock) const;  // cached blocks under `lock`
   bool is_dirty(LockName lock) const;
-  // How much of the capacity is dirty. Who is about to change blocks waits while it is 1 or more;
-  // the callback is called when it rises above one half, within the change: it must only post.
+  // The dirty fraction of the capacity. Callers that are about to change blocks wait while it is 1
+  // or more. The callback runs when it rises above one half, inside the change, so it may only
+  // post.
   double pressure() const;
   void on_pressure(Callback callback) { pressure_callback_ = std::move(callback); }
   // The locks under which something was changed whose record is not durable.
@@ -227,8 +235,9 @@ class BlockCache {
   lock::LeaseNumber lease_;
   std::uint64_t capacity_;
   format::Geometry geometry_;
-  // Of the blocks' bytes: blocks live long, and what is allocated between them would keep the heap
-  // from ever shrinking. Before what holds blocks, because it dies after them.
+  // The pool for the blocks' bytes. On the general heap, small long-lived allocations between them
+  // would keep the heap from shrinking (measured: four times the memory in use). Declared before
+  // the members that hold blocks, because it must outlive them.
   std::pmr::unsynchronized_pool_resource memory_;
   absl::flat_hash_map<BlockId, std::unique_ptr<Block>> blocks_;
   absl::flat_hash_map<LockName, std::vector<Block*>> by_lock_;
@@ -257,14 +266,14 @@ class Transaction {
   // The block's bytes, to be changed until commit. The version grows by itself, unless the editor
   // formats the block anew.
   MutableByteView edit(const BlockRef& block);
-  // BlockCache::create() of a block that is free under one lock and used under another: without a
-  // commit it goes back to the former.
+  // As BlockCache::create(), for a block that is free under one lock and will be used under `lock`.
+  // Without a commit it returns to the former lock.
   BlockRef create(BlockId id, LockName lock);
   bool edits_anything() const { return !edits_.empty(); }
-  // The record holds the data of this small block as well, which were written to their place.
+  // Adds the data of this small block to the record. They have already been written in place.
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
 
-  // One record for all that differs; if nothing does, log.end() is returned and nothing logged.
+  // Logs all differences as one record. If there are none, logs nothing and returns log.end().
   Result<LogPosition> commit(wal::Reservation& reservation);
 
  private:

@@ -20,8 +20,8 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
   }
 
   void change(std::uint64_t number, LockName under) {
-    auto room = wait_for(log.reserve(2 * format::block_size));
-    CHECK(room.has_value());
+    auto reservation = wait_for(log.reserve(2 * format::block_size));
+    CHECK(reservation.has_value());
     Transaction transaction(cache);
     const BlockRef block = cache.create(id_of(number), under);
     const MutableByteView bytes = transaction.edit(block);
@@ -29,7 +29,7 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
       format::format_block(bytes, format::BlockType::inode, 0, block->version() + 1);
     }
     bytes[100] = std::byte{++changes};
-    CHECK(transaction.commit(*room).has_value());
+    CHECK(transaction.commit(*reservation).has_value());
   }
 
   wal::TestDisk disk{executor, 1};
@@ -40,7 +40,7 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
   std::uint8_t changes = 0;
 };
 
-// Each takes blocks that the other one waits for if they do not agree on an order.
+// The two would deadlock if they did not take the blocks in the same order.
 TEST_F(BlockCacheTest, ALockIsWrittenBackBesideACheckpoint) {
   change(20, lock);
   change(10, lock);
@@ -74,7 +74,7 @@ TEST_F(BlockCacheTest, WhatIsDurableInTheLogIsWrittenBackWithItsNeighboursInOneW
   EXPECT_TRUE(cache.is_dirty({lock::LockClass::inode, 9}));
 }
 
-// Somebody works on them, so they would only be written again.
+// Such blocks are being worked on, so their neighbours would only have to be written again.
 TEST_F(BlockCacheTest, WhatIsNotDurableYetIsWrittenBackAlone) {
   change(4, lock);
   ASSERT_TRUE(wait_for(log.sync_all()));
@@ -89,7 +89,7 @@ TEST_F(BlockCacheTest, WhatIsNotDurableYetIsWrittenBackAlone) {
 constexpr LockName alloc_group{lock::LockClass::alloc_group, 0};
 
 // Else a replay lacks the base of its records, or writes them over the next owner's.
-TEST_F(BlockCacheTest, AFreedBlockIsWrittenBackBeforeItsAllocGroupGoes) {
+TEST_F(BlockCacheTest, AFreedBlockIsWrittenBackBeforeItsAllocGroupIsReleased) {
   change(4, lock);
   cache.freed(cache.find(id_of(4)), alloc_group);
   EXPECT_EQ(cache.count(lock), 0u);

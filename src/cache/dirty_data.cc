@@ -7,7 +7,7 @@
 namespace plumeria::cache {
 namespace {
 
-// A small rest must not keep all the memory of a run, of which only it is counted.
+// A small remainder is copied, or it would keep the whole run's memory alive without being counted.
 SharedBytes rest_of(const SharedBytes& run, std::size_t from, std::size_t length) {
   SharedBytes rest = run.slice(from, length);
   return length < run.size() / 2 ? SharedBytes::copy_of(rest.view()) : rest;
@@ -82,7 +82,8 @@ void DirtyData::erase(std::uint64_t from, std::uint64_t to) {
   }
 }
 
-// Bytes never change, and `earlier` keeps their memory from being used again.
+// Comparing addresses suffices: the bytes are immutable, and `earlier` keeps their memory from
+// being reused.
 void DirtyData::erase_unchanged(const DirtyData& earlier) {
   for (const auto& [start, data] : earlier.runs_) {
     const auto run = runs_.find(start);

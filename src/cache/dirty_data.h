@@ -17,11 +17,11 @@ class DirtyData {
 
   // Newer bytes replace older ones. Requires: data is not empty, offset + size does not overflow.
   void insert(std::uint64_t offset, SharedBytes data);
-  // The same, but only where nothing newer is.
+  // As insert(), but fills only the gaps: bytes that are already here are newer, and stay.
   void insert_below(std::uint64_t offset, SharedBytes data);
-  // Forgets everything in [from, to).
+  // Removes everything in [from, to).
   void erase(std::uint64_t from, std::uint64_t to);
-  // Forgets the runs that are still as they are in `earlier`, a copy of this.
+  // Removes the runs that are unchanged since `earlier` was copied from this.
   void erase_unchanged(const DirtyData& earlier);
   void truncate(std::uint64_t size) { erase(size, ~std::uint64_t{0}); }
   void clear() {
@@ -31,7 +31,7 @@ class DirtyData {
 
   // Copies what is here of [offset, offset + to.size()) over `to`.
   void overlay(std::uint64_t offset, MutableByteView to) const;
-  // The same over zeros; without a copy if one run has it all.
+  // The range as bytes, with zeros in the gaps. Makes no copy if one run covers it.
   SharedBytes over_zeros(std::uint64_t offset, std::size_t length) const;
   // The runs that overlap [from, to), whole.
   DirtyData overlapping(std::uint64_t from, std::uint64_t to) const;
@@ -43,12 +43,13 @@ class DirtyData {
 
   bool empty() const { return runs_.empty(); }
   std::uint64_t bytes() const { return bytes_; }
-  // Of the last run; 0 if there is none.
+  // The end of the last run; 0 if there is none.
   std::uint64_t end() const {
     return empty() ? 0 : runs_.rbegin()->first + runs_.rbegin()->second.size();
   }
   const Runs& runs() const { return runs_; }
-  Runs::const_iterator first_beyond(std::uint64_t offset) const;  // that ends behind it
+  // The first run that ends after `offset`.
+  Runs::const_iterator first_beyond(std::uint64_t offset) const;
 
  private:
   Runs runs_;
