@@ -141,8 +141,8 @@ class Replayer {
       report_.damaged_logs.push_back(slot);
     }
     CO_TRY_STATUS(merge());
-    // What was read may not be durable yet: its writer died before his flush. A block in place
-    // whose record a power cut takes back would be the half of a change.
+    // The records may not be durable yet, if their writer died before its flush. If a power cut
+    // then took a record back, a block that was already written in place would be half of a change.
     if (!only_look_ && !changes_.empty()) CO_TRY_STATUS(co_await disk_.flush());
     co_return co_await replay_batches();
   }
@@ -153,8 +153,8 @@ class Replayer {
     const auto before = static_cast<std::ptrdiff_t>(changes_.size());
     auto log = co_await wal::read_log(disk_, slot, options_.log_size, wal::DamageCheck::whole_ring,
                                       std::move(visitor));
-    // Those blocks may have changed since, and may be somebody else's. What else a damaged log
-    // would say of that may be lost.
+    // Blocks whose data are in place may have changed since, and may belong to another file. A
+    // damaged log may have lost the record that says so about further blocks.
     drop_data(before, data_in_place_);
     if (!log) note_doubtful_data(before);
     data_dropped_ = log ? 0 : drop_data(before, ~std::uint64_t{0});
@@ -173,7 +173,8 @@ class Replayer {
     }
   }
 
-  // Forgets data in the records up to `last`, of the changes from `first` on. How many.
+  // Removes the data changes of the records up to `last`, looking at the changes from index `first`
+  // on. Returns how many were removed.
   std::ptrdiff_t drop_data(std::ptrdiff_t first, std::uint64_t last) {
     const auto kept = std::remove_if(
         changes_.begin() + first, changes_.end(), [last](const LoggedChange& logged) {
@@ -313,8 +314,9 @@ class Replayer {
     return true;
   }
 
-  // One write for each run of changed blocks. They are protected by the log, which is trimmed only
-  // after the flush; sending them again after that could overwrite what a later owner wrote.
+  // One write for each run of changed blocks. The disk need not retain them: the log protects them,
+  // and is trimmed only after the flush. Resending them later could overwrite what a later owner
+  // wrote.
   Task<Status> write_back(Batch batch, SharedBytes bytes, std::vector<std::uint64_t> changed) {
     for (std::size_t from = 0, to; from < changed.size(); from = to) {
       to = from + 1;
@@ -353,8 +355,8 @@ class Replayer {
   std::map<std::uint32_t, wal::LogContents> logs_;
   std::vector<SharedBytes> memory_;  // what the changes point into
   std::vector<LoggedChange> changes_;
-  // Of the log that was read last: the data up to which record are in place, and how many are not
-  // and were given up.
+  // For the log that was read last: the record up to which data are in place, and how many data
+  // changes were not in place and were discarded.
   std::uint64_t data_in_place_ = 0;
   std::ptrdiff_t data_dropped_ = 0;
   std::vector<BlockChanges> blocks_;

@@ -1,20 +1,22 @@
 // Replays logs: brings the blocks that their records name to the newest version
 // (docs/format.md, "Log"; Frangipani, section 4).
 //
-// Takes no locks: the dead lease still holds them. Records of all given logs are merged by block
-// and version; a record applies when its version is higher than the block's, a delta only to the
-// version right before its own. So repeating a replay, or a crash in the middle of one, does no
-// harm, and logs may be replayed one by one in any order. A block that does not decode is replaced
-// only by an image, and only in a replay of all logs: then it was torn by the power cut, since
-// every unflushed write in place has its record in one of them. In a replay of one log it is
-// damage.
+// Replay takes no locks, because the dead lease still holds them. The records of all given logs are
+// merged by block and version. A record applies when its version is higher than the block's, and a
+// delta only to the version right before its own. So repeating a replay, or a crash in the middle
+// of one, does no harm, and logs may be replayed one by one in any order.
 //
-// Data of small files have no versions. They are written again in the order of their records, from
-// the last one on that says that earlier data are in place (docs/format.md, "Data in the log").
+// A block that does not decode is replaced only by an image, and only in a replay of all logs. It
+// was then torn by the power cut, since every unflushed write in place has its record in one of the
+// logs. In a replay of one log such a block is damage.
 //
-// Memory     The records that are not trimmed, at most the sum of the logs' sizes.
-// Errors     Errc::corrupt names the log or block that is damaged. The blocks that could be brought
-//            up to date were, but nothing has been trimmed: the replay can be repeated.
+// Data of small files have no versions. They are written again in the order of their records,
+// except for those that the log declares to be in place (docs/format.md, "Data in the log").
+//
+// Memory     The records that are not trimmed: at most the sum of the logs' sizes.
+// Threads    The executor's.
+// Errors     Errc::corrupt names the damaged log or block. All blocks that could be brought up to
+//            date have been, but nothing has been trimmed, so the replay can be repeated.
 #pragma once
 
 #include <cstdint>
@@ -37,13 +39,13 @@ namespace plumeria::recovery {
 struct ReplayReport {
   std::uint64_t logs = 0, records = 0, changes = 0, blocks_written = 0, bytes_read = 0;
   Duration took{};
-  // What ReplayOptions::salvage has passed over: in words, and which logs and blocks.
+  // What ReplayOptions::salvage has skipped: as messages, and as lists of logs and blocks.
   std::vector<std::string> given_up;
   std::vector<std::uint32_t> damaged_logs;
   std::vector<format::BlockId> damaged_blocks;
   // Damaged blocks that claimed to be newer than the image that has replaced them.
   std::set<format::BlockId> set_back;
-  // Small blocks whose data were in a damaged log: they may have what a former file left there.
+  // Small blocks whose data were in a damaged log. They may still hold a former file's bytes.
   std::set<std::uint64_t> doubtful_data;
 };
 
@@ -52,11 +54,11 @@ struct ReplayOptions {
   format::Geometry geometry;   // of the store
   lock::LeaseNumber lease{};   // of the replayer, for its writes
   bool all_logs = false;       // every log of the store is among the slots
-  // Of the replayed slots, those whose owner is gone: marked empty after the flush.
+  // Those of the replayed slots whose owner is gone. They are marked empty after the flush.
   std::vector<std::uint32_t> trim;
-  // For repair: damage is no error. Of a damaged log the records before the damage count (it is not
-  // trimmed), a block whose changes do not fit stays as it is, and one that does not decode is
-  // replaced by an image even if it claims to be newer.
+  // For repair: damage is not an error. The records of a damaged log count up to the damage, and
+  // the log is not trimmed. A block whose changes do not fit stays as it is. A block that does not
+  // decode is replaced by an image even if it claims to be newer.
   bool salvage = false;
 };
 

@@ -76,8 +76,8 @@ class Writer {
 
  private:
   Writer& commit() {
-    auto room = test_.wait_for(log_.reserve(builder_.size()));
-    EXPECT_TRUE(log_.append(builder_.take(), *room));
+    auto reservation = test_.wait_for(log_.reserve(builder_.size()));
+    EXPECT_TRUE(log_.append(builder_.take(), *reservation));
     return *this;
   }
 
@@ -175,7 +175,7 @@ TEST_F(ReplayTest, LogsReplayOneByOneInAnyOrder) {
     wal::TestWorld test;
     wal::TestDisk other(test.executor, 1);
     Writer a(test, other, 2, LeaseNumber{7}), b(test, other, 3, LeaseNumber{8});
-    // What b builds on is in place: a gave the lock up.
+    // What b builds on is in place, because a has released the lock.
     a.image(inode_17, 1).delta(inode_17, 2).sync().in_place(inode_17, 2);
     b.image(inode_17, 3).delta(inode_17, 4).sync();
     for (const std::uint32_t slot : newer_first ? std::vector{3u, 2u} : std::vector{2u, 3u}) {
@@ -332,7 +332,7 @@ TEST(ReplayPowerCut, EveryDurableVersionIsThereHoweverOftenItIsCut) {
         const BlockId id{format::inode_segment, 1 + random() % 12};
         State& block = blocks[id];
         Writer& owner = writers[block.owner];
-        if (random() % 8 == 0) {  // gives the lock up
+        if (random() % 8 == 0) {  // releases the lock
           owner.sync();
           block.durable = block.version;
           if (block.version > 0) owner.in_place(id, block.version);
@@ -381,8 +381,7 @@ TEST(ReplayPowerCut, EveryDurableVersionIsThereHoweverOftenItIsCut) {
   }
 }
 
-// The writer dies between the write of his record and the flush, then the power fails during the
-// replay.
+// The writer dies between writing its record and the flush. Then the power fails during the replay.
 TEST(ReplayPowerCut, ARecordIsDurableBeforeItIsApplied) {
   constexpr BlockId other{format::inode_segment, 5000};
   for (std::uint64_t seed = 1; seed <= 100; ++seed) {
@@ -396,8 +395,8 @@ TEST(ReplayPowerCut, ARecordIsDurableBeforeItIsApplied) {
       format::RecordBuilder record;
       record.add_image(inode_17, block_at(inode_17, 1));
       record.add_image(other, block_at(other, 1));
-      auto room = test.wait_for(log.reserve(record.size()));
-      ASSERT_TRUE(log.append(record.take(), *room));
+      auto reservation = test.wait_for(log.reserve(record.size()));
+      ASSERT_TRUE(log.append(record.take(), *reservation));
       disk.fail_flushes = Error{Errc::io, "test"};
       EXPECT_FALSE(test.wait_for(log.sync_all()));
       disk.fail_flushes.reset();
