@@ -58,7 +58,7 @@ struct Server::State : lockd::Recoverer {
   const ServerOptions options;
   lockd::LockServer lock_server;
   std::optional<diskd::DiskServer> disk_server;
-  Mutex replaying;  // One replay after the other: each may fill the memory with a whole log.
+  Mutex replaying;  // One replay at a time: each may hold a whole log in memory.
   std::uint64_t end_version = 0;
   ServerStatus counters;  // `locks` and `disk` stay empty here.
 };
@@ -74,7 +74,8 @@ Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
   recovery::ReplayOptions replay{
       .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
   replay.trim = lock_server.slots_of_the_dead();
-  // A server that stops does not wait for a replay, whose writes may be torn since.
+  // Even a clean stop does not wait for a replay in progress, whose writes may have been torn
+  // since.
   replay.all_logs = !counters.was_clean || !replay.trim.empty();
   std::vector<std::uint32_t> slots = replay.trim;
   if (replay.all_logs) slots = lock_server.slots_in_use();
@@ -108,8 +109,8 @@ Task<Status> Server::State::start() {
 }
 
 Task<Status> Server::State::stop() {
-  // The order is that of the promises: once the disk server is gone nothing new is acknowledged,
-  // the flush covers all that was, and only then is the end a clean one.
+  // The order matters. Once the disk server has stopped, nothing new is acknowledged. The flush
+  // then covers all that was, and only after it may the end be marked as clean.
   if (disk_server) co_await disk_server->stop();
   CO_TRY_STATUS(co_await disk.flush());
   CO_TRY_STATUS(co_await mark(ServerEnd::closed));

@@ -1,21 +1,21 @@
-// The parts of one server put together: lock server, disk server and the replay of logs, in the
-// order that makes a start safe after any end (docs/protocol.md, "Start of a server").
+// One server: lock server, disk server and the replay of logs, started in an order that is safe
+// however the last server ended (docs/protocol.md, "Start of a server").
 //
-// Start       1. the lock server reads the view and gets itself a lease;
-//             2. the register "server" tells whether the last server of this store stopped cleanly;
-//                it is marked open, durably;
-//             3. after an unclean end the logs of *all* slots in use are replayed together, those
-//                of living mounts too (their blocks in place may have been lost with the page
-//                cache); after a clean one those of the dead. The logs of the dead are trimmed;
-//             4. only now are others admitted: the disk server answers, then the lock server.
-// While up    An expired lease is fenced by the lock server, then its log is replayed here.
-// Stop        Clerks are not served any more, everything acknowledged is flushed, and the register
-//             is marked closed. Mounts that live on keep their leases over a restart.
-// Seams       Knows no operating system: the same code serves a host directory over TCP, the one
-//             mount of its own process (net/loopback.h), and simulated clusters.
-// Ownership   Borrows world, disk and transport, which outlive it. One Server a store.
-// Threads     The executor's.
-// Errors      start() names what is damaged or in use; the server is then only to be destroyed.
+// Start      1. The lock server reads the view and takes a lease for itself.
+//            2. The register "server" says whether the last server of this store stopped cleanly.
+//               It is durably marked as open.
+//            3. After an unclean end the logs of *all* slots in use are replayed together. That
+//               includes live mounts, whose blocks in place may have been lost with the page cache.
+//               After a clean end only the logs of dead mounts are replayed. These are trimmed.
+//            4. Only now are clients admitted: the disk server answers, then the lock server.
+// While up   The lock server fences an expired lease, and then its log is replayed here.
+// Stop       Clerks are no longer served, everything acknowledged is flushed, and the register is
+//            marked as closed. Live mounts keep their leases across a restart.
+// Seams      Knows no operating system: the same code serves a host directory over TCP, the one
+//            mount of its own process (net/loopback.h), and simulated clusters.
+// Ownership  Borrows world, disk and transport, which outlive it. There is one Server per store.
+// Threads    The executor's.
+// Errors     start() names what is damaged or in use; the server may then only be destroyed.
 #pragma once
 
 #include <cstdint>
@@ -38,14 +38,15 @@ struct ServerOptions {
   Duration lease_duration = 10s;
   Duration program_deadline{};    // as in lockd::LockServerOptions
   std::uint64_t log_size = 0;     // bytes, from the store's superblock
-  format::Geometry geometry;      // from there too
+  format::Geometry geometry;      // from the store's superblock
   std::uint64_t incarnation = 0;  // of the store, larger after each start; unused if in_process
   // The only client is the mount in this very process, which uses the disk directly: no disk server
   // is started, and clerks of an earlier process are known to be dead.
   bool in_process = false;
-  // The disk is a view of a snapshot: the leases that it tells of are not waited for.
+  // The disk is a view of a snapshot, so the server does not wait for the leases recorded in it.
   bool of_snapshot = false;
-  // Of the disk; outlives the server. Clients that have seen what it lacks are refused.
+  // The disk's history; outlives the server. A client that has seen a position which this history
+  // lacks is refused.
   const lock::StoreHistory* history = nullptr;
 };
 
@@ -53,7 +54,7 @@ struct ServerStatus {
   lockd::LockServerStatus locks;
   bool was_clean = false;        // how the last server of this store ended
   recovery::ReplayReport first;  // the replay at the start
-  std::uint64_t replays = 0;     // of dead mounts since then
+  std::uint64_t replays = 0;     // replays of dead mounts' logs since the start
   recovery::ReplayReport last;   // the latest of these
   std::uint64_t replay_errors = 0;
   std::string last_replay_error;
