@@ -1,6 +1,6 @@
-// The disk as one mount sees it: passes everything on, counts the changes that were refused because
-// their lease was over, and tells of them; knows what of the mount's changes no flush has covered;
-// tells when nothing can be written any more.
+// The disk as one mount sees it. It passes every call on, counts and reports the changes that were
+// refused because their lease was over, tracks which changes no flush has covered yet, and reports
+// when nothing can be written any more.
 #pragma once
 
 #include <functional>
@@ -24,8 +24,8 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     on_fenced_ = std::move(callback);
   }
 
-  // Called when a lease is of no use any more: a write to the mount's log has failed, or a flush,
-  // or metadata cannot be written to their place again and again.
+  // Called when the lease has become useless: a write to the mount's log or a flush has failed, or
+  // a write of metadata in place keeps failing.
   void on_failure(std::function<void(const Error&)> callback) { on_failure_ = std::move(callback); }
   void log_is(disk::Segment segment) { log_ = segment; }
 
@@ -81,7 +81,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     if (to.segment == log_) {
       if (on_failure_) on_failure_(done.error());
     } else {
-      (void)co_await flush_retained();  // Was it that?
+      (void)co_await flush_retained();  // It may fail too, if the flush was the cause.
     }
     co_return done;
   }
@@ -123,7 +123,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   void forget(disk::LeaseNumber lease) override { below_.forget(lease); }
 
  private:
-  // So often metadata are written to one place in vain.
+  // How often a write of metadata to one address may fail before that is reported.
   static constexpr int tries_in_place = 3;
 
   Task<Status> needed(Task<Status> change) {
@@ -131,7 +131,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     if (!status && on_failure_) on_failure_(status.error());
     co_return status;
   }
-  // Of a full disk there is hope.
+  // Only Errc::io counts as a failure: on a full disk, space may yet be freed.
   Task<Status> in_place(Task<Status> change, disk::Address to) {
     Status status = co_await change;
     if (status && !failing_.empty()) failing_.erase(to);
@@ -139,7 +139,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     if (fails && ++failing_[to] >= tries_in_place && on_failure_) on_failure_(status.error());
     co_return status;
   }
-  // Noted even if it fails: it may have happened in part.
+  // The change is noted even if it fails, because it may have happened in part.
   Task<Status> noted(Task<Status> change, disk::Segment segment, disk::LeaseNumber lease) {
     Status status = co_await counted(std::move(change), lease);
     unflushed_.changed(segment);

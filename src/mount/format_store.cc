@@ -72,7 +72,8 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
   superblock.uuid = {options.hash_seed * 0x9e3779b97f4a7c15u, options.hash_seed};
   superblock.label = options.label;
   superblock.has_spare = true;
-  // Last, so that what is interrupted is no store, or a whole one that lacks a copy of this.
+  // The superblock comes last, so an interrupted mkfs leaves either no store or a complete one that
+  // lacks one copy of the superblock.
   const SharedBytes block(format::encode_superblock(superblock));
   for (const format::BlockId id : {format::superblock_id, format::spare_superblock_id}) {
     const disk::Address to{disk::Segment{id.segment}, id.offset()};

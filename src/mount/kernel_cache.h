@@ -1,15 +1,20 @@
-// What a mount asks of the kernel above it (or of the simulator's model of one) when a lock goes
-// (docs/kernel.md).
+// What a mount asks of the kernel above it (or of the simulator's model of one) when a lock is
+// revoked (docs/kernel.md).
 //
-// For the lock of one inode, in this order:
-//   hold(i)            READ, WRITE and size-changing SETATTR requests of i that arrive from now on
-//   are kept back. co_await drop(i,…) the kernel has forgotten what `what` says when this returns.
-//   Kept requests that the kernel needs answered in order to let
-//                      go are answered under the lock still held (fs::Access::under_revoke), and
-//                      the ranges they touched are dropped again.
-//   release(i)         the lock is gone or downgraded; kept requests start over and take the lock
-//   again.
-// Several inodes may be in this at once. Threads: the executor's.
+// A revoke of the lock of inode i makes three calls, in this order:
+//
+//   hold(i)        READ, WRITE and size-changing SETATTR requests for i that arrive from now on are
+//                  held back.
+//   drop(i, what)  When this returns, the kernel has invalidated `what`. Held requests that the
+//                  kernel needs answered first are answered under the lock, which the mount still
+//                  has (fs::Access::under_revoke), and the ranges that they touched are invalidated
+//                  again. The call is left out if there is nothing to invalidate.
+//   release(i)     The lock is released or downgraded. Held requests start over and take it again.
+//
+// Several inodes may be in this sequence at once.
+//
+// Ownership  Outlives the mount that uses it.
+// Threads    The executor's.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -21,12 +26,13 @@
 
 namespace plumeria::mount {
 
+// What the kernel is to invalidate of one inode.
 struct What {
   bool attributes = false;
   bool pages = false;
-  // If it is a directory: its entries, present and absent, and its listing.
+  // For a directory: its dentries, positive and negative, and its cached readdir results.
   bool names = false;
-  // The lock that goes is held exclusively: WRITEs and truncates, too, may be answered under it.
+  // The revoked lock is held exclusively, so WRITEs and truncations may be answered under it too.
   bool is_exclusive = false;
 };
 
@@ -35,16 +41,18 @@ class KernelCache : public fs::Upcalls {
   virtual void hold(fs::InodeNumber inode) = 0;
   virtual Task<void> drop(fs::InodeNumber inode, What what) = 0;
   virtual void release(fs::InodeNumber inode) = 0;
-  // Between these: whether a write(2) is among what is kept back.
+  // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
-  // Names, attributes and pages of everything that is not being dropped, as far as it can be done
-  // before `deadline` (docs/protocol.md, "Leases"); what is left goes on by itself. True: all done.
-  // Pages of a file that is not open may stay until it is opened.
+  // Invalidates the dentries, attributes and pages of all inodes that no drop() is working on
+  // (docs/protocol.md, "Leases"). Returns true if that was finished before `deadline`; otherwise
+  // the rest continues in the background. Pages of a file that is not open may stay until it is
+  // opened.
   virtual Task<bool> drop_everything(TimePoint deadline) = 0;
-  // `handler` is told each file whose pages have not gone after half of that time.
+  // During drop_everything(), `handler` is called for each file whose pages are still cached when
+  // half of the time has passed.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
   virtual void on_held_up(HeldUp handler) = 0;
-  // Of a file that is open, by something that the kernel was answered for earlier.
+  // The attributes of an open file have changed through a request that was answered earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
 };
 

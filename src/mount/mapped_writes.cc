@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "base/log.h"
 #include "base/number.h"
 #include "base/rare.h"
@@ -51,6 +52,7 @@ Task<Result<fs::Covered<fs::Attributes>>> MappedWrites::truncate(fs::FileSystem*
                                                                  fs::Changes changes,
                                                                  fs::Caller caller,
                                                                  fs::Access access) {
+  CHECK(changes.size.has_value());
   using Reply = fs::Covered<fs::Attributes>;
   const auto truncation = begin<Reply>(file_system, inode, access, [=](fs::Access now) {
     return file_system->setattr(inode, changes, caller, now);
@@ -75,7 +77,7 @@ Task<void> MappedWrites::carry_out(std::shared_ptr<Change<Reply>> change, fs::Ac
   if (any_late()) co_await wait_for_late_before(change->number, inode);
   auto done = co_await change->call(access);
   if (late_.contains({inode, change->number})) {
-    // The kernel will not send it again, and the revoke that has sent it back waits for it.
+    // The kernel will not send the change again, and the revoke that turned it away waits for it.
     if (!done && done.error().code == Errc::again) {
       done = co_await change->call(fs::Access::under_revoke);
     }
@@ -134,6 +136,8 @@ Task<void> MappedWrites::wait_for_late_before(std::uint64_t number,
 
 Task<void> MappedWrites::drained() {
   while (!under_way_.empty()) co_await under_way_.begin()->second->next();
+  CHECK(late_.empty());
+  CHECK(promises_.empty());
 }
 
 }  // namespace plumeria::mount

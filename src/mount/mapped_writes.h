@@ -1,16 +1,21 @@
-// The pages that mappings have made dirty, on their way into the file system.
+// Writes of pages that mappings have dirtied, on their way into the file system.
 //
-// The kernel does not forget a page before its WRITE is answered, and a write may wait for a disk
-// that is out of reach, or for somebody who does. So while the lease runs out such a write is
-// answered without waiting for its end. It is *late* then: whatever could tell that it has not
-// happened yet has to wait for it (docs/kernel.md, "Leases"). The kernel's limit of dirty pages
-// bounds the memory of late writes.
+// The kernel does not invalidate a page before its WRITE is answered, and a write may wait for a
+// disk that is unreachable, or for another operation that does. So while the lease is running out,
+// such a write is answered at once and carried out afterwards. It is then called *late*, and every
+// operation that could notice that it has not happened yet waits for it (docs/kernel.md, "Leases").
+// The kernel's limit on dirty pages bounds the memory of late writes. Refusing them instead would
+// lose data at each restart of a server, which a mount cannot tell from being cut off.
 //
-// Nor does the kernel send such a page while a truncation of its file is not answered. That becomes
-// late in the same way, but only if the file's pages are held up: else it had better wait, and be
-// repeated if the lease is lost.
+// The kernel also does not send such a page while a truncation of its file is unanswered. A
+// truncation becomes late in the same way, but only if it holds up the file's pages. Otherwise it
+// waits, because it can then be retried if the lease is lost.
 //
-// Threads: the executor's.
+// Invariant  Every late change is still in progress. A change begins only after the earlier late
+//            changes of its file have ended.
+// Ownership  Borrows the executor, and each file system until drained() has returned.
+// Threads    The executor's.
+// Errors     A late change that fails is logged and reported to `LateEnd` as lost.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -28,7 +33,7 @@ namespace plumeria::mount {
 
 class MappedWrites {
  public:
-  // Is told the end of each late write.
+  // Called when a late write or truncation has ended.
   using LateEnd = absl::AnyInvocable<void(fs::InodeNumber, bool is_lost)>;
   MappedWrites(Executor& executor, LateEnd late_end)
       : executor_(executor), late_end_(std::move(late_end)) {}
@@ -36,19 +41,20 @@ class MappedWrites {
   // As Operations::write_mapped(). The file system has to live until drained().
   Task<Result<fs::WriteReply>> write(fs::FileSystem* file_system, fs::InodeNumber inode,
                                      std::uint64_t offset, SharedBytes data, fs::Access access);
-  // As Operations::setattr() of a size.
+  // As Operations::setattr(). Requires: `changes` sets the size.
   Task<Result<fs::Covered<fs::Attributes>>> truncate(fs::FileSystem* file_system,
                                                      fs::InodeNumber inode, fs::Changes changes,
                                                      fs::Caller caller, fs::Access access);
-  // While this is set no write() waits, also none that has begun.
+  // While this is set, no write() waits, not even one that has already begun.
   void set_hurried(bool is_hurried);
-  // From now until then, the same for truncate() of this file.
+  // Until the next set_hurried(), truncate() of this file does not wait either. Has no effect
+  // unless writes are hurried.
   void hurry_truncations(fs::InodeNumber inode);
 
   bool any_late() const { return !late_.empty(); }
-  // For the writes that are late now: of one file, or of all.
+  // Waits for the changes that are late now, of one file or of all.
   Task<void> wait_for_late(std::optional<fs::InodeNumber> inode);
-  // Until no write is under way.
+  // Waits until no change is in progress.
   Task<void> drained();
 
  private:
@@ -61,13 +67,14 @@ class MappedWrites {
                                        fs::Access access, Call call);
   template <class Reply>
   Task<void> carry_out(std::shared_ptr<Change<Reply>> change, fs::Access access);
-  // One of those that came before `number`, of one file the last.
+  // A late change older than `number`: the newest one of `inode`, or any one if no inode is given.
   std::optional<Key> late_before(std::uint64_t number, std::optional<fs::InodeNumber> inode) const;
   Task<void> wait_for_late_before(std::uint64_t number, std::optional<fs::InodeNumber> inode);
 
   Executor& executor_;
   LateEnd late_end_;
-  // Each has an event of its own, for its end or a new hurry: there may be 100,000 of them.
+  // Each change has its own event, notified when it ends or is hurried, because there may be
+  // 100,000 of them.
   std::map<Key, Event*> under_way_;
   std::set<Key> late_;
   std::map<fs::InodeNumber, std::uint64_t> promises_;  // the last late truncation of a file

@@ -25,7 +25,8 @@ namespace {
 
 // Everything that belongs to one lease.
 struct LeaseScope {
-  // The clerk outlives the pins of the others, and the others its calls of the handler.
+  // The clerk is destroyed last, because the other parts hold its pins. Its calls of the revoke
+  // handler use those parts, so they are abandoned first.
   ~LeaseScope() {
     if (clerk) clerk->abandon_calls();
   }
@@ -36,12 +37,12 @@ struct LeaseScope {
   std::unique_ptr<fs::FileSystem> file_system;
 };
 
-// How long the kernel is given to drop what it caches when a lease was lost already.
-constexpr Duration drop_after_loss = 2s;
-// How long one attempt to join again may take while the disk is broken: somebody may want to
-// unmount.
+// How long the kernel is given to invalidate its caches once the lease is lost.
+constexpr Duration invalidation_timeout = 2s;
+// The timeout of one attempt to join again while the disk is broken. It is short because an unmount
+// waits for the attempt.
 constexpr Duration join_on_broken_disk = 1s;
-constexpr Duration join_pause_max = 16s;  // between two of them
+constexpr Duration join_pause_max = 16s;  // between two attempts
 
 }  // namespace
 
@@ -61,7 +62,7 @@ struct Mount::State : clerk::RevokeHandler {
       options.seen_position->on_rolled_back([this] { rolled_back(); });
     }
   }
-  // A pin that goes with a part could begin a revoke, which uses all of them.
+  // Destroying a part releases its pins, which could begin a revoke, and a revoke uses all parts.
   ~State() override {
     if (options.seen_position != nullptr) options.seen_position->on_rolled_back({});
     if (scope) scope->clerk->abandon_calls();
@@ -75,14 +76,16 @@ struct Mount::State : clerk::RevokeHandler {
   MountOptions options;
   format::Superblock superblock;
   std::unique_ptr<LeaseScope> scope;
-  ReconnectingProxy proxy;  // Its writes of mapped pages use the session until they are destroyed.
+  // Declared after `scope`, because its writes of mapped pages use the file system until they are
+  // destroyed.
+  ReconnectingProxy proxy;
   std::uint64_t rejoins = 0, losses = 0;
-  std::uint64_t earlier_losses_of_changes = 0;  // of the sessions before this one
-  bool serving = false;                         // calls go to the session's file system
-  bool rejoining = false;  // until the kernel has forgotten what it had from the lost lease
+  std::uint64_t earlier_losses_of_changes = 0;  // under earlier leases
+  bool serving = false;                         // calls go to the file system of `scope`
+  bool rejoining = false;  // until the kernel has invalidated what it cached under the lost lease
   bool stopping = false, leaving = false;
-  std::optional<Error> disk_error;   // for which the lease was given up, until the next one serves
-  std::uint64_t snapshot_calls = 0;  // that use the session
+  std::optional<Error> disk_error;   // why the lease was abandoned; until the next one serves
+  std::uint64_t snapshot_calls = 0;  // in progress; they use `scope`
   Event snapshot_call_ended{world.executor};
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
   TaskScope tasks;
@@ -97,12 +100,12 @@ struct Mount::State : clerk::RevokeHandler {
   void abandon(lock::LeaseNumber lease, const Error& why);
   Task<void> end_scope();
   Task<void> rejoin();
-  Task<void> forget_rest(bool forgot_all);
+  Task<void> invalidate_rest(bool invalidated_all);
   Task<void> until_no_snapshot_calls();
 
   bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(LockName name) const;
-  What what_to_drop(fs::InodeNumber inode, Mode keep) const;
+  What what_to_invalidate(fs::InodeNumber inode, Mode keep) const;
 
   void revoke_begins(LockName name, Mode keep) override;
   Task<void> prepare_release(LockName name, Mode keep) override;
@@ -149,10 +152,12 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   co_return fresh;
 }
 
-// What the kernel knows it uses without a word to us; the others would be asked for again at once.
+// Whether a lock that looks idle should be kept. The kernel uses the inodes that it caches without
+// telling the mount, and the other locks named here would be requested again at once.
 bool Mount::State::is_needed(LockName name) const {
   if (name.lock_class == LockClass::snapshot) return true;
-  // Another mount would begin to use the allocation group, too, and the two take it from each other.
+  // If it were released, another mount would begin to use the allocation group too, and the lock
+  // would bounce between the two.
   if (name.lock_class == LockClass::alloc_group) {
     return knows_file_system() && scope->file_system->allocates_from(name.number);
   }
@@ -161,7 +166,7 @@ bool Mount::State::is_needed(LockName name) const {
   return inode == fs::all_owners || inode == fs::root_inode || kernel.cached_generation(inode) != 0;
 }
 
-What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {
+What Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) const {
   What what;
   if (!knows_file_system()) return what;
   what.is_exclusive =
@@ -171,9 +176,10 @@ What Mount::State::what_to_drop(fs::InodeNumber inode, Mode keep) const {
   if (keep == Mode::none) {
     what.attributes = true;
     what.names = !block || directory;
-    // Under a shared lock a file that may be written here has no pages: they went when the lock
-    // became shared, and reading takes it exclusively. Asking the kernel to forget pages all the
-    // same would wait for a WRITE, which must not be answered before the lock is exclusive.
+    // Under a shared lock, a file that may be written here has no cached pages: they were
+    // invalidated at the downgrade, and reading takes the lock exclusively. Invalidating pages
+    // anyway would deadlock: the kernel would wait for a WRITE, which must not be answered before
+    // the lock is exclusive.
     const bool has_pages = what.is_exclusive || !scope->file_system->has_writer(inode);
     what.pages = (!block || !directory) && has_pages;
   } else {
@@ -191,7 +197,7 @@ void Mount::State::revoke_begins(LockName name, Mode) {
 Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
   if (name.lock_class == LockClass::inode) {
     const fs::InodeNumber inode{name.number};
-    const What what = what_to_drop(inode, keep);
+    const What what = what_to_invalidate(inode, keep);
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
       proxy.revoke_waits(inode, true);
@@ -238,7 +244,7 @@ void Mount::State::lost(std::string_view reason) {
   if (disk_error) proxy.refuse_all(*disk_error);
   proxy.refuse_mapped();
   scope->file_system->lose();
-  // A session that was lost before it served is seen to by whoever made it.
+  // If the lease is lost before its file system serves, start() or rejoin() deals with that.
   if (stopping || !std::exchange(serving, false)) return;
   rejoining = true;
   tasks.spawn(rejoin());
@@ -255,8 +261,8 @@ void Mount::State::fenced(lock::LeaseNumber lease) {
   });
 }
 
-// Under a lease under which nothing can be written nobody is served: others shall have what it has
-// locked. Whoever calls is told, and does not wait for a disk that may be broken for good.
+// A mount that cannot write abandons its lease, so that other mounts can have its locks. Calls then
+// fail instead of waiting for a disk that may be broken for good.
 void Mount::State::cannot_write(const Error& error) {
   if (error.code == Errc::fenced || error.code == Errc::shut_down || !knows_file_system()) return;
   const lock::LeaseNumber lease = scope->clerk->membership().lease;
@@ -264,7 +270,7 @@ void Mount::State::cannot_write(const Error& error) {
   world.executor.post([this, guard, lease, error] {
     if (guard.expired() || !knows_file_system()) return;
     if (scope->clerk->membership().lease != lease || scope->clerk->status().lost) return;
-    rarely<"mount: its lease is given up for an error of the disk">();
+    rarely<"mount: its lease is abandoned for an error of the disk">();
     disk_error = Error{error.code == Errc::no_space ? Errc::no_space : Errc::io, error.what};
     scope->clerk->declare_lost(absl::StrCat("nothing can be written: ", error.message()));
   });
@@ -280,8 +286,9 @@ void Mount::State::rolled_back() {
   if (knows_file_system()) scope->clerk->declare_lost(lock::rolled_back_text);
 }
 
-// Others need not wait until it has run out: it is fenced, and its log replayed. Requires: nothing
-// that was cached under it is served any more. Is the message lost, it runs out.
+// Asks the lock server to fence the lease and replay its log now, so that other mounts need not
+// wait for it to expire. If the message is lost, the lease expires as usual. Requires: nothing that
+// was cached under the lease is served any more.
 void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
   if (is_rolled_back()) return;
   lock::Header header{.lease = lease};
@@ -293,18 +300,25 @@ void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
   }
 }
 
-// Of a lease that is over. What the disk keeps of it to send again would fail every later flush.
+// Destroys the parts of a lease that is over. The disk must also discard the writes that it retains
+// for resending under that lease, or they would fail every later flush.
 Task<void> Mount::State::end_scope() {
+  CHECK(knows_file_system());
   co_await scope->log->settled();
+  CHECK(!serving);
+  CHECK(snapshot_calls == 0);
   earlier_losses_of_changes += scope->file_system->losses_noted();
   const lock::LeaseNumber lease = scope->clerk->membership().lease;
   scope.reset();
   disk.forget(lease);
 }
 
-// Takes what must survive out of the session of the lost lease, and goes on under a new one.
+// Saves the open handles and the list of lost files from the lost lease, and continues under a new
+// lease.
 Task<void> Mount::State::rejoin() {
-  (void)co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
+  CHECK(!serving);
+  CHECK(knows_file_system());
+  (void)co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
   co_await proxy.drained();
   co_await until_no_snapshot_calls();
   std::vector<fs::Handle> handles = scope->file_system->handles();
@@ -314,14 +328,16 @@ Task<void> Mount::State::rejoin() {
   }
   co_await scope->file_system->wait_for_tasks();
   co_await scope->clerk->settled();
-  // What the last calls answered has gone into the kernel's cache since.
-  const bool forgot_all = co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
-  if (disk_error && forgot_all) abandon(scope->clerk->membership().lease, *disk_error);
+  // Invalidate again: the replies to the last calls have entered the kernel's cache since.
+  const bool invalidated_all =
+      co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
+  if (disk_error && invalidated_all) abandon(scope->clerk->membership().lease, *disk_error);
   co_await end_scope();
   std::string complaint;
   Duration pause = 1s;
   while (!stopping && !is_rolled_back()) {
     auto fresh = co_await new_scope(disk_error ? join_on_broken_disk : options.join_timeout);
+    CHECK(scope == nullptr);
     if (fresh) {
       scope = std::move(*fresh);
       Status started = co_await scope->file_system->start();
@@ -343,7 +359,7 @@ Task<void> Mount::State::rejoin() {
     }
     if (disk_error) pause = std::min(2 * pause, join_pause_max);
   }
-  if (scope == nullptr) co_return co_await forget_rest(forgot_all);
+  if (scope == nullptr) co_return co_await invalidate_rest(invalidated_all);
   const std::set<fs::HandleId> released = proxy.take_released();
   std::erase_if(handles, [&](const fs::Handle& handle) { return released.contains(handle.id); });
   scope->file_system->adopt(handles, lost_files);
@@ -354,16 +370,16 @@ Task<void> Mount::State::rejoin() {
   serving = true;
   disk_error.reset();
   proxy.serve_from(scope->file_system.get());
-  co_await forget_rest(forgot_all);
+  co_await invalidate_rest(invalidated_all);
 }
 
-// A page that waits for a request which only the new session can answer may still be there, and
-// behind it others that are dirty.
-Task<void> Mount::State::forget_rest(bool forgot_all) {
+// Finishes invalidating the kernel's cache. A page may have been waiting for a request that only
+// the new file system can answer, and dirty pages may be queued behind it.
+Task<void> Mount::State::invalidate_rest(bool invalidated_all) {
   const std::uint64_t loss = losses;
-  while (!forgot_all && loss == losses && !stopping) {
-    rarely<"mount: the kernel forgets late after a lost lease">();
-    forgot_all = co_await kernel.drop_everything(world.clock.now() + drop_after_loss);
+  while (!invalidated_all && loss == losses && !stopping) {
+    rarely<"mount: the kernel invalidates late after a lost lease">();
+    invalidated_all = co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
   }
   if (loss != losses || stopping || is_rolled_back()) co_return;
   proxy.accept_mapped();
@@ -377,6 +393,7 @@ Mount::Mount(World world, disk::VirtualDisk& disk, net::Transport& transport,
 Mount::~Mount() = default;
 
 Task<Status> Mount::start() {
+  CHECK(!state_->serving);
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
   auto scope = co_await state_->new_scope(state_->options.join_timeout);
   if (!scope) co_return fail(std::move(scope).error());
@@ -402,7 +419,7 @@ Task<Status> Mount::stop() {
   state.proxy.end();
   co_await state.proxy.drained();
   co_await state.until_no_snapshot_calls();
-  // The attempt to join that is under way uses the session, and ends.
+  // Wait for an attempt to join that is in progress, because it uses `scope`.
   while (state.rejoining && !state.serving && state.tasks.running() > 0) {
     co_await sleep_for(state.world, 1ms);
   }
@@ -412,7 +429,8 @@ Task<Status> Mount::stop() {
   Status status = co_await scope.file_system->stop();
   if (status) status = co_await scope.log->finish();
   state.leaving = true;
-  // Who leaves in peace says that all of its log is in place, and nobody would replay it.
+  // Leaving cleanly tells the lock server that all of the log is in place, and nobody would replay
+  // it. So after an error the lease is abandoned instead.
   if (!status && !scope.clerk->status().lost) {
     rarely<"mount: it ends without having written everything back">();
     scope.clerk->declare_lost(absl::StrCat("it ends with an error: ", status.error().message()));
@@ -429,6 +447,7 @@ Task<void> Mount::State::until_no_snapshot_calls() {
 Task<Result<SnapshotMade>> Mount::create_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
+  CHECK(state.knows_file_system());
   ++state.snapshot_calls;
   fs::FileSystem* const file_system = state.scope->file_system.get();
   WriteBack write_back = [file_system](LockName lock) {
@@ -444,6 +463,7 @@ Task<Result<SnapshotMade>> Mount::create_snapshot(std::string name) {
 Task<Status> Mount::delete_snapshot(std::string name) {
   State& state = *state_;
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
+  CHECK(state.knows_file_system());
   ++state.snapshot_calls;
   const Status removed = co_await remove_snapshot(*state.scope->clerk, state.disk, std::move(name));
   --state.snapshot_calls;
@@ -455,7 +475,7 @@ Task<Status> Mount::make_durable() { return state_->proxy.commit_everything(); }
 
 fs::Operations& Mount::operations() { return state_->proxy; }
 
-// Others may have the locks of one who leaves before it hears that it has left.
+// Other mounts may be granted the locks of a leaving mount before its leave is confirmed.
 Mode Mount::may_use(LockName name) const {
   if (state_->leaving) return Mode::none;
   if (state_->scope == nullptr || !state_->scope->clerk->lasts()) return Mode::none;

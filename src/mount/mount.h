@@ -1,16 +1,19 @@
-// One mount: its clerk, log, cache and file system, built in order and stopped together; knows no
-// kernel interface.
+// One mount: its clerk, log, cache and file system, built in that order and stopped together. It
+// knows no kernel interface.
 //
-// Ownership   Borrows the disk, the transport and the kernel cache, which outlive it.
-// Loss        When the lease is lost, what was dirty is gone: operations on those files fail with
-// Errc::io until their last handle is closed,
-//             handles that held file locks fail too (docs/protocol.md, "A lost lease"). The mount
-//             then joins again with a new lease and a new slot by itself; clean files go on.
-//             operations() stays valid throughout.
-// Rollback    When the store has gone back in time (lock/store_history.h), the lease is lost and
-// the
-//             mount does not join again: every call fails with Errc::io until it is unmounted.
-// Threads     The executor's.
+// Invariant  The clerk, log, cache and file system belong to one lease and are replaced together.
+//            At most one file system serves calls at a time. It is destroyed only after it has
+//            stopped serving and its last call has returned. operations() stays valid throughout.
+// Lost lease What was dirty is gone. Operations on those files fail with Errc::io until their last
+//            handle is closed, and so do handles that held file locks (docs/protocol.md, "A lost
+//            lease"). The mount joins again by itself, with a new lease and a new slot. Clean files
+//            remain usable.
+// Rollback   When the store has gone back in time (lock/store_history.h), the lease is lost and the
+//            mount does not join again. Every call fails with Errc::io until it is unmounted.
+// Ownership  Borrows the disk, the transport and the kernel cache, which outlive it.
+// Threads    The executor's.
+// Errors     If the log cannot be written or the disk cannot be flushed, the mount abandons its
+//            lease, and calls fail with Errc::io or Errc::no_space until it has joined again.
 #pragma once
 
 #include <cstdint>
@@ -39,7 +42,8 @@ struct MountOptions {
   double trim_log_above = wal::trim_above_default;
   bool gives_back_at_once = false;               // see fs::FileSystemOptions
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
-  // Of a disk that another process serves (RemoteDisk::seen_position); outlives the mount.
+  // The newest position in the store's history that was seen, if another process serves the disk
+  // (RemoteDisk::seen_position). Outlives the mount.
   lock::SeenPosition* seen_position = nullptr;
 };
 
@@ -49,9 +53,9 @@ struct MountStatus {
   wal::LogStatus log;
   std::uint64_t cache_size = 0, cache_used = 0, dirty_blocks = 0, dirty_data = 0;  // bytes; blocks
   std::uint64_t open_files = 0, lost_files = 0, rejoins = 0;
-  std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses some
-  bool rejoining = false;           // a lease was lost, and what belongs to it is not all gone yet
-  std::uint64_t fenced_writes = 0;  // that the disk refused because the lease was over
+  std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses changes
+  bool rejoining = false;               // a lease was lost, and its cleanup has not finished
+  std::uint64_t fenced_writes = 0;      // writes that the disk refused because the lease was over
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
 };
 
@@ -64,18 +68,20 @@ class Mount {
   Mount(const Mount&) = delete;
   Mount& operator=(const Mount&) = delete;
 
-  // Reads the superblock, joins, starts the log. Errors name the store or the peer.
+  // Reads the superblock, joins, and starts the log. Errors name the store or the peer. Requires:
+  // no earlier call has succeeded.
   Task<Status> start();
-  // Writes everything back, marks the log empty, gives the lease up. No operation may be running.
-  // What could not be written is an error.
+  // Writes everything back, marks the log empty and ends the lease. Returns an error if something
+  // could not be written. Requires: no operation is running.
   Task<Status> stop();
 
-  // Of the whole store, with what every mount has written when it is made. Errc::exist, invalid:
-  // the name; lost: with the lease it may have been made or not.
+  // Makes a snapshot of the whole store, which includes what every mount has written by then.
+  // Errc::exist: the name is taken. Errc::invalid: the name is not allowed. Errc::lost: the lease
+  // ended, and the snapshot may or may not exist.
   Task<Result<SnapshotMade>> create_snapshot(std::string name);
   Task<Status> delete_snapshot(std::string name);  // Errc::no_entry
 
-  // All that has been changed here. Waits for a server that is away.
+  // Makes every change of this mount durable. Waits if the server is unreachable.
   Task<Status> make_durable();
 
   fs::Operations& operations();
@@ -93,17 +99,18 @@ class Mount {
 constexpr const char* rolled_back_advice =
     "this mount writes nothing to it and fails every call; unmount it and mount it again";
 
-// Writes a new, empty file system onto a disk that holds none: superblock, root directory. `label`
-// is for people.
+// The parameters of a new store. `label` is shown to people.
 struct FormatOptions {
   std::string label;
   std::uint64_t log_size = wal::log_size_default;
   format::Geometry geometry;
   Duration lease_duration = 10s;
-  lock::LeaseNumber lease{};  // admitted, for the writes
+  lock::LeaseNumber lease{};  // for the writes; the disk has admitted it
   WallTime now{};
   std::uint64_t hash_seed = 0;  // random
 };
+// Writes an empty file system (allocation group 0, root directory, superblock). Errc::exist: the
+// disk already holds one. Errc::invalid: an option is out of range.
 Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options);
 
 }  // namespace plumeria::mount

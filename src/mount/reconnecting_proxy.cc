@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/number.h"
 #include "base/rare.h"
 
@@ -44,6 +45,10 @@ ReconnectingProxy::ReconnectingProxy(Executor& executor, KernelCache& kernel)
 ReconnectingProxy::~ReconnectingProxy() { kernel_.on_held_up(nullptr); }
 
 void ReconnectingProxy::serve_from(FileSystem* file_system) {
+  if (file_system != nullptr) {
+    CHECK(file_system_ == nullptr);
+    CHECK(running_ == 0);
+  }
   if (file_system_ != nullptr) previous_ = file_system_;
   file_system_ = file_system;
   if (file_system != nullptr) refusal_.reset();
@@ -76,9 +81,10 @@ void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
   changed_.notify_all();
 }
 
-// Errc::lost comes before anything was changed, so the call can be made again under
-// the next lease. But whoever gives up a lock of the lost lease is waited for before the next one
-// begins: a request in his way is sent back, and fails if it is answered under his revoke then.
+// A call that fails with Errc::lost has changed nothing, so it is retried under the next lease. But
+// the next lease begins only after the revokes of the lost one have ended, and a revoke may be
+// waiting for this very request. To avoid that deadlock such a request returns Errc::again, or
+// Errc::lost if it is already being answered under the revoke.
 template <class R, class Call>
 Task<R> ReconnectingProxy::run(Call call, std::optional<InTheWay> request,
                                const bool* is_interrupted) {
@@ -200,7 +206,7 @@ Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint3
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
 Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
-  // Without the handle the number of their file could be given to another.
+  // Late writes come first: without the handle, their file's inode number could be reused.
   if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
   if (file_system_ == nullptr && !ended_) {
     released_.insert(handle);
@@ -230,7 +236,7 @@ Result<fs::WriteReply> ReconnectingProxy::refuse(InodeNumber inode) {
                                      ": a page that was changed under a lease that is lost"));
 }
 
-// Never repeated under the next lease: what the page holds may be older than what others wrote.
+// Never retried under the next lease: the page may be older than what other mounts wrote since.
 Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
                                                              std::uint64_t offset, SharedBytes data,
                                                              Access access) {
@@ -333,7 +339,7 @@ Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
   lock_calls_.erase(request);
   co_return done;
 }
-// It is told only once, and the call may be between two leases.
+// The cancellation arrives only once, and the call may be between two leases, so it is remembered.
 void ReconnectingProxy::cancel_file_lock(std::uint64_t request) {
   const auto call = lock_calls_.find(request);
   if (call == lock_calls_.end()) return;

@@ -1,6 +1,13 @@
-// The operations of a mount, whatever session it is in: calls go to the file system of the current
-// lease, wait while the mount joins again, and are repeated if the lease was lost before they did
+// The operations of a mount, across its leases. Calls go to the file system of the current lease,
+// wait while the mount joins again, and are retried if the lease was lost before they changed
 // anything.
+//
+// Invariant  At most one file system serves. The next one begins only after the previous one has
+//            been withdrawn and all calls in it have returned.
+// Ownership  Borrows the kernel cache, which outlives it, and each file system until it has been
+//            withdrawn and drained() has returned.
+// Threads    The executor's.
+// Errors     Those of the file system; that of refuse_all(); Errc::shut_down after end().
 #pragma once
 
 #include <map>
@@ -22,25 +29,28 @@ class ReconnectingProxy : public fs::Operations {
   ReconnectingProxy(Executor& executor, KernelCache& kernel);  // which outlives it
   ~ReconnectingProxy() override;
 
-  // The file system that serves from now on; null: none, calls wait. Ended: they fail with
-  // Errc::shut_down.
+  // Sets the file system that serves from now on. Null withdraws the present one, and calls wait.
+  // Requires, unless null: none serves, and the previous one is drained.
   void serve_from(fs::FileSystem* file_system);
-  // Until something serves, calls fail with this instead of waiting.
+  // Until a file system serves again, calls fail with `error` instead of waiting.
   void refuse_all(Error error);
+  // From now on calls fail with Errc::shut_down.
   void end();
   // Waits until no call is in the file system that served last.
   Task<void> drained();
 
-  // Whether the giving up of this inode's lock waits for the kernel, and so for its requests.
+  // Notes whether a revoke of this inode's lock is waiting for the kernel, and therefore for the
+  // kernel's requests on the inode.
   void revoke_waits(fs::InodeNumber inode, bool waits);
 
-  // Pages that mappings made dirty belong to the lease under which they were stored into. From
-  // refuse_mapped() on, when a lease is lost, write_mapped() fails with Errc::io and the file has
-  // lost changes, until accept_mapped(): when the kernel has forgotten every page of that time.
+  // A page that a mapping has dirtied belongs to the lease under which it was dirtied. When a lease
+  // is lost, refuse_mapped() makes write_mapped() fail with Errc::io and mark the file as having
+  // lost changes. accept_mapped() ends that, once the kernel has invalidated every page of that
+  // lease.
   void refuse_mapped() { refusing_mapped_ = true; }
   void accept_mapped() { refusing_mapped_ = false; }
   MappedWrites& mapped_writes() { return mapped_writes_; }
-  // The files that were refused since this was last asked.
+  // The files whose mapped writes were refused while nothing served, since the last call.
   std::vector<fs::InodeNumber> take_refused();
   // The handles that were released while nothing served.
   std::set<fs::HandleId> take_released() { return std::exchange(released_, {}); }
@@ -87,8 +97,8 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
                                    fs::Access access) override;
   Task<Status> fsync(fs::InodeNumber inode, bool data_only) override;
-  // Never waits for the next lease: what was not durable under the last one is lost, which it
-  // reports.
+  // Never waits for the next lease. What was not durable under the last one is lost, and that is
+  // reported as Errc::io.
   Task<Status> sync_everything() override;
   Task<Result<fs::Covered<std::vector<fs::DirectoryEntry>>>> readdir(fs::InodeNumber inode,
                                                                      std::uint64_t cookie,
@@ -110,7 +120,7 @@ class ReconnectingProxy : public fs::Operations {
   Task<Status> drop_file_locks(fs::InodeNumber inode, bool is_flock, std::uint64_t owner) override;
 
  private:
-  // Of a request that the kernel may wait for before it forgets the inode.
+  // Describes a request that the kernel may wait for before it invalidates the inode.
   struct InTheWay {
     fs::InodeNumber inode{};
     fs::Access access = fs::Access::normal;
@@ -118,19 +128,20 @@ class ReconnectingProxy : public fs::Operations {
   template <class R, class Call>
   Task<R> run(Call call, std::optional<InTheWay> request = {},
               const bool* is_interrupted = nullptr);
-  // After the late writes of mappings, of this file or of all.
+  // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);
   Result<fs::WriteReply> refuse(fs::InodeNumber inode);
 
   KernelCache& kernel_;
   fs::FileSystem* file_system_ = nullptr;
-  // While nothing serves: the file system that did, until drained(); then whether it lost changes.
+  // While nothing serves: the file system that served last, until drained(). From then on only the
+  // fact whether it lost changes is kept.
   fs::FileSystem* previous_ = nullptr;
   bool previous_lost_changes_ = false;
   std::uint64_t running_ = 0;
   bool ended_ = false;
-  std::optional<Error> refusal_;  // of all calls, while nothing serves
+  std::optional<Error> refusal_;  // the result of all calls while nothing serves
   std::set<fs::HandleId> released_;
   std::set<fs::InodeNumber> revokes_;         // see revoke_waits()
   std::map<std::uint64_t, bool> lock_calls_;  // under way, by request: whether it was cancelled

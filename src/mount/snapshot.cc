@@ -24,7 +24,7 @@ clerk::ClerkOptions options_of(std::string label) {
 
 Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                          std::string name, WriteBack write_back) {
-  // What would fail for certain stops nobody.
+  // Check first, so that a request that is certain to fail pauses no mount.
   CO_TRY_STATUS(disk::check_snapshot_name(name));
   const auto same_name = co_await find_snapshot(disk, name);
   if (same_name) co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
@@ -35,14 +35,14 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   CO_TRY(const clerk::Pin preparation,
          co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
   if (write_back) co_await write_back(fs::preparation_lock);
-  CO_TRY_STATUS(co_await disk.flush());  // Else it would take its time while everybody waits.
+  CO_TRY_STATUS(co_await disk.flush());  // Otherwise this flush would lengthen the freeze.
   const TimePoint prepared = world.clock.now();
   made.prepared = prepared - begun;
-  CO_TRY(clerk::Pin barrier, co_await clerk.acquire(fs::freeze_lock, Mode::exclusive));
+  CO_TRY(clerk::Pin freeze, co_await clerk.acquire(fs::freeze_lock, Mode::exclusive));
   if (write_back) co_await write_back(fs::freeze_lock);
   const WallTime now{raw(world.clock.wall()) + clerk.membership().wall_offset};
   CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.membership().lease));
-  barrier.drop();
+  freeze.drop();
   clerk.give_back(fs::freeze_lock);
   made.paused = world.clock.now() - prepared;
   co_return made;

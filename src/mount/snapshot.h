@@ -1,8 +1,9 @@
 // Making snapshots of a store that is in use (docs/protocol.md, "Snapshots"; the backup of
-// Frangipani, section 8): everybody writes back while work goes on, then all changes stop for the
-// moment in which what is left is written and the disk keeps its state.
+// Frangipani, section 8). First all mounts write back while work continues. Then the freeze lock
+// stops all changes while the rest is written and the disk records its state.
 //
-// Threads: the executor's.
+// Ownership  The clerk and the disk are borrowed until the call returns.
+// Threads    The executor's.
 #pragma once
 
 #include <functional>
@@ -19,22 +20,24 @@ namespace plumeria::mount {
 
 struct SnapshotMade {
   disk::SnapshotId id{};
-  Duration prepared{};  // how long everybody wrote back while work went on
+  Duration prepared{};  // how long the mounts wrote back while work continued
   Duration paused{};    // how long changes had to wait at most
 };
 
-// Under the clerk's lease, which is admitted. Errc::exist, invalid: the name. `write_back` has the
-// clerk's own mount do what others do when they give up the preparation, and then the barrier: its
-// locks may never have gone since the last snapshot.
+// Makes the clerk's own mount write back, as other mounts do when the preparation lock or the
+// freeze lock is revoked from them. It needs this call because it may have held both locks since
+// the last snapshot, and so sees no revoke. May be empty.
 using WriteBack = std::function<Task<void>(lock::LockName)>;
+// Works under the clerk's lease, which the disk has admitted. Errc::exist: the name is taken.
+// Errc::invalid: the name is not allowed.
 Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                          std::string name, WriteBack write_back);
-// Errc::no_entry: there is none of that name.
+// Errc::no_entry: there is no snapshot of that name.
 Task<Status> remove_snapshot(clerk::Clerk& clerk, disk::VirtualDisk& disk, std::string name);
-// The same error.
+// Errc::no_entry: there is no snapshot of that name.
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name);
 
-// A lease for somebody who is no mount and only does one thing.
+// A short-lived lease for a command that is not a mount and does one thing.
 class Visit final : clerk::RevokeHandler {
  public:
   // `server` is a peer of `transport`, which has no other clerk.
