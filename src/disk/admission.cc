@@ -68,7 +68,8 @@ Status Admission::check(lock::LeaseNumber lease) {
   return fail(Errc::fenced, absl::StrCat("lease ", raw(lease)));
 }
 
-// magic, number of admitted leases, these; number of fenced runs, these; checksum of all before.
+// Layout: magic, count of admitted leases, the leases, count of fenced runs, the runs, and a
+// checksum of all that.
 Bytes Admission::encode() const {
   Writer writer;
   writer.put(magic);

@@ -1,10 +1,12 @@
-// Which leases may change a store (docs/protocol.md, "Fence"): the ones that were admitted and not
-// fenced since. Shared by every implementation of VirtualDisk that keeps leases itself.
+// Records which leases may change a store: those that were admitted and have not been fenced since
+// (docs/protocol.md, "Fence"). Every VirtualDisk that enforces the fence itself uses this class.
 //
-// Invariant   A lease that was fenced once is never admitted again. Pure: no I/O, no time; the
-//             owner makes encode() durable before it acknowledges an admit() or a fence().
-// Bound       Fenced numbers are kept as runs; beyond runs_max the lowest two are joined, with the
-//             numbers between them, which are far older than anything that could still be admitted.
+// Invariant   A fenced lease is never admitted again.
+// Durability  Does no I/O and reads no clock. The owner makes the result of encode() durable before
+//             it acknowledges an admit() or a fence().
+// Memory      Fenced numbers are stored as runs. Beyond runs_max runs the lowest two are merged,
+//             which also covers the numbers between them. Those are much older than any lease that
+//             could still ask for admission.
 #pragma once
 
 #include <cstdint>
@@ -17,8 +19,8 @@
 
 namespace plumeria::disk {
 
-// What leases that are not admitted have sent. More tried than refused would be a hole in the
-// fence.
+// Counts the changes sent under a lease that is not admitted. If `tried` exceeds `refused`, the
+// fence has a hole.
 struct LateChanges {
   std::uint64_t tried = 0, refused = 0;
 };
@@ -28,20 +30,21 @@ class Admission {
   static constexpr std::size_t runs_max = 1024;
   static constexpr std::size_t late_max = 256;
 
-  // Errc::fenced if it was fenced before, or is nobody. Admitting twice is no error.
+  // Errc::fenced if the lease was fenced earlier, or is the null lease. Admitting a lease twice is
+  // not an error.
   Status admit(lock::LeaseNumber lease);
-  // True if that changed anything.
+  // Returns true if the call changed the state.
   bool fence(lock::LeaseNumber lease);
   bool is_admitted(lock::LeaseNumber lease) const { return admitted_.contains(lease); }
   bool is_fenced(lock::LeaseNumber lease) const;
 
-  // For every change: Errc::fenced unless `lease` is admitted.
+  // To be called before every change. Errc::fenced unless `lease` is admitted.
   Status check(lock::LeaseNumber lease);
-  // By lease; the lowest leases are forgotten beyond late_max.
+  // The late changes of at most late_max leases. The lowest numbers are dropped first.
   const std::map<lock::LeaseNumber, LateChanges>& late() const { return late_; }
 
   Bytes encode() const;
-  // Errc::corrupt if `bytes` are not what encode() makes.
+  // Errc::corrupt if `bytes` did not come from encode().
   static Result<Admission> decode(ByteView bytes);
 
  private:

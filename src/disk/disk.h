@@ -1,28 +1,32 @@
-// The virtual disk: a sparse space of 2^64 segments of 2^64 bytes each, shared by all mounts of a
-// store (Petal, ASPLOS'96).
+// The virtual disk: the storage that all mounts of a store share, and the interface that a new kind
+// of store implements.
 //
-// What was never written, or was discarded, reads as zeros.
+// The disk is a sparse space of 2^64 segments, each addressed by byte offset (compare Petal,
+// ASPLOS'96). Bytes that were never written, or were discarded, read as zeros. Beside the segments
+// it has small named registers, a record of which leases may change it, and optionally snapshots.
+// It knows nothing of files or locks.
 //
-// Visibility  An acknowledged write is visible to everyone's later reads at once. Overlapping
-// operations of one caller that are in
-//             flight together have no order; a caller that needs one awaits the first.
-// Durability  An acknowledged write is durable once a flush that began after the acknowledgement
-// has returned. Until then a power
-//             cut may keep or drop unflushed writes in any subset and order, and tear them at
-//             multiples of 512 bytes. `flush` covers every write acknowledged to anyone.
-// Fence       Every change carries the lease of its sender. Changes of a lease that is not admitted
-// fail with Errc::fenced and
-//             change nothing (docs/protocol.md, "Fence": the disk knows who is admitted, not who is
-//             banned).
-// Restarts    A remote disk hides restarts of its server: it repeats what was not acknowledged, and
-// keeps writes of
-//             Durability::retain until a flush of the same incarnation covers them, else it sends
-//             them again before anything else (docs/protocol.md, "Disk sessions"). Writes of
-//             Durability::logged are protected by log records and are not sent again once
-//             acknowledged, because the lock may be with somebody else by then.
-// Errors      Errc::io, no_space, fenced, unavailable (gave up), corrupt, shut_down. A failed write
-// may have happened in part. Threads     All calls from the executor's thread; tasks complete on
-// it. Tests       disk/test_contract.h runs over every implementation.
+// Visibility  An operation is acknowledged when its task completes successfully. Once a write is
+//             acknowledged, every later read by any caller sees it.
+// Order       Overlapping operations that are in flight together may take effect in any order, even
+//             if one caller issued them. A caller that needs an order awaits the first.
+// Durability  A write is durable once a flush that began after its acknowledgement has succeeded.
+//             Until then a power cut may keep or drop any subset of the unflushed writes, in any
+//             order, and may tear a write at any multiple of 512 bytes.
+// Fence       Every change carries the lease of its sender. Unless that lease has been admitted and
+//             not fenced since, the change fails with Errc::fenced and has no effect. Reads are not
+//             fenced (docs/protocol.md, "Fence").
+// Restarts    A remote disk hides restarts of its server from its callers. It resends requests that
+//             were not acknowledged, and acknowledged writes that the server may have lost.
+//             `Durability` says which writes those are (docs/protocol.md, "Disk sessions").
+// Threads     Every call comes from the executor's thread, and its task completes there. Many calls
+//             may be in flight at once.
+// Errors      Errc::io, no_space, corrupt, fenced, shut_down, and unavailable (the server did not
+//             answer in time). A write that failed may have been applied in part.
+//
+// To add a kind of store, derive from VirtualDisk in a directory of its own under store/, and run
+// the tests of disk/test_contract.h over it. disk/admission.h does the bookkeeping of the fence,
+// diskd/server.h serves the disk over the network, and store/directory/ is an example to follow.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -44,6 +48,7 @@ namespace plumeria::disk {
 
 using lock::LeaseNumber;
 
+// Names a segment. Segments are not created: every number can be read and written.
 enum class Segment : std::uint64_t {};
 
 struct Address {
@@ -60,19 +65,27 @@ inline std::string to_string(Address a) {
   return absl::StrCat(absl::Hex(static_cast<std::uint64_t>(a.segment)), "+", absl::Hex(a.offset));
 }
 
-constexpr std::uint64_t sector = 512;             // Writes are torn only at multiples of this.
+// A power cut tears a write only at multiples of this many bytes.
+constexpr std::uint64_t sector = 512;
 constexpr std::uint64_t transfer_max = 4u << 20;  // Longest read or write, in bytes.
-constexpr std::size_t flushed_singly_max = 64;    // Segments of one flush_segments.
+constexpr std::size_t flushed_singly_max = 64;    // Most segments in one flush_segments().
 
+// What protects a write against a power cut of the disk's server until it is flushed.
 enum class Durability : std::uint8_t {
-  retain,  // file data and log: the caller still holds the lock when it flushes
-  logged,  // a metadata block in place whose log record is durable and not trimmed
-  // File data that the log holds as well, with a record that is appended next: as `retain`, but
-  // flush_retained() need not cover them.
+  // File data and log records. A remote disk keeps the write until a flush covers it, and resends
+  // it to a restarted server. So the caller must hold its lock until it has flushed.
+  retain,
+  // A metadata block written in place, whose log record is durable and not trimmed. Log replay
+  // restores it. It is never resent once acknowledged, because another mount may hold the lock by
+  // then.
+  logged,
+  // File data that the caller also puts into the log, in the record that it appends next. Treated
+  // like `retain`, except that flush_retained() need not cover the write.
   in_log,
 };
 
-constexpr std::uint64_t segment_limit = (std::uint64_t{1} << 63) - 1;  // of every disk, in bytes
+// No disk has a segment longer than this many bytes. See also Usage::segment_max.
+constexpr std::uint64_t segment_limit = (std::uint64_t{1} << 63) - 1;
 
 struct Usage {
   std::uint64_t total = 0;                    // bytes that the store could hold in all
@@ -80,95 +93,106 @@ struct Usage {
   std::uint64_t segment_max = segment_limit;  // bytes that the longest segment can have
 };
 
+// A run of bytes within a segment.
 struct Extent {
   std::uint64_t offset = 0;  // bytes
   std::uint64_t length = 0;  // > 0
   friend bool operator==(const Extent&, const Extent&) = default;
 };
 
-// A small named record with compare-and-swap; version 0 means that it does not exist. Updates are
-// durable when acknowledged.
+// A small named value that is updated by compare-and-swap. Version 0 means that the register does
+// not exist.
 struct Register {
   std::uint64_t version = 0;
   Bytes value;
 };
+// Longest value of a register, in bytes.
 constexpr std::size_t register_size_max = 1u << 20;
 
-// Numbers grow and never come back, so a snapshot that was deleted is not taken for a later one of
-// the same name.
+// Snapshot ids only grow and are never reused, so a deleted snapshot cannot be mistaken for a later
+// one of the same name.
 enum class SnapshotId : std::uint64_t { none = 0 };
 constexpr std::size_t snapshot_name_max = 64;  // bytes
 
 struct Snapshot {
   SnapshotId id{};
   std::string name;
-  WallTime created{};       // as its maker said
-  std::uint64_t bytes = 0;  // of the disk's space that are kept for it, and for older ones, alone
+  WallTime created{};       // as passed to create_snapshot()
+  std::uint64_t bytes = 0;  // disk space used only for this snapshot and older ones
 };
 
 class VirtualDisk {
  public:
   virtual ~VirtualDisk() = default;
 
-  // Exactly `length` bytes. Requires: 0 < length <= transfer_max.
+  // Returns exactly `length` bytes. Requires: 0 < length <= transfer_max.
   virtual Task<Result<Bytes>> read(Address from, std::uint64_t length) = 0;
+  // Writes all of `data`, which is visible on return but not durable before a flush.
   // Requires: 0 < data.size() <= transfer_max.
   virtual Task<Status> write(Address to, SharedBytes data, LeaseNumber lease,
                              Durability durability) = 0;
-  // Frees the space of whole 4 KiB blocks in the range and zeroes the rest of it. `length` may
-  // reach to the end of the segment (2^64 - 1). Unordered with a power cut like a write.
+  // Makes the range read as zeros, and frees the space of the whole 4 KiB blocks in it. `length`
+  // may reach to the end of the segment (2^64 - 1). Like a write, it is not durable before a flush.
   virtual Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease) = 0;
+  // Makes durable every change that was acknowledged, to any caller, before this call.
   virtual Task<Status> flush() = 0;
-  // As flush, for what was acknowledged to these segments alone: nothing else has to be written
-  // for it. Requires: 0 < segments.size() <= flushed_singly_max.
+  // Like flush(), but need only cover the changes to `segments`.
+  // Requires: 0 < segments.size() <= flushed_singly_max.
   virtual Task<Status> flush_segments(std::vector<Segment> segments) = 0;
-  // As flush, for what the callers of this handle have changed, without what the log protects
-  // (Durability::logged and in_log): all that a log sync and an fsync need. May do more.
+  // Like flush(), but need only cover the changes made through this object, and may leave out
+  // writes that the log protects (Durability::logged and in_log). That suffices for a log sync or
+  // an fsync.
   virtual Task<Status> flush_retained() { return flush(); }
 
-  // Makes room that later writes to this range need no further space for. Errc::no_space leaves
-  // nothing behind.
+  // Allocates space for the range, so that later writes to it need no more. After Errc::no_space
+  // nothing has been allocated.
   virtual Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) = 0;
 
-  // The first run of bytes at or after `from` that may hold data (holes are what surely reads as
-  // zeros, at the disk's own granularity); nothing when only holes follow. Source of SEEK_DATA, du,
-  // and of fsck's walks .
+  // Returns the first extent at or after `from` that may hold data, or nothing if only holes
+  // follow. A hole always reads as zeros, and an extent may: the disk chooses the granularity.
+  // SEEK_DATA, du and fsck rely on this call.
   virtual Task<Result<std::optional<Extent>>> next_extent(Segment segment, std::uint64_t from) = 0;
-  // Bytes of the disk's space that the segment takes.
+  // Returns the bytes of disk space that the segment occupies.
   virtual Task<Result<std::uint64_t>> allocated(Segment segment) = 0;
-  // All segments that hold data, in ascending order, at most `limit` of them, from `first` on.
+  // Returns up to `limit` segments that hold data, in ascending order, from `first` on.
   virtual Task<Result<std::vector<Segment>>> list_segments(Segment first, std::size_t limit) = 0;
+  // Returns the capacity and the free space of the disk.
   virtual Task<Result<Usage>> usage() = 0;
 
-  // Registers. `expected` is the version that the caller has read (0 to create); the new version is
-  // returned. Errc::mismatch when it is another by now. Versions only grow.
+  // Returns the register, with version 0 if it does not exist.
   virtual Task<Result<Register>> read_register(std::string_view name) = 0;
+  // Replaces the value if the register still has version `expected` (0 creates it), and returns the
+  // new, higher version. The update is durable on return. Errc::mismatch: the register has another
+  // version. Requires: value.size() <= register_size_max.
   virtual Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
                                                      Bytes value, LeaseNumber lease) = 0;
 
-  // Lets `lease` change the store from now on; durable when it returns. Errc::fenced if it has been
-  // fenced before. Both are for the lock service alone, which is in the process that owns the disk
-  // (or is trusted by it).
+  // Lets `lease` change the disk from now on. Durable on return. Errc::fenced: the lease was fenced
+  // earlier. Only the lock service calls admit() and fence(); it runs in the process that owns the
+  // disk, or is trusted by that process.
   virtual Task<Status> admit(LeaseNumber lease) = 0;
-  // Refuses every change of `lease` from now on, durably and for ever. Returns only when writes
-  // that were admitted before have finished (docs/protocol.md, "Fence"). Fencing one that was never
-  // admitted is no error.
+  // Refuses every change under `lease` from now on, durably and for ever. Returns only when the
+  // lease's changes that are already in progress have finished, so that none lands afterwards
+  // (docs/protocol.md, "Fence"). Fencing a lease that was never admitted is not an error.
   virtual Task<Status> fence(LeaseNumber lease) = 0;
 
-  // Snapshots: the disk with its registers as it was at one moment between the call and its return.
-  // What was acknowledged before the call is in it, of what is under way any part; what comes later
-  // is not. It is durable when the call returns; a crash leaves it whole or not at all. It takes no
-  // longer on a large disk than on a small one, except for a flush. Errc::exist; Errc::invalid for
-  // a name (check_snapshot_name).
+  // Snapshots are optional: by default the next seven calls fail with Errc::not_supported.
+  //
+  // create_snapshot() records the segments and registers as they are at one moment during the call.
+  // The snapshot contains every change acknowledged before the call, any part of those in flight,
+  // and none issued later. It is durable on return; a crash leaves all of it or nothing. Apart from
+  // one flush, the time that this takes does not depend on the size of the disk. Errc::exist: the
+  // name is taken. Errc::invalid: check_snapshot_name() rejects the name.
   virtual Task<Result<SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                    LeaseNumber lease);
-  // It is gone, durably, when the call returns, and the space that was kept for it alone is free;
-  // if a crash comes in between, the space is freed when the disk is opened. Errc::stale: there is
-  // none.
+  // Deletes the snapshot durably, and frees the space that only it needed. If a crash comes between
+  // the two, the space is freed when the disk is next opened. Errc::stale: there is no such
+  // snapshot.
   virtual Task<Status> delete_snapshot(SnapshotId id, LeaseNumber lease);
-  // From the oldest on.
+  // Returns the snapshots, oldest first.
   virtual Task<Result<std::vector<Snapshot>>> list_snapshots();
-  // As the calls without "snapshot". Errc::stale: it was deleted.
+  // These four do for a snapshot what read(), next_extent(), list_segments() and read_register() do
+  // for the live disk. Errc::stale: the snapshot was deleted.
   virtual Task<Result<Bytes>> read_snapshot(SnapshotId id, Address from, std::uint64_t length);
   virtual Task<Result<std::optional<Extent>>> next_snapshot_extent(SnapshotId id, Segment segment,
                                                                    std::uint64_t from);
@@ -176,12 +200,13 @@ class VirtualDisk {
                                                                     std::size_t limit);
   virtual Task<Result<Register>> read_snapshot_register(SnapshotId id, std::string name);
 
-  // What this handle keeps to send again for a lease that is over is dropped: it would be refused,
-  // and every flush with it.
+  // Drops the changes that this object keeps for resending under a lease that has ended. The server
+  // would refuse them, and every later flush would fail as a result.
   virtual void forget(LeaseNumber) {}
 };
 
-// 1 to snapshot_name_max letters, digits and any of "-_.:+@=", not beginning with '.' or '-'.
+// Errc::invalid unless `name` consists of 1 to snapshot_name_max letters, digits and characters of
+// "-_.:+@=", and begins with neither '.' nor '-'.
 Status check_snapshot_name(std::string_view name);
 
 }  // namespace plumeria::disk

@@ -1,4 +1,4 @@
-// How much of a range has no space yet, without a look at where the holes are.
+// Estimates how much of a range has no disk space yet, without searching for holes.
 #pragma once
 
 #include <algorithm>
@@ -8,8 +8,9 @@
 
 namespace plumeria::disk {
 
-// At most, in bytes, of something that is `size` long and takes `allocated` of the disk: what it
-// has more than fits outside of the range lies inside. Requires: the range ends below 2^64.
+// Returns an upper bound, in bytes, on the unallocated part of `range` in a file or segment that is
+// `size` bytes long and occupies `allocated` bytes. Allocated space that cannot fit outside the
+// range must lie inside it. Requires: the range ends below 2^64.
 constexpr std::uint64_t lacking(Extent range, std::uint64_t allocated, std::uint64_t size) {
   const std::uint64_t end = range.offset + range.length;
   const std::uint64_t outside = std::min(range.offset, size) + (size - std::min(size, end));

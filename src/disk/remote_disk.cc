@@ -20,7 +20,7 @@ using wire::Request;
 
 namespace {
 
-// What a request counts at least, so that the window bounds their number too.
+// The least that a request is charged, in bytes, so that the window also bounds their number.
 constexpr std::uint64_t cost_min = 8192;
 
 template <class T>
@@ -122,7 +122,7 @@ Task<RemoteDisk::State::Answer> RemoteDisk::State::call(Request request, SharedB
 Task<Status> RemoteDisk::State::change(Request request, SharedBytes payload) {
   for (bool has_waited = false; retained.bytes() >= options.retained_max && is_kept(request);
        has_waited = true) {
-    if (has_waited && background_flush_error) {  // Else it may be days old.
+    if (has_waited && background_flush_error) {  // An error from before the wait may be days old.
       const Error error = *std::exchange(background_flush_error, std::nullopt);
       co_return fail(error);
     }
@@ -162,7 +162,8 @@ Task<Status> RemoteDisk::State::make_durable(Request flushing, SharedBytes paylo
   co_return Status();
 }
 
-// A restarted server does not know whether it made the update already: then the register tells.
+// A restarted server does not know whether it has already applied the update. In that case the
+// client reads the register to find out.
 Task<Result<std::uint64_t>> RemoteDisk::State::update_register(Request request, SharedBytes value) {
   const std::uint64_t expected = request.length;
   const std::uint64_t sessions_before = counters.sessions;
@@ -224,7 +225,8 @@ Task<Result<std::vector<Snapshot>>> RemoteDisk::State::list_snapshots() {
   co_return *std::move(snapshots);
 }
 
-// A restarted server does not know whether it made the snapshot already: then the list tells.
+// A restarted server does not know whether it has already created the snapshot. In that case the
+// client lists the snapshots to find out.
 Task<Result<SnapshotId>> RemoteDisk::State::create_snapshot(Request request) {
   const std::string name = request.name;
   const WallTime created{static_cast<std::int64_t>(request.length)};
@@ -244,7 +246,7 @@ Task<Status> RemoteDisk::State::delete_snapshot(Request request) {
   const std::uint64_t sessions_before = counters.sessions;
   const Answer answer = co_await call(std::move(request));
   if (!answer.reply.error) co_return Status();
-  // By ourselves, through a server that was restarted since.
+  // If the session has changed, this very request may have deleted it before the server restarted.
   const bool is_gone = answer.reply.error->code == Errc::stale;
   if (is_gone && counters.sessions != sessions_before) co_return Status();
   co_return fail(*answer.reply.error);
@@ -268,7 +270,7 @@ Task<Status> RemoteDisk::write(Address to, SharedBytes data, LeaseNumber lease,
   request.operation = Operation::write;
   request.address = to;
   request.lease = lease;
-  // The difference is for those who flush.
+  // Only flush_retained() distinguishes `in_log` from `retain`, so the server need not know.
   request.durability = durability == Durability::in_log ? Durability::retain : durability;
   return state_->change(std::move(request), std::move(data));
 }

@@ -1,27 +1,27 @@
-// The virtual disk that another process serves (diskd/server.h), over a network that may lose,
-// double, delay and reorder messages (docs/protocol.md, "Disk sessions").
+// The client of a virtual disk that another process serves (diskd/server.h). The network may lose,
+// duplicate, delay and reorder messages (docs/protocol.md, "Disk sessions").
 //
-// Repeats     Requests carry numbers within a session, which the server opened for us; it executes
-//             each at most once and refuses those of sessions that it does not know. So a late
-//             duplicate of an old write never lands on a newer one. What is unanswered is sent
-//             again after a while, and at once on a new connection.
-// Restarts    Every reply carries the store's incarnation. Acknowledged writes of
-//             Durability::retain, and discards and preallocations, are kept until a flush of the
-//             same incarnation that was sent after their acknowledgement has succeeded. A server of
-//             a new incarnation gets them again, in the order in which they were called, before it
-//             gets anything else from us; then what was unanswered. Acknowledged writes of
-//             Durability::logged are not sent again. So whoever writes or discards keeps the lock
-//             until it has flushed, except for `logged`.
-// Failure     If the server refuses one of those that it gets again, data that were acknowledged
-//             are gone: every later flush fails with that error (until forget(lease)).
-// Rollback    A server whose store lacks a durable change that this client has seen opens no
-// session
-//             (lock/store_history.h). From then on nothing is sent, and calls fail with Errc::io.
-// Waiting     By default calls wait for the server for ever: a mount pauses while it is away.
-//             Bytes in flight and bytes kept are bounded; beyond the bound callers wait, and a
-//             flush is sent on our own.
-// Threads     The executor's. Ownership: borrows the world and the transport, and its Channel::disk
-//             handlers. stop() has returned, or the executor was stopped, before it is destroyed.
+// Retries     Requests are numbered within a session. The server executes each at most once, and
+//             refuses those of unknown sessions, so a late duplicate of an old write never
+//             overwrites a newer one. An unanswered request is resent after a timeout, and at once
+//             on a new connection.
+// Restarts    Every reply carries the store's incarnation. Acknowledged discards, preallocations
+//             and writes of Durability::retain are kept until a later flush succeeds in the same
+//             incarnation. A new incarnation receives them again first, in their original order,
+//             and then the unanswered requests. So a caller must hold its lock until it has
+//             flushed. Acknowledged writes of Durability::logged are the exception: they are not
+//             resent, because their lock may have moved. The server's log replay restores them.
+// Data loss   If the server refuses a resent change, acknowledged data are lost. Every later flush
+//             fails with that error, until forget() is called for the lease.
+// Rollback    A server whose store lacks a durable change that this client has seen refuses the
+//             session (lock/store_history.h). From then on nothing is sent, and calls fail with
+//             Errc::io.
+// Waiting     By default calls wait for the server without a timeout, so a mount pauses while the
+//             server is down. The bytes in flight and the bytes kept are bounded: at the bound
+//             callers wait, and the client flushes on its own.
+// Ownership   Borrows the world and the transport, and sets the handlers of Channel::disk. Before
+//             it is destroyed, stop() must have returned or the executor must have stopped.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <cstdint>
@@ -39,35 +39,37 @@ namespace plumeria::disk {
 class RemoteDisk final : public VirtualDisk, public FlushesWrites {
  public:
   struct Options {
-    std::size_t window = 64u << 20;         // bytes of requests under way
-    std::size_t retained_soft = 32u << 20;  // bytes kept, from which on it flushes by itself
-    std::size_t retained_max = 128u << 20;  // bytes kept, from which on writes wait
-    Duration resend_min = 1s;               // doubles with each repetition …
-    Duration resend_max = 16s;              // … up to this
+    std::size_t window = 64u << 20;         // bytes of requests in flight
+    std::size_t retained_soft = 32u << 20;  // bytes kept that trigger a flush
+    std::size_t retained_max = 128u << 20;  // bytes kept that make writes wait
+    Duration resend_min = 1s;               // first timeout; doubles with each retry
+    Duration resend_max = 16s;              // longest timeout
     // Calls fail with Errc::unavailable after this time without an answer. 0: never.
     Duration timeout = 0s;
   };
   struct Counters {
     std::uint64_t requests = 0, resent = 0, sessions = 0, restarts = 0, replayed = 0;
     std::size_t retained_bytes = 0, window_bytes = 0, unanswered = 0;
-    std::uint64_t incarnation = 0;  // 0 until the first session stands
+    std::uint64_t incarnation = 0;  // 0 until the first session is open
     bool connected = false;
   };
 
   RemoteDisk(World world, net::Transport& transport, std::string address, Options options);
   ~RemoteDisk() override;
 
-  // Waits until a session with the server stands: for a mount's start. Errc::unavailable after
-  // `timeout`, with why the last attempt failed.
+  // Waits until a session is open; a mount calls this when it starts. After `timeout` it returns
+  // Errc::unavailable, with the reason why the last attempt failed.
   Task<Status> wait_until_connected(Duration timeout);
-  // Waits for all calls, its own flushes too; if none is made any more, it may be destroyed then.
+  // Waits for all calls and background flushes. If no further call is made, the disk may then be
+  // destroyed.
   Task<void> stop();
-  // The caller has given up this lease: what was written under it is not sent again any more, and
-  // its loss makes no flush fail.
+  // Abandons the changes made under `lease`: they are no longer resent, and their loss no longer
+  // makes flushes fail.
   void forget(LeaseNumber lease) override;
   Counters counters() const;
   net::PeerId server() const;
-  // To be shared with the clerk that uses the same server; lives as long as this disk.
+  // The newest store position seen, to be shared with the clerk that uses the same server. The
+  // reference is valid as long as this disk.
   lock::SeenPosition& seen_position();
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;

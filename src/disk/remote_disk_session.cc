@@ -1,5 +1,5 @@
-// How the calls of a RemoteDisk reach its server exactly once: sessions, repeats, and what a
-// restarted server gets again (docs/protocol.md, "Disk sessions").
+// The sessions of a RemoteDisk: retries, and resending changes to a restarted server, so that each
+// call takes effect exactly once (docs/protocol.md, "Disk sessions").
 #include "base/check.h"
 #include "base/log.h"
 #include "base/number.h"
@@ -53,7 +53,7 @@ void RemoteDisk::State::opened(const wire::Opened& message) {
   start_replay();
 }
 
-// The server still knows us: it has executed what it got, and remembers the answers.
+// The server still has the session: it has executed what it received and remembers the replies.
 void RemoteDisk::State::continue_session() {
   phase = replays.empty() && replays_to_send.empty() ? Phase::ready : Phase::replaying;
   for (auto& [number, call] : under_way) transmit(*call);
@@ -70,7 +70,7 @@ void RemoteDisk::State::start_replay() {
   pump_replay();
 }
 
-// Those that overlap go one after the other.
+// Overlapping changes are resent one at a time, to preserve their order.
 bool RemoteDisk::State::may_replay(const Retained::Change& change) const {
   if (replays.empty()) return true;
   if (replay_bytes + change.payload.size() > options.window) return false;
@@ -166,9 +166,9 @@ void RemoteDisk::State::receive(ByteView message) {
 }
 
 void RemoteDisk::State::answered(Reply reply, ByteView payload) {
-  if (reply.session != session) return;  // Of a session before.
+  if (reply.session != session) return;  // It belongs to an earlier session.
   const auto found = under_way.find(reply.number);
-  if (found == under_way.end()) return;  // It came twice.
+  if (found == under_way.end()) return;  // A duplicate.
   seen.update(reply.position);
   last_reply = world.clock.now();
   answered_up_to = std::max(answered_up_to, found->second->sent);
@@ -199,13 +199,13 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   call_ended.notify_all();
 }
 
-// The first time in this session.
+// Numbers a call and sends it for the first time in this session.
 void RemoteDisk::State::send_first_time(Call& call) {
   call.request.session = session;
   call.request.number = ++last_number;
   call.timeout = options.resend_min;
   if (call.sessions++ > 0) ++counters.resent;
-  // What is acknowledged by now is on the server of this session: the replay is over.
+  // The replay is over, so this session's server has every change acknowledged so far.
   call.covers = retained.last_acknowledgement();
   under_way.emplace(call.request.number, &call);
   transmit(call);
@@ -225,7 +225,8 @@ void RemoteDisk::State::arm_timer() {
 
 void RemoteDisk::State::tick() {
   timer_armed = false;
-  if (seen.is_rolled_back()) return end_after_rollback();  // The clerk may have been told first.
+  // The clerk may have learned of the rollback first.
+  if (seen.is_rolled_back()) return end_after_rollback();
   const TimePoint now = world.clock.now();
   fail_expired_calls();
   if (phase == Phase::opening && now - asked >= ask_timeout) {
@@ -233,11 +234,11 @@ void RemoteDisk::State::tick() {
     ask_for_session();
     ask_timeout = timeout;
   }
-  // What still waits in our own transport has not been lost.
+  // A request that is still queued in the local transport has not been lost.
   const bool connected = phase == Phase::ready || phase == Phase::replaying;
   if (connected && transport.queued(server) == 0) {
     for (auto& [number, call] : under_way) {
-      // While earlier ones are answered, its answer may queue behind theirs.
+      // While earlier requests are being answered, this reply may merely be queued behind theirs.
       const bool is_overtaken = answered_up_to - call->sent >= call->timeout;
       if (!is_overtaken && now - std::max(call->sent, last_reply) < call->timeout) continue;
       call->timeout = std::min(2 * call->timeout, options.resend_max);

@@ -1,4 +1,4 @@
-// What RemoteDisk consists of, for its two source files alone. Threads and ownership: as it has.
+// The state of RemoteDisk, private to its two source files. remote_disk.h has the contract.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -29,19 +29,19 @@ struct RemoteDisk::State {
   enum class Phase {
     disconnected,
     opening,    // asked for a session
-    replaying,  // a new incarnation gets back what it may have lost, and nothing else
+    replaying,  // resending retained changes to a new incarnation; other requests wait
     ready,
   };
   // A request that is not answered yet.
   struct Call {
-    std::uint64_t order = 0;  // of the calls of our caller
+    std::uint64_t order = 0;  // grows with each call to the RemoteDisk
     Request request;
     SharedBytes payload;
     std::optional<Promise<Answer>> promise;  // empty: a replay
     TimePoint began{};
-    TimePoint sent{};            // in this session, the last time
+    TimePoint sent{};            // when it was last sent in this session
     Duration timeout{};          // until it is sent again
-    std::uint32_t sessions = 0;  // in which it was sent
+    std::uint32_t sessions = 0;  // number of sessions in which it was sent
     std::uint64_t covers = 0;    // a flush: Retained::last_acknowledgement() when it was sent
   };
 
@@ -53,7 +53,7 @@ struct RemoteDisk::State {
         window(w.executor, std::max(o.window, std::size_t{2} * transfer_max)) {}
 
   // Calls.
-  static bool is_kept(const Request& request);  // until a flush
+  static bool is_kept(const Request& request);  // whether it is retained until a flush
   Task<Answer> call(Request request, SharedBytes payload);
   Task<Answer> call(Request request) { return call(std::move(request), SharedBytes()); }
   Task<Status> change(Request request, SharedBytes payload);
@@ -83,7 +83,7 @@ struct RemoteDisk::State {
   void end_after_rollback();
   Answer rollback_answer() const;
 
-  // Messages (there too).
+  // Messages (remote_disk_session.cc).
   void receive(ByteView message);
   void answered(Reply reply, ByteView payload);
   void send_first_time(Call& call);

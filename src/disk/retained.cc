@@ -70,8 +70,9 @@ bool overlap(const wire::Request& a, std::size_t a_payload, const wire::Request&
   if (a.address.segment != b.address.segment) return false;
   const auto end_of = [](const wire::Request& request, std::size_t payload) {
     const std::uint64_t length = payload > 0 ? payload : request.length;
-    const std::uint64_t room = std::numeric_limits<std::uint64_t>::max() - request.address.offset;
-    return request.address.offset + std::min(length, room);
+    const std::uint64_t length_max =
+        std::numeric_limits<std::uint64_t>::max() - request.address.offset;
+    return request.address.offset + std::min(length, length_max);
   };
   return a.address.offset < end_of(b, b_payload) && b.address.offset < end_of(a, a_payload);
 }

@@ -17,7 +17,8 @@ std::uint64_t end_of(Address from, std::uint64_t length) {
   return length > no_end - from.offset ? no_end : from.offset + length;
 }
 
-// A file system takes Errc::stale for a file that was removed, and would show an empty directory.
+// Turns Errc::stale into Errc::io. The file system would take Errc::stale for a removed file, and
+// would show an empty directory.
 template <class T>
 Result<T> unless_deleted(Result<T> found) {
   if (found || found.error().code != Errc::stale) return found;
@@ -31,7 +32,7 @@ Status SnapshotView::check(LeaseNumber lease) const {
   return {};
 }
 
-// Without what was written here.
+// Reads from the snapshot, ignoring blocks written to the overlay.
 Task<Result<Bytes>> SnapshotView::read_below(Address from, std::uint64_t length) {
   const auto changed = changed_.find(from.segment);
   const std::uint64_t hidden = changed == changed_.end() ? no_end : changed->second.hidden_from;
@@ -168,7 +169,7 @@ Task<Result<std::optional<Extent>>> SnapshotView::next_extent(Segment segment, s
     CO_TRY(std::optional<Extent> extent, unless_deleted(co_await looking));
     if (!extent || extent->offset >= hidden) break;
     const std::uint64_t end = std::min(extent->offset + extent->length, hidden);
-    // Up to the next block that was written here, which counts instead.
+    // The extent ends at the next block of the overlay, which takes precedence.
     std::uint64_t begin = extent->offset, stop = end;
     const auto now = changed_.find(segment);
     if (now != changed_.end()) {
@@ -203,7 +204,7 @@ Task<Result<std::vector<Segment>>> SnapshotView::list_segments(Segment first, st
     if (changed == changed_.end() || changed->second.hidden_from > 0) all.push_back(segment);
   }
   for (auto it = changed_.lower_bound(first); it != changed_.end(); ++it) {
-    // Behind the last of a list that was cut others may come that are not in it.
+    // The list from below was cut off at `limit`, so segments after its last one may be missing.
     if (below.size() == limit && it->first > below.back()) break;
     const Blocks& blocks = it->second.blocks;
     const bool has_data = std::any_of(blocks.begin(), blocks.end(),
@@ -220,7 +221,7 @@ Task<Result<std::vector<Segment>>> SnapshotView::list_segments(Segment first, st
 }
 
 Task<Result<Usage>> SnapshotView::usage() {
-  // Below may be a disk that shows nothing but snapshots.
+  // The underlying disk may serve only snapshots, and refuse this call.
   Usage usage{0, 0, segment_limit};
   const Result<Usage> found = co_await below_.usage();
   if (found) usage = *found;

@@ -1,14 +1,16 @@
-// A snapshot as a disk of its own, for a mount that looks at it: what is written stays in memory,
-// in this handle, over what the snapshot holds.
+// Presents a snapshot as a writable disk, so that it can be mounted. Writes go to an overlay in
+// memory, which disappears with this object.
 //
-// So production code can start on it as after a power cut of everything (replay logs, take leases,
-// free orphans), and what it changes is gone with the handle. Every lease is admitted until it is
-// fenced.
+// A snapshot is like a power cut in which no write was lost: it holds the disk as it was, logs
+// included. A mount of it runs the ordinary recovery code on the overlay (replays logs, takes
+// leases, frees orphans), and nothing in fs/ knows that it works on the past. So metadata need not
+// be written in place before a snapshot is taken, which would be most of the pause.
 //
-// Space       Each block that was written takes its 4 KiB of memory; nothing bounds them but what
-//             recovery writes.
-// Ownership   Borrows the disk that has the snapshot, which outlives it.
-// Threads     The executor's. Errors: the disk's; Errc::io when the snapshot was deleted.
+// Fence       Every lease counts as admitted until it is fenced.
+// Memory      4 KiB for each block written. The only bound is how much recovery writes.
+// Ownership   Borrows the disk that holds the snapshot, which outlives the view.
+// Threads     Every call comes from the executor's thread.
+// Errors      Those of the underlying disk, and Errc::io once the snapshot has been deleted.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -24,7 +26,7 @@ namespace plumeria::disk {
 
 class SnapshotView final : public VirtualDisk {
  public:
-  // Without `id` it shows the disk itself, which must not change meanwhile.
+  // Without `id` the overlay covers the live disk, which must not change meanwhile.
   SnapshotView(VirtualDisk& below, std::optional<SnapshotId> id) : below_(below), id_(id) {}
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override;
@@ -35,10 +37,10 @@ class SnapshotView final : public VirtualDisk {
   Task<Status> flush_segments(std::vector<Segment> segments) override;
   Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) override;
   Task<Result<std::optional<Extent>>> next_extent(Segment segment, std::uint64_t from) override;
-  // Of what was written here; of the snapshot itself nobody asks.
+  // Counts only the overlay. No caller needs the figure for the snapshot itself.
   Task<Result<std::uint64_t>> allocated(Segment segment) override;
   Task<Result<std::vector<Segment>>> list_segments(Segment first, std::size_t limit) override;
-  // That of the disk below.
+  // Reports the usage of the underlying disk.
   Task<Result<Usage>> usage() override;
   Task<Result<Register>> read_register(std::string_view name) override;
   Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
@@ -51,7 +53,8 @@ class SnapshotView final : public VirtualDisk {
   using Blocks = absl::btree_map<std::uint64_t, Bytes>;  // by number; empty: zeros
   struct Changed {
     Blocks blocks;
-    std::uint64_t hidden_from = ~std::uint64_t{0};  // the snapshot counts only below this
+    // The snapshot's bytes from this offset on have been discarded.
+    std::uint64_t hidden_from = ~std::uint64_t{0};
   };
 
   Status check(LeaseNumber lease) const;

@@ -281,7 +281,7 @@ TEST_P(DiskContract, AFencedLeaseChangesNothingMoreAndNeverComesBack) {
   EXPECT_EQ(code(wait(owner().admit(never_admitted))), Errc::fenced);
 }
 
-// Whatever is under way when the fence is asked for either has happened when it returns, or never
+// A write that is in flight when fence() is called has either happened when it returns, or never
 // will.
 TEST_P(DiskContract, FenceReturnsWhenWritesAdmittedBeforeHaveEnded) {
   struct Run {
@@ -391,7 +391,7 @@ TEST_P(DiskContract, SegmentsAreListedInOrderAndInPages) {
               testing::ElementsAre(Segment{2}, Segment{1ull << 32}));
 }
 
-TEST_P(DiskContract, UsageTellsOfRoom) {
+TEST_P(DiskContract, UsageReportsFreeSpace) {
   const Result<Usage> usage = wait(disk().usage());
   ASSERT_TRUE(usage);
   EXPECT_GT(usage->available, 0u);
@@ -408,7 +408,7 @@ TEST_P(DiskContract, ASegmentIsAsLongAsUsageSays) {
   EXPECT_EQ(*wait(disk().read(last, 1)), Bytes(1, std::byte{7}));
 }
 
-TEST_P(DiskContract, ARegisterIsUpdatedOnlyByWhoHasReadIt) {
+TEST_P(DiskContract, ARegisterIsUpdatedOnlyWithItsCurrentVersion) {
   EXPECT_EQ(wait(disk().read_register("view"))->version, 0u);
   const auto first = wait(disk().write_register("view", 0, pattern(10, 1), me));
   ASSERT_TRUE(first);
@@ -445,7 +445,7 @@ TEST_P(DiskContract, RegistersHoldAnyNameAndAnySizeUpToTheLimit) {
   }
 }
 
-TEST_P(DiskContract, OfTwoWhoUpdateARegisterAtOnceOneWins) {
+TEST_P(DiskContract, OneOfTwoConcurrentRegisterUpdatesWins) {
   const auto version = wait(disk().write_register("view", 0, pattern(10, 0), me));
   std::vector<Task<Result<std::uint64_t>>> updates;
   for (std::uint64_t i = 1; i <= 5; ++i) {
@@ -496,7 +496,7 @@ TEST_P(DiskContract, ASnapshotShowsWhatWasThereWhateverIsChangedSince) {
   EXPECT_TRUE(all_zero(read_snapshot(id, {fresh, 0}, 16384)));
   EXPECT_EQ(wait(disk().read_snapshot_register(id, "r"))->value, pattern(10, 2));
   EXPECT_EQ(wait(disk().read_snapshot_register(id, "later"))->version, 0u);
-  // And the present is the present.
+  // The live disk shows the new content.
   EXPECT_EQ(read({gone, 0}, 8192), pattern(8192, 5));
   EXPECT_EQ(read({region, 4 * 4096 + 10}, 50), pattern(50, 3));
 }
@@ -521,7 +521,7 @@ TEST_P(DiskContract, EachSnapshotHasItsOwnTime) {
     }
   };
   expect_all(4);
-  // One in the middle, and then the newest and the oldest, are not missed by the others.
+  // Deleting one in the middle, then the newest and the oldest, does not affect the others.
   ASSERT_TRUE(wait(disk().delete_snapshot(ids[1], me)));
   expect_all(1);
   ASSERT_TRUE(write({region, 0}, pattern(6 * 4096, 9)));
@@ -621,7 +621,7 @@ TEST_P(DiskContract, SectorsOfOneBlockOfAViewAreWrittenSideBySide) {
 }
 
 // Changes of random ranges with snapshots made and deleted at random, all compared with copies.
-TEST_P(DiskContract, SnapshotsStayWhatTheyWereUnderRandomChanges) {
+TEST_P(DiskContract, SnapshotsSurviveRandomWrites) {
   constexpr std::size_t size = 40 * 4096;
   std::uint64_t state = 12345;
   const auto below = [&state](std::uint64_t limit) {

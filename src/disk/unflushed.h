@@ -1,8 +1,8 @@
-// The segments in which a handle's callers have changes that no flush has covered yet.
+// Tracks the segments that have changes which no flush has covered yet. Does no I/O.
 //
-// Pure bookkeeping: a change is noted when it has been acknowledged; a flush asks for the segments
-// when it begins and tells when it has succeeded. A flush that is under way covers nothing yet, so
-// one that begins meanwhile names the same segments again.
+// The owner calls changed() when a change is acknowledged, begin() and segments() when a flush
+// starts, and covered() when it has succeeded. A flush in flight covers nothing yet, so a second
+// one that starts meanwhile gets the same segments again.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -16,7 +16,7 @@ namespace plumeria::disk {
 
 class Unflushed {
  public:
-  // Up to which change a flush covers.
+  // Identifies the last change that a flush covers.
   using Mark = std::uint64_t;
 
   void changed(Segment segment) { segments_[segment] = ++last_; }
@@ -27,7 +27,7 @@ class Unflushed {
     for (const auto& [segment, change] : segments_) all.push_back(segment);
     return all;
   }
-  // A flush of all segments() of the time of `mark` has succeeded.
+  // Records the success of a flush of what segments() returned when begin() returned `mark`.
   void covered(Mark mark) {
     absl::erase_if(segments_, [mark](const auto& entry) { return entry.second <= mark; });
   }

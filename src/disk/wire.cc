@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::size_t error_text_max = 1024;
 
-// What errors are called on the wire; 0 is success. Others are reported as `io`.
+// The wire codes of errors; 0 is success. Any other error is sent as `io`.
 constexpr std::array<std::pair<Errc, std::uint8_t>, 15> error_codes{{
     {Errc::io, 1},
     {Errc::no_space, 2},

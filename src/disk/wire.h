@@ -1,17 +1,18 @@
-// The messages between remote_disk.h and diskd/server.h (docs/protocol.md, "Disk sessions").
+// The messages between disk/remote_disk.h and diskd/server.h (docs/protocol.md, "Disk sessions").
 //
-//   client → server   open     asks for a session, or for the one it had
-//                     request  one operation, with a number within the session
-//   server → client   opened   the session; `resumed` if it is the one asked for
-//                     reply    the result of one request
-//                     no_session  the server does not know the session of a request
-//                     rolled_back  no session: the store lacks what the client has seen
+//   client → server   open         asks for a new session, or to resume the previous one
+//                     request      one operation, numbered within the session
+//   server → client   opened       names the session; `resumed` if it is the one asked for
+//                     reply        the result of one request
+//                     no_session   the server does not know the session of a request
+//                     rolled_back  refuses a session: the store lacks what the client has seen
 //
-// Sessions are numbered by the server, within one incarnation of the store, and never come back. So
-// a late duplicate of `open` makes a session that nobody uses, and late duplicates of requests find
-// either their own session, which knows what it has done, or none.
+// The server numbers the sessions within one incarnation of the store, and does not reuse numbers.
+// So a late duplicate of `open` only creates a session that nobody uses. A late duplicate of a
+// request finds either its own session, which knows what it has executed, or none.
 //
-// Decoding returns nothing for what is not a message of this kind; views point into the message.
+// Ownership   A decoded payload points into the message.
+// Errors      A decoder returns nothing if the bytes are not a message of its kind.
 #pragma once
 
 #include <cstdint>
@@ -69,7 +70,7 @@ struct SessionId {
 };
 
 struct Open {
-  std::uint64_t nonce = 0;  // comes back in Opened
+  std::uint64_t nonce = 0;  // echoed in Opened
   SessionId wanted;
   lock::StorePosition seen{};  // the newest that the client knows
 };
@@ -85,26 +86,30 @@ struct Request {
   std::uint64_t answered_below = 0;  // the client has the answers of all lower numbers
   Operation operation{};
   Address address;
-  // Or the limit of a list of segments, the expected version of a register, the time of a snapshot.
+  // Bytes. Some operations put another value here: the limit of a list of segments, the expected
+  // version of a register, or the creation time of a snapshot.
   std::uint64_t length = 0;
   LeaseNumber lease{};
   Durability durability{};
   SnapshotId snapshot{};
   std::string name;              // of a register or a new snapshot
-  std::vector<Segment> flushed;  // by a flush, flushed_singly_max at most; none: all
+  std::vector<Segment> flushed;  // segments to flush, at most flushed_singly_max; empty: all
 };
 struct Reply {
   SessionId session;
   std::uint64_t number = 0;
   std::optional<Error> error;
-  // usage: total, available, and the length of the longest segment in 8 bytes of payload;
-  // next extents: offset, length (0: none); allocated: bytes; registers: version, 0; a new
-  // snapshot: its id, 0.
+  // The result:       first     second
+  // usage             total     available    (payload: Usage::segment_max in 8 bytes)
+  // next extent       offset    length       (length 0: there is none)
+  // allocated         bytes
+  // registers         version   0
+  // create_snapshot   id        0
   std::uint64_t first = 0, second = 0;
   lock::StorePosition position{};  // after the operation
 };
 struct NoSession {
-  SessionId session;              // the one that was named
+  SessionId session;              // the one that the request named
   std::uint64_t incarnation = 0;  // of the server
 };
 struct RolledBack {};

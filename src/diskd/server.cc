@@ -47,7 +47,7 @@ Answer answer_with(const Status& status) {
   return status ? Answer() : error_answer(status.error());
 }
 
-// What the disk's interface requires of its callers must hold before it is called.
+// Checks the preconditions of VirtualDisk, which a client must not be able to violate.
 bool makes_sense(const Request& request, std::size_t payload) {
   switch (request.operation) {
     case Operation::read:
@@ -117,7 +117,7 @@ struct DiskServer::State {
   Task<Answer> perform_on_snapshot(Request request);
   void send_answer(PeerId to, Bytes head, SharedBytes payload);
   void drop_idle();
-  void make_room();
+  void evict_sessions();
   lock::StorePosition position() const {
     return options.history == nullptr ? lock::StorePosition() : options.history->position();
   }
@@ -176,7 +176,8 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
     const auto decoded = disk::wire::decode_open(message);
     if (!decoded) return garbage(from, "cannot read the request for a session");
     if (!transport.is_unprivileged(from)) return open(from, *decoded);
-    // So that he asks, and is told. What he sends gets to no session, whichever he names.
+    // An unprivileged client gets a dummy session, so that it sends a request and learns why it is
+    // refused. Its requests never reach a real session, whichever one they name.
     const disk::wire::Opened opened{.nonce = decoded->nonce, .session = {incarnation, 1}};
     return send_answer(from, encode(opened), {});
   }
@@ -214,8 +215,8 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
     if (it->second.nonce == message.nonce) found = it;  // The message came twice.
   }
   if (found == clients.end()) {
-    make_room();
-    // Not a number that anybody could name by accident.
+    evict_sessions();
+    // The number is random, so that no client can name it by accident.
     std::uint64_t number = 0;
     while (number == 0 || clients.contains(number)) number = world.random.next();
     found = clients.try_emplace(number, from, message.nonce, world.clock.now(), options).first;
@@ -268,9 +269,10 @@ Task<void> DiskServer::State::execute(Request request, SharedBytes payload) {
   answer.reply.session = SessionId{incarnation, session};
   answer.reply.number = number;
   answer.reply.position = position();
-  Client& client = clients.at(session);  // It is not dropped while something is under way.
+  // A session is not dropped while it has requests in flight.
+  Client& client = clients.at(session);
   Bytes head = encode(answer.reply);
-  // Answers with data are not kept: to read again is harmless.
+  // Replies with data are not kept, because repeating a read is harmless.
   if (operation == Operation::read || operation == Operation::read_snapshot ||
       !answer.payload.empty()) {
     client.session.forget(number);
@@ -446,7 +448,7 @@ void DiskServer::State::drop_idle() {
   idle_timer = world.executor.at(now + options.session_idle_max / 4, [this] { drop_idle(); });
 }
 
-void DiskServer::State::make_room() {
+void DiskServer::State::evict_sessions() {
   while (clients.size() >= options.sessions_max) {
     auto oldest = clients.end();
     for (auto it = clients.begin(); it != clients.end(); ++it) {

@@ -1,14 +1,17 @@
-// Serves one virtual disk to remote_disk.h's clients (docs/protocol.md, "Disk sessions").
+// Serves one virtual disk to clients of disk/remote_disk.h (docs/protocol.md, "Disk sessions").
 //
-// Sessions live in memory alone: a restarted server knows none, has a new incarnation, and its
-// clients open new ones and repeat what they must. Requests execute as they arrive, side by side;
-// whoever needs an order awaits the answer first.
+// Sessions exist only in memory. A restarted server has a new incarnation and no sessions, so its
+// clients open new ones and resend what it may have lost.
 //
-// Bounds      Requests under way and answers remembered per session, bytes queued for a slow
-//             reader, and the number of sessions. Who exceeds them, or sends what cannot be read,
-//             is disconnected with one line in the log.
-// Threads     The executor's. Ownership: borrows world, transport (its Channel::disk handlers) and
-//             disk. stop() has returned, or the executor was stopped, before it is destroyed.
+// Order       Requests execute concurrently, as they arrive. A client that needs an order awaits
+//             the first reply before it sends the next request.
+// Limits      DiskServerOptions bounds the sessions and, for each, the requests in flight, the
+//             remembered replies and the unread bytes. A client that has too much in flight or
+//             unread, or sends a malformed message, is disconnected with one line in the log.
+// Ownership   Borrows the world, the transport and the disk, and sets the handlers of
+//             Channel::disk. Before it is destroyed, stop() must have returned or the executor must
+//             have stopped.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <cstdint>
@@ -22,15 +25,16 @@
 namespace plumeria::diskd {
 
 struct DiskServerOptions {
-  bool allow_lease_control = false;      // admit and fence for clients; else Errc::not_permitted
-  bool snapshots_only = false;           // else than looking at snapshots: Errc::not_permitted
-  std::size_t sessions_max = 16'384;     // beyond, the one unused for longest is dropped
-  std::size_t requests_max = 1u << 14;   // per session: under way
+  bool allow_lease_control = false;  // If false, admit and fence fail with Errc::not_permitted.
+  // If true, everything but reading snapshots fails with Errc::not_permitted.
+  bool snapshots_only = false;
+  std::size_t sessions_max = 16'384;     // beyond this, the longest unused is evicted
+  std::size_t requests_max = 1u << 14;   // per session: in flight
   std::size_t answers_max = 1u << 18;    // per session: remembered
-  std::uint64_t bytes_max = 256u << 20;  // per session: memory of requests under way
+  std::uint64_t bytes_max = 256u << 20;  // per session: memory of requests in flight
   std::size_t queued_max = 256u << 20;   // bytes of answers that a client has not read
-  Duration session_idle_max = 600s;      // then a session whose client is gone is dropped
-  // Of the disk; outlives the server. Null: no client is refused for what it has seen.
+  Duration session_idle_max = 600s;      // after this a disconnected session is dropped
+  // The history of the disk, which outlives the server. If null, rollbacks are not detected.
   const lock::StoreHistory* history = nullptr;
 };
 
@@ -41,14 +45,14 @@ struct DiskServerStatus {
 
 class DiskServer {
  public:
-  // Serves from now on. `incarnation`: the store's, larger after each start.
+  // Starts serving at once. `incarnation` is the store's, and grows with each start.
   DiskServer(World world, net::Transport& transport, disk::VirtualDisk& disk,
              std::uint64_t incarnation, DiskServerOptions options);
   ~DiskServer();
   DiskServer(const DiskServer&) = delete;
   DiskServer& operator=(const DiskServer&) = delete;
 
-  // Takes no more requests, and returns when those under way have ended.
+  // Stops accepting requests, and returns when those in flight have finished.
   Task<void> stop();
   DiskServerStatus status() const;
 

@@ -1,8 +1,8 @@
-// At-most-once execution of one client's requests: which of them are under way, and the answers
-// that the client may not have yet.
+// Executes one client's requests at most once. It tracks the requests in flight, and remembers the
+// replies that the client may not have received. Does no I/O and reads no clock.
 //
-// Pure: no I/O, no time. Invariant: a request number is executed once at most, except those whose
-// answers are not kept because repeating them is harmless (forget()).
+// Invariant   A request number is executed at most once. The exception is a request that is
+//             harmless to repeat, whose reply the server does not keep (forget()).
 #pragma once
 
 #include <cstdint>
@@ -16,23 +16,24 @@ namespace plumeria::diskd {
 class Session {
  public:
   enum class Arrival {
-    execute,   // it is new: end it with answered() or forget()
+    execute,   // it is new: finish it with answered() or forget()
     repeat,    // send answer() again
-    ignore,    // it is under way, the client has its answer, or no more answers can be kept now
-    too_many,  // more under way than the bounds allow: end the connection
+    ignore,    // it is in flight, the client has its reply, or no more replies can be kept now
+    too_many,  // the client has too much in flight: close the connection
   };
 
-  // One slow request keeps the answers of all later ones, so `answers_max` is no fault of the
-  // client: beyond it only the oldest request is taken, and he repeats the others.
+  // One slow request forces the session to keep the replies to all later ones, so reaching
+  // `answers_max` is not the client's fault. Beyond it only the oldest request is accepted, and the
+  // client retries the others.
   Session(std::size_t requests_max, std::size_t answers_max, std::uint64_t bytes_max)
       : requests_max_(requests_max), answers_max_(answers_max), bytes_max_(bytes_max) {}
 
-  // `answered_below`: the client has the answers of all lower numbers. `bytes`: of memory that the
-  // request needs while it is under way.
+  // The client has the replies to all numbers below `answered_below`. `bytes` is the memory that
+  // the request needs while it is in flight.
   Arrival arrive(std::uint64_t number, std::uint64_t answered_below, std::uint64_t bytes);
   void answered(std::uint64_t number, Bytes answer);
   void forget(std::uint64_t number);
-  // Requires: arrive() has just said `repeat`.
+  // Requires: arrive() has just returned `repeat`.
   const Bytes& answer(std::uint64_t number) const;
 
   std::size_t under_way() const { return under_way_.size(); }

@@ -144,8 +144,8 @@ class LossyNetwork {
     return *clients_.back();
   }
   void set_losses(Losses losses) { losses_ = losses; }
-  // Clients see their connections break or come. Messages that are under way arrive nevertheless:
-  // also those sent to or by a server of a life before.
+  // Breaks or restores the clients' connections. Messages in flight still arrive, including those
+  // sent to or by an earlier incarnation of the server.
   void set_server_up(bool up) {
     server_up_ = up;
     for (auto& client : clients_) {
