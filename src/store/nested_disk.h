@@ -1,9 +1,10 @@
-// A disk whose calls may block and which lives on the inner executor of a NestedExecutor, as the
-// outer executor uses it. Calls reach that disk in the order in which they are awaited, so a fence
-// comes after every change that was begun before it.
+// Lets the outer executor of a NestedExecutor use a disk whose calls may block, and which therefore
+// runs on the inner executor (os/loop/nested_executor.h).
 //
-// Threads     The outer executor's.
+// Order       Calls reach the inner disk in the order in which they are awaited, so a fence comes
+//             after every change that was started before it.
 // Ownership   Borrows the executor and the disk, which outlive it.
+// Threads     Every call comes from the outer executor.
 #pragma once
 
 #include <utility>

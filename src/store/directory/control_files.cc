@@ -121,14 +121,15 @@ Status make_files(const std::string& path) {
   TRY_STATUS(os::replace_file(path, "lock", {}));
   TRY_STATUS(SlotFile::create(path, "leases", disk::Admission().encode(), 1));
   TRY_STATUS(SlotFile::create(path, "state", encode_state(0, true), 1));
-  // Last: a directory without it is no store.
+  // The identity file comes last, because a directory without it is not a store.
   const std::string identity = identity_text(os::RealRandom().next(), store_format_plain);
   TRY_STATUS(os::replace_file(path, "store", as_bytes(identity)));
   return os::sync_directory(path + "/..");
 }
 
-// What has left those of the store out has done so in snapshots, too. They come first: if we end
-// in between, they are not taken for damaged.
+// Recreates missing directories. A copy that left out the store's empty directories has left out
+// those of the snapshots too. These are created first, so that they are not taken for damage if
+// this function is interrupted.
 Status make_anew(const std::string& store, std::vector<std::string> directories,
                  const std::function<void(std::string_view)>& tell) {
   for (const std::string& id :
@@ -148,7 +149,8 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
   return {};
 }
 
-// As earlier versions made it, or a copy. The modes of files in a mount protect nothing then.
+// Warns if other users can enter the store, as they may in a copy or in one made by an earlier
+// version. The modes of the files in a mount then protect nothing.
 void warn_if_open_to_all(const std::string& path) {
   for (const std::string& dir : {path, path + "/segments"}) {
     struct stat status {};
@@ -206,7 +208,8 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only,
   return store;
 }
 
-// Of those that may have been empty.
+// Returns the missing directories of data segments, which may have been empty. Anything else that
+// is missing is an error.
 Result<std::vector<std::string>> ControlFiles::missing_directories() const {
   for (const char* name : {"state", "leases", "registers"}) {
     const std::string path = absl::StrCat(path_, "/", name);
@@ -283,7 +286,7 @@ Status ControlFiles::lock(bool read_only) {
   if (read_only) return {};
   const std::string holder = describe_this_process() + "\n";
   if (::ftruncate(lock_.get(), 0) != 0) return fail(os::host_error(errno, "write", path));
-  // On a full disk the lock holds without the name.
+  // On a full disk the holder's name cannot be written, but the lock still works.
   (void)os::write_at(lock_.get(), path, 0, as_bytes(holder));
   return {};
 }
@@ -307,7 +310,7 @@ Status ControlFiles::read_state(bool read_only) {
 }
 
 Status ControlFiles::begin_incarnation() {
-  // A damaged slot may have held the number that was the last one.
+  // A damaged slot may have held the latest incarnation, so skip that number.
   incarnation_ += state_->one_slot_damaged() ? 2 : 1;
   return state_->write(encode_state(incarnation_, false));
 }
@@ -335,7 +338,7 @@ Status ControlFiles::still_there() const {
               absl::StrCat(path_, " is not there any more (removed, moved or unmounted)"));
 }
 
-// Through the lock: a descriptor that is opened now would not be told of an error that some other
+// Uses the descriptor of the lock file. A newly opened one would not report an error that another
 // process has already seen.
 Status ControlFiles::sync_host_file_system() const {
   if (::syncfs(lock_.get()) != 0) return fail(os::host_error(errno, "sync", path_));
@@ -344,7 +347,7 @@ Status ControlFiles::sync_host_file_system() const {
 
 Status ControlFiles::check_slots(SlotFile& file, ByteView value, bool read_only) const {
   if (!file.one_slot_damaged()) return {};
-  // Nobody was writing: the damaged slot may have been the newer one.
+  // After a clean shutdown no write was torn, so the damaged slot may have been the newer one.
   if (was_clean_) return fail(Errc::corrupt, file.path());
   if (read_only) return {};
   return file.write(value);

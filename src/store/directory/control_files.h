@@ -1,16 +1,16 @@
-// The files of a directory store that are not segments (docs/format.md, "Directory store"): who it is, who
-// holds it, whether it was closed cleanly, who may change it, and its registers.
+// The files of a directory store other than its segments (docs/format.md, "Directory store"). They
+// record its identity, its holder, whether it was closed cleanly, its leases and its registers.
 //
 //   store         identity, as text: format, identity number, checksum
 //   lock          flock(2)ed while the store is open; names the holder
 //   state         slot file: incarnation, clean or not
 //   leases        slot file: disk::Admission
-//   history       store/directory/history_file.h
-//   registers/    a slot file each; its sequence number is the register's version
-//   snapshots/    store/directory/snapshots/snapshot_files.h; not before the first one
+//   history       see history_file.h
+//   registers/    one slot file each; its sequence number is the register's version
+//   snapshots/    see snapshots/snapshot_files.h; created with the first snapshot
 //   segments/     regions/ for shared regions, 00/ … ff/ for data segments by their lowest byte
 //
-// All calls block. Threads: one at a time.
+// Threads     One at a time. All calls block.
 #pragma once
 
 #include <cstdint>
@@ -27,11 +27,11 @@
 
 namespace plumeria::stores {
 
-// 1: without snapshots, which a program that knows none would damage. A store has it until the
-// first snapshot is made, and again when the last one is gone.
+// A store has the plain format while it has no snapshots. The snapshot format locks out older
+// programs, which would damage the snapshots.
 constexpr std::uint32_t store_format_plain = 1;
 constexpr std::uint32_t store_format_snapshots = 2;
-// From the first far part on (store/directory/overflow_files.h), for ever, with or without snapshots.
+// Set with the first overflow file (overflow_files.h) and kept for ever, with or without snapshots.
 constexpr std::uint32_t store_format_overflow = 3;
 constexpr std::uint32_t store_format = store_format_overflow;  // the latest
 constexpr int regions_directory = 256;  // after the 256 directories of data segments
@@ -40,7 +40,7 @@ constexpr int segment_directories = 257;
 std::string segment_directory(const std::string& store, int dir);
 int directory_of(disk::Segment segment);
 std::string segment_path(const std::string& store, disk::Segment segment);
-// A register's name as a file name, and back.
+// Convert a register's name to a file name, and back.
 std::string register_file_name(std::string_view name);
 std::string register_name(std::string_view file_name);
 
@@ -49,42 +49,46 @@ struct StoredRegister {
   disk::Register content;
 };
 
-// In the message of Errc::in_use, if the holder has said that he ends.
+// Appears in the message of Errc::in_use if the holder has announced that it is shutting down.
 constexpr std::string_view ending_mark = ", which is ending";
 
 class ControlFiles {
  public:
-  // Makes the files of a new store; the directory is missing or empty (lost+found does not count).
-  // After an error all is as it was.
+  // Creates the files of a new store. The directory must be missing or empty, apart from
+  // lost+found. An error leaves it as it was.
   static Status make(const std::string& path);
-  // Removes what make() makes, and what a store has got since: for a new one that is of no use.
+  // Removes what make() created and what the store has added since. Only for a new store that turns
+  // out not to be needed.
   static void unmake(const std::string& path);
-  // Checks the identity, takes the lock, reads everything. Errors: see DirectoryStore::open().
-  // With `salvage`, which is told of it, missing directories of data segments are made anew.
+  // Checks the identity, takes the lock and reads everything. For errors see
+  // DirectoryStore::open(). With `salvage`, missing directories of data segments are recreated and
+  // reported to it.
   static Result<ControlFiles> open(std::string path, bool read_only,
                                    const std::function<void(std::string_view)>& salvage = {});
-  // Before anything is changed; durable when it returns. The store is not clean from then on.
+  // Durably starts a new incarnation and marks the store unclean. Call it before any change.
   Status begin_incarnation();
 
   std::uint64_t identity() const { return identity_; }
   std::uint64_t incarnation() const { return incarnation_; }
   bool was_clean() const { return was_clean_; }
-  // A file one of whose slots was torn or damaged while the other one serves; or empty.
+  // The path of a file that has one torn or damaged slot and one good one; or empty.
   const std::string& half_damaged() const { return half_damaged_; }
-  // Errc::io if somebody has removed, moved or unmounted it: then what is written goes nowhere.
+  // Errc::io if the store's directory was removed, moved or unmounted, so that writes would be
+  // lost.
   Status still_there() const;
-  // Syncs all of the host's file system. Fails if a write to that has failed since open() or the
-  // last call, whoever else was told; the first call may also tell of one before. Any thread.
+  // Syncs the host's whole file system. Fails if a write to it has failed since open() or the last
+  // call, even if another process has seen that error already. The first call may also report an
+  // earlier failure. May be called from any thread.
   Status sync_host_file_system() const;
-  // What those who find the store held are told ends with ending_mark from now on.
+  // Appends ending_mark to the holder's name, which other processes see when the store is in use.
   void say_ending();
-  // Whoever writes does so after a clean end. Requires: everything is flushed.
+  // Records a clean shutdown and releases the lock. Requires: everything is flushed.
   Status mark_clean();
-  // Lets go of the store without a word, so that it can be opened anew.
+  // Releases the lock without marking the store clean, so that it can be opened again.
   void release() { lock_.reset(); }
-  // After that, for good. Requires: none of them is being written.
+  // Closes the files for good, after release(). Requires: none of them is being written.
   void close_files();
-  // Durable when it returns. store_format_overflow is never left.
+  // Durable on return. A store that has store_format_overflow keeps it.
   Status set_format(std::uint32_t format);
 
   disk::Admission admission;  // as it was when the store was opened
@@ -97,7 +101,7 @@ class ControlFiles {
   Status read_state(bool read_only);
   Status read_leases(bool read_only);
   Status read_registers(bool read_only);
-  // A missing one would look like segments that were never written.
+  // A missing directory would otherwise look like segments that were never written.
   Result<std::vector<std::string>> missing_directories() const;
   // `file` was just opened: a damaged slot is repaired if a power cut can have torn it.
   Status check_slots(SlotFile& file, ByteView value, bool read_only) const;

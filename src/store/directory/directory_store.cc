@@ -27,7 +27,7 @@ namespace {
 constexpr std::size_t files_synced_singly = 32;
 // Freeing more than this at once goes to the pool.
 constexpr std::uint64_t inline_discard_max = 16u << 20;
-// A region that was synced so often is filled ahead in such steps.
+// After this many syncs a region is filled with zeros ahead of its writer, in steps of fill_step.
 constexpr std::uint32_t syncs_to_fill = 4;
 constexpr std::uint64_t fill_step = 256u << 10;
 constexpr std::uint64_t write_behind_step = 4u << 20, write_behind_least = 64u << 10;
@@ -47,13 +47,13 @@ std::size_t read_cached(const SegmentFile& file, std::uint64_t offset, MutableBy
   return got < 0 ? 0 : static_cast<std::size_t>(got);
 }
 
-// The host's page cache keeps what was written at once in large fragments, and ext4 goes through all
-// pages of such a fragment for each later change in it: with fragments of 1 MiB, 4 KiB that are written
-// over take 15 to 30 us instead of 5.
+// Writes in chunks of 64 KiB. The host's page cache keeps one large write in large folios, and ext4
+// visits every page of a folio for each later change to it. After writes of 1 MiB, overwriting
+// 4 KiB takes 15 to 30 us instead of 5.
 Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data) {
-  constexpr std::uint64_t fragment = 64u << 10;
+  constexpr std::uint64_t chunk = 64u << 10;
   while (!data.empty()) {
-    const std::size_t length = std::min<std::uint64_t>(data.size(), fragment - offset % fragment);
+    const std::size_t length = std::min<std::uint64_t>(data.size(), chunk - offset % chunk);
     TRY_STATUS(os::write_at(file.file.get(), file.path, offset, data.first(length)));
     offset += length;
     data = data.subspan(length);
@@ -61,10 +61,10 @@ Status write_cached(const SegmentFile& file, std::uint64_t offset, ByteView data
   return {};
 }
 
-// Data of files are flushed within seconds anyway. Left alone the host would begin to write them
-// only then, and the disk be idle until somebody waits for it. Errors are told by that flush.
-// One file at a time, because it may wait for the disk, and others need the pool too. Small writes
-// do not count: their neighbours may follow, and the disk do the same pages again and again.
+// Asks the host to start writing a file out. File data are flushed within seconds anyway, and
+// without this the device would idle until that flush, which also reports any error. Only one file
+// is handled at a time, because the call may block and others need the pool too. Small writes do
+// not count: their neighbours may follow, and the same pages would be written repeatedly.
 void write_behind(os::ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
                   const SegmentFilePointer& file, std::uint64_t bytes) {
   if (bytes < write_behind_least) return;
@@ -74,10 +74,10 @@ void write_behind(os::ThreadPool& pool, const std::shared_ptr<bool>& is_busy,
               [is_busy] { *is_busy = false; });
 }
 
-// Where the host has not written before, a sync has to commit its journal, also if the space was
-// reserved: 0.8 to 1.2 ms on ext4, and 0.2 ms otherwise. So holes that somebody is about to write
-// and sync are filled with zeros, which is what they hold, many at a time. On the executor's thread
-// like every write, so nothing can come between.
+// Fills holes that are about to be written and synced with zeros, many blocks at a time. The first
+// sync of a block has to commit the host's journal, even if the space was preallocated: on ext4
+// that takes 0.8 to 1.2 ms instead of 0.2 ms. This runs on the executor's thread like every write,
+// so it cannot race with one.
 void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   if (from >= file.filled_from && end <= file.filled_end) return;
   const int fd = file.file.get();
@@ -95,7 +95,7 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
     static const Bytes zeros(fill_step);
     for (std::uint64_t at = hole; at < filled_end; at += fill_step) {
       const ByteView part = ByteView(zeros).first(std::min(fill_step, filled_end - at));
-      // No space: what was asked for may have some.
+      // If the disk is full, stop filling. The caller's own write may still fit.
       if (!os::write_at(fd, file.path, at, part)) return;
     }
     file.length = std::max(file.length, filled_end);
@@ -104,8 +104,8 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   file.filled_end = filled_end;
 }
 
-// How long a file of the host's file system can be: ext4 ends at 16 TiB. Seeking beyond fails
-// (EINVAL) and changes nothing.
+// Finds the maximum file size of the host's file system, 16 TiB on ext4. A seek beyond it fails
+// with EINVAL and changes nothing.
 std::uint64_t longest_file(const std::string& dir) {
   const os::FileDescriptor file(::open(dir.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
   if (file.get() < 0) return disk::segment_limit;
@@ -130,7 +130,7 @@ DirectoryStore::State::State(os::RealExecutor& e, os::ThreadPool& p, std::string
       snapshots(std::move(s)),
       files(path, o.read_only, choose_open_files_max(o.open_files_max),
             [this] { return directory.still_there().has_value(); }) {
-  if (!options.read_only) far = OverflowFiles(longest_file(path));
+  if (!options.read_only) overflow = OverflowFiles(longest_file(path));
 }
 
 void DirectoryStore::State::mark_dirty(const SegmentFilePointer& file) {
@@ -147,7 +147,7 @@ Status DirectoryStore::State::break_down(Error error) {
                            "; what no flush has covered may be lost. It is opened again as soon as "
                            "that works"));
     broken = Error{Errc::io, error.what};
-    files.drop_cached_pages();  // Whoever opens the store next may not know of this.
+    files.drop_cached_pages();  // The next process to open the store may not know of the failure.
     if (broken_handler) broken_handler(*broken);
   }
   return fail(*broken);
@@ -196,7 +196,7 @@ Task<Status> DirectoryStore::close() {
   CO_TRY_STATUS(co_await flush());
   CHECK(state.under_way.empty());
   const Status marked = co_await state.pool.run([at = &state]() -> Status {
-    TRY_STATUS(at->snapshots.settle());
+    TRY_STATUS(at->snapshots.write_both_slots());
     return at->directory.mark_clean();
   });
   state.broken = Error{Errc::shut_down, state.path};
@@ -205,8 +205,8 @@ Task<Status> DirectoryStore::close() {
 
 Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
-  if (end_of(from, length) > state_->far.reach() && state_->far.has(from.segment)) {
-    const State::Runs runs = state_->far.runs(from, end_of(from, length));
+  if (end_of(from, length) > state_->overflow.reach() && state_->overflow.has(from.segment)) {
+    const State::Runs runs = state_->overflow.runs(from, end_of(from, length));
     co_return co_await State::read_runs(*this, disk::SnapshotId::none, runs, from.offset, length);
   }
   CO_TRY(const SegmentFilePointer file, state_->find(from.segment));
@@ -235,14 +235,14 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   if (end > disk::segment_limit) {
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(to)));
   }
-  if (end > state.far.reach()) co_return co_await state.write_overflow(*this, to, data, lease);
+  if (end > state.overflow.reach()) co_return co_await state.write_overflow(*this, to, data, lease);
   std::optional<State::UnderWay> guard;
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
     CO_TRY_STATUS(co_await state.keep(to.segment, {to.offset, end}));
   }
   CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
-  // Also after an error: part of it may have been written.
+  // Update the length even after an error, because part of the data may have been written.
   file->length = std::max(file->length, end);
   state.mark_dirty(file);
   const bool is_region = directory_of(to.segment) == regions_directory;
@@ -258,7 +258,7 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const std::uint64_t end = end_of(from, length);
-  if (state.far.has(from.segment)) {
+  if (state.overflow.has(from.segment)) {
     CO_TRY_STATUS(co_await state.discard_overflow(*this, from, end, lease));
     CO_TRY_STATUS(state.may_change(lease));
   }
@@ -278,7 +278,7 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
       file.reset();
       return true;
     });
-    (void)co_await freeing;  // Then its space is there for others.
+    (void)co_await freeing;  // Wait, so that the space is available on return.
     co_return Status();
   }
   CO_TRY(SegmentFilePointer file, state.files.find(from.segment));
@@ -293,9 +293,10 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
     stored_end = std::min(end, file->length);
   }
   file->filled_end = file->filled_from;
-  // Only ext4 gives a file's last page back for a hole that ends with the file, inside that page.
+  // Round up to a page: only ext4 frees a file's last page for a hole that ends inside that page,
+  // at the end of the file.
   const std::uint64_t page_end = (stored_end + os::host_page - 1) / os::host_page * os::host_page;
-  stored_end = std::max(stored_end, std::min({end, page_end, state.far.reach()}));
+  stored_end = std::max(stored_end, std::min({end, page_end, state.overflow.reach()}));
   if (stored_end - from.offset <= inline_discard_max) {
     state.mark_dirty(file);
     co_return punch(*file, from.offset, stored_end);
@@ -316,16 +317,17 @@ Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, Lea
   if (end > disk::segment_limit) {
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(from)));
   }
-  // Else the host fills the disk before it says that there is not enough, and others get nothing.
-  CO_TRY(const disk::Usage room, co_await usage());
-  if (room.available < length) {
+  // Check the free space first. Otherwise the host would fill the disk before it fails, and starve
+  // other writers.
+  CO_TRY(const disk::Usage capacity, co_await usage());
+  if (capacity.available < length) {
     CO_TRY(const std::uint64_t has, co_await allocated(from.segment));
     CO_TRY(const SegmentFilePointer there, state.find(from.segment));
     const std::uint64_t wanted =
         disk::lacking({from.offset, length}, has, there ? there->length : 0);
-    if (room.available < wanted) co_return fail(Errc::no_space, state.path);
+    if (capacity.available < wanted) co_return fail(Errc::no_space, state.path);
   }
-  if (end > state.far.reach())
+  if (end > state.overflow.reach())
     co_return co_await state.preallocate_overflow(*this, from, end, lease);
   const State::UnderWay guard(state, lease);
   if (state.snapshots.any()) CO_TRY_STATUS(co_await state.keep_end(from.segment));
@@ -350,8 +352,8 @@ Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, Lea
   co_return fail(os::host_error(error_number, "preallocate", place_in(*file, from.offset)));
 }
 
-// Everybody who calls while a round runs is served by the next one: only a round that began after
-// the call surely covers what was acknowledged before it.
+// Flushes run in rounds. A caller that arrives during a round waits for the next one, because only
+// a round that began after the call is sure to cover the changes acknowledged before it.
 Task<Status> DirectoryStore::flush() {
   State& state = *state_;
   if (state.options.read_only) co_return Status();
@@ -382,11 +384,12 @@ Task<Status> DirectoryStore::flush_segments(std::vector<Segment> segments) {
   if (state.options.read_only) co_return Status();
   if (state.broken) co_return fail(*state.broken);
   for (const Segment segment : segments) {
-    if (state.far.has(segment)) co_return co_await state.flush();  // It has many files.
+    // A segment with overflow files has more than one file to sync.
+    if (state.overflow.has(segment)) co_return co_await state.flush();
   }
   const Status synced = co_await state.sync_segments(std::move(segments));
   if (!synced) co_return state.break_down(synced.error());
-  if (state.broken) co_return fail(*state.broken);  // What it was to cover may be lost.
+  if (state.broken) co_return fail(*state.broken);  // The changes to be flushed may have been lost.
   co_return Status();
 }
 
@@ -411,8 +414,8 @@ Task<Status> DirectoryStore::State::sync_dirty() {
   co_return co_await run_all(executor, std::move(syncs));
 }
 
-// Without a look at what is dirty: another flush that is under way may have taken that over, and
-// has not made it durable yet.
+// Syncs the segments whether or not they are marked dirty. A concurrent flush may have cleared the
+// mark without having made them durable yet.
 Task<Status> DirectoryStore::State::sync_segments(std::vector<Segment> segments) {
   if (segments.empty()) co_return directory.still_there();
   std::vector<Task<Status>> syncs;
@@ -428,7 +431,7 @@ Task<Status> DirectoryStore::State::sync_segments(std::vector<Segment> segments)
   co_return co_await run_all(executor, std::move(syncs));
 }
 
-// Once for all who wait for it.
+// One sync serves all the callers that wait for this file.
 Task<Status> DirectoryStore::State::sync_file(Segment segment) {
   CO_TRY_STATUS(directory.still_there());
   CO_TRY(const SegmentFilePointer file, files.find(segment));
@@ -456,7 +459,7 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_extent(Segment segment,
   const int fd = file && from < file->length ? file->file.get() : -1;
   const off_t begin = fd < 0 ? -1 : ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
   if (fd < 0 || (begin < 0 && errno == ENXIO)) {
-    const State::Runs runs = state_->far.overflow_runs({segment, from});
+    const State::Runs runs = state_->overflow.overflow_runs({segment, from});
     co_return co_await State::first_extent(*this, disk::SnapshotId::none, runs);
   }
   if (begin < 0) co_return fail(os::host_error(errno, "seek", place_in(*file, from)));
@@ -468,7 +471,7 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_extent(Segment segment,
 
 Task<Result<std::uint64_t>> DirectoryStore::allocated(Segment segment) {
   std::uint64_t overflow_bytes = 0;
-  const State::Runs runs = state_->far.overflow_runs({segment, 0});
+  const State::Runs runs = state_->overflow.overflow_runs({segment, 0});
   for (const OverflowFiles::Run& run : runs) {
     CO_TRY(const std::uint64_t bytes, co_await allocated(run.place.segment));
     overflow_bytes += bytes;
@@ -484,7 +487,7 @@ Task<Result<std::uint64_t>> DirectoryStore::allocated(Segment segment) {
 
 Task<Result<std::vector<Segment>>> DirectoryStore::list_segments(Segment first, std::size_t limit) {
   CO_TRY(std::vector<Segment> found, co_await state_->index.stored(first, limit));
-  co_return state_->far.visible(std::move(found), first, limit);
+  co_return state_->overflow.visible(std::move(found), first, limit);
 }
 
 Task<Result<disk::Usage>> DirectoryStore::usage() {

@@ -1,28 +1,33 @@
-// The virtual disk in a directory of the host (the "embedded store"; docs/format.md, "Directory store").
+// A virtual disk (disk/disk.h) stored in a directory of the host, with one sparse file for each
+// segment (docs/format.md, "Directory store"). Only one process at a time may have it open for
+// writing: the file `lock` is locked with flock(2) and names its holder.
 //
-// One process at a time: the file `lock` is locked with flock(2) and names its holder. Each segment
-// is one sparse file. Reads of cached pages and all writes are done inline on the executor's thread
-// (a hand-off to another CPU costs more than they do); what must wait for the device goes to the
-// pool. The inline calls block when the host's disk is slow, so an executor that has to stay
-// responsive gives the store an executor of its own (os/loop/nested_executor.h).
+// Writes, and reads of cached pages, run inline on the executor's thread, because a hand-off to
+// another CPU (40 to 80 us) costs more than they do. Calls that must wait for the device go to the
+// thread pool. Inline calls can still block when the host's disk is slow, so an executor that has
+// to stay responsive gives the store one of its own (os/loop/nested_executor.h).
 //
-// Length      What lies beyond the longest file of the host has files of its own (store/directory/overflow_files.h).
-//             Segments whose highest byte is 0x7f are taken for that.
-// Snapshots   What is about to be changed is copied away first, while there are any
-//             (store/directory/snapshots/snapshot_files.h); without, they cost nothing.
+// After every 4 MiB of large writes to a file the store asks the host to start writing them out.
+// The device then works while more data arrive, and not only when a caller waits for a flush.
 //
-// Invariants  Segment files only grow until they are unlinked as a whole, so that their length is
-//             known without asking. A failed fdatasync may have dropped data that was acknowledged:
-//             from then on every change and flush fails with Errc::io until the store is opened
-//             again, as after a power cut. The same when the directory is gone from its place.
-//             The host goes on showing what it has not written, until it forgets it: so after an
-//             unclean end what it caches of logs and metadata is dropped before anything is read.
-//             What a killed process has left to the host to write is synced first. After a
-//             breakdown each segment file is synced, as far as that works, and dropped.
-// Ownership   Borrows executor and pool, which outlive it. The destructor waits until the pool is
-//             idle.
-// Threads     The executor's; open() and create() block and may be called before it runs.
-// Errors      disk.h's; the message names the host's path.
+// Invariant   A segment file only grows, until it is unlinked. So its length is known without a
+//             system call.
+// Overflow    Bytes beyond the host's maximum file size go to overflow files (overflow_files.h).
+//             Segments whose highest byte is 0x7f are reserved for them.
+// Snapshots   While there are snapshots, data are copied before they are first changed
+//             (snapshots/snapshot_files.h). Without snapshots this costs nothing.
+// Breakdown   After a failed fdatasync the host may have dropped acknowledged data. The store is
+//             then broken: every change and flush fails with Errc::io until it is opened again, as
+//             after a power cut. It also breaks if its directory is moved or removed.
+// Recovery    The host's page cache may hold data that never reached the device. So after an
+//             unclean shutdown the store syncs what the killed process left behind, and drops the
+//             cached pages of logs and metadata before it reads anything. After a breakdown it
+//             syncs every segment file, as far as that works, and drops its pages.
+// Ownership   Borrows the executor and the pool, which outlive it. The destructor waits until the
+//             pool is idle.
+// Threads     Every call comes from the executor's thread. open() and create() block, and may be
+//             called before the executor runs.
+// Errors      Those of disk/disk.h. The message names the path on the host.
 #pragma once
 
 #include <cstdint>
@@ -43,59 +48,65 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   struct Options {
     bool read_only = false;          // changes fail with Errc::read_only; several readers at once
     std::size_t open_files_max = 0;  // 0: a quarter of `ulimit -n`, at most 1024
-    // If set, open() deletes snapshots whose files are damaged, and makes missing directories of data
-    // segments, instead of failing, and tells this first: "lost: …" or "repaired: …".
+    // If set, open() repairs instead of failing: it deletes snapshots whose files are damaged, and
+    // recreates missing directories of data segments. It reports each step to this function first,
+    // as "lost: …" or "repaired: …".
     std::function<void(std::string_view)> salvage = nullptr;
-    // It was left because it could not be written, not by a kill. The host's disk may still fail,
-    // and a sync of all of its file system could turn that read-only.
+    // The previous user stopped because the store broke, not because it was killed. The host's disk
+    // may still be failing, and syncing its whole file system could make that read-only.
     bool had_broken = false;
   };
 
-  // Makes a store in `path`, which must be missing or an empty directory, and opens it.
-  // Errc::not_empty otherwise.
+  // Creates a store in `path` and opens it. Errc::not_empty unless `path` is missing or an empty
+  // directory.
   static Result<std::unique_ptr<DirectoryStore>> create(os::RealExecutor& executor,
                                                         os::ThreadPool& pool, std::string path,
                                                         Options options);
-  // Gets rid of a store that create() has made and that is of no use after all.
+  // Removes a store that create() has just made, if it turns out not to be needed.
   static void remove(const std::string& path);
-  // Errc::in_use names the holder; Errc::not_a_store: foreign or missing; Errc::version: made by a
-  // newer program; Errc::corrupt: a file of the store itself is damaged. Opening for writing makes
-  // a new incarnation durable.
+  // Opening for writing durably starts a new incarnation.
+  //
+  //   Errc::in_use       another process holds the store; the message names it
+  //   Errc::not_a_store  the directory is missing or holds something else
+  //   Errc::version      a newer program made the store
+  //   Errc::corrupt      one of the store's own files is damaged
   static Result<std::unique_ptr<DirectoryStore>> open(os::RealExecutor& executor,
                                                       os::ThreadPool& pool, std::string path,
                                                       Options options);
-  ~DirectoryStore() override;  // Without close(): the next open() tells that it was not clean.
+  ~DirectoryStore() override;  // Without a close(), the next open() finds the store unclean.
 
-  // Tells those who find the store held that this does not last: everything is being written back.
+  // Announces to processes that find the store in use that its holder is writing back and will soon
+  // release it.
   void ending();
 
-  // Called once, in the middle of the call that fails first, when nothing can be written any more.
+  // `handler` is called once when the store breaks, from inside the first call that fails.
   void on_broken(std::function<void(const Error&)> handler);
 
-  // After that: opens the store anew in its place, in a new incarnation. What no flush has covered
-  // may be gone, and who relies on it has to find out as after a power cut. After an error it is as
-  // broken as before. Errc::stale: another store or an older copy is there, and was not changed.
+  // Opens a broken store again, in a new incarnation. Unflushed changes may be gone, as after a
+  // power cut. After an error the store stays broken. Errc::stale: the path now holds another store
+  // or an older copy, which was left unchanged.
   Task<Status> reopen();
 
-  // Whether the user before closed it with everything flushed. If not, all logs must be replayed.
+  // Whether the previous user closed the store with everything flushed. If not, all logs must be
+  // replayed.
   bool was_clean() const;
-  // Grows with each opening for writing; never the same twice.
+  // Grows each time the store is opened for writing, and never repeats.
   std::uint64_t incarnation() const;
   // A random number that the store got when it was made.
   std::uint64_t identity() const;
-  // Of a store that was opened for writing (store/directory/history_file.h).
+  // Requires: the store was opened for writing. See history_file.h.
   lock::StorePosition position() const override;
   bool contains(const lock::StorePosition& position) const override;
   const std::string& path() const;
-  // A file of its own that is damaged by half, which does no harm; or empty.
+  // The path of a slot file that has one damaged slot, which is harmless; or empty.
   const std::string& half_damaged() const;
 
-  // Flushes, marks the store clean, gives up the lock. Nothing else may be called afterwards;
-  // nothing may be under way.
+  // Flushes, marks the store clean and releases its lock.
+  // Requires: no call is in flight, and none follows.
   Task<Status> close();
 
   bool is_fenced(disk::LeaseNumber lease) const;
-  // Changes of leases that are not admitted, tried and refused.
+  // Counts the changes attempted under leases that are not admitted.
   std::map<disk::LeaseNumber, disk::LateChanges> late_changes() const;
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override;
@@ -142,7 +153,8 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
                                                    std::string path, Options options,
                                                    const State* previous);
   std::unique_ptr<State> state_;
-  std::vector<std::unique_ptr<State>> former_;  // before reopen(): calls may still end in them
+  // States replaced by reopen(). Calls may still be finishing in them.
+  std::vector<std::unique_ptr<State>> former_;
 };
 
 }  // namespace plumeria::stores

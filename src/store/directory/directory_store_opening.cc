@@ -11,8 +11,9 @@
 namespace plumeria::stores {
 namespace {
 
-// After a breakdown each file is synced by itself: to sync all of a host's file system whose disk
-// still fails can make it read-only for good. What cannot be written is dropped all the same.
+// Drops the cached pages of the files in `dir`. After a breakdown each file is first synced on its
+// own, because syncing a whole file system whose disk still fails can make it read-only for good.
+// Pages that cannot be written are dropped anyway.
 Status drop_cached_in(const std::string& dir, bool had_broken) {
   TRY(const std::vector<std::string> names, os::names_in(dir));
   for (const std::string& name : names) {
@@ -25,12 +26,12 @@ Status drop_cached_in(const std::string& dir, bool had_broken) {
   return {};
 }
 
-// A store that was not closed: the host's cache may have what is not on its disk. What a killed
-// process has left to be written no flush of ours would cover; and pages whose write has failed
-// stay readable, as if they were clean.
-Status go_by_the_disk(const std::string& store, const ControlFiles& directory,
-                      const DirectoryStore::Options& options) {
-  // The first one also tells of errors that are over.
+// Makes reads reflect the device after an unclean shutdown, when the host's cache may differ from
+// it in two ways. Dirty pages left by a killed process would not be covered by any later flush of
+// ours. And pages whose write-back failed stay readable, as if they were clean.
+Status sync_and_drop_cache(const std::string& store, const ControlFiles& directory,
+                           const DirectoryStore::Options& options) {
+  // The first sync may report an old error, so only a second failure counts.
   if (!options.read_only && !options.had_broken && !directory.sync_host_file_system()) {
     TRY_STATUS(directory.sync_host_file_system());
   }
@@ -76,30 +77,31 @@ Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
   if (previous != nullptr && !history->contains(previous->history->position())) {
     return fail(Errc::stale, absl::StrCat(path, ": ", lock::rolled_back_text));
   }
-  if (!directory.was_clean()) TRY_STATUS(go_by_the_disk(path, directory, options));
+  if (!directory.was_clean()) TRY_STATUS(sync_and_drop_cache(path, directory, options));
   TRY(SnapshotFiles snapshots,
       SnapshotFiles::open(path, options.read_only, directory.was_clean(), options.salvage));
   if (!options.read_only) {
-    // Only when nothing can be found wrong any more: else the next one would take the damage of a
-    // store that was left in peace for what a power cut may have torn.
+    // Mark the store unclean only after all checks have passed. Otherwise the next open() would
+    // mistake damage in a cleanly closed store for writes torn by a power cut.
     TRY_STATUS(snapshots.write_decisions());
     TRY_STATUS(directory.begin_incarnation());
     TRY_STATUS(history->begin(directory.incarnation()));
-    // The data of large files may be many, so not at each attempt while the disk takes no writes.
+    // There may be many data segments, so this is done only now that the disk has accepted a write,
+    // and not at every attempt to reopen.
     for (int dir = 0; options.had_broken && dir < regions_directory; ++dir) {
       (void)drop_cached_in(segment_directory(path, dir), true);
     }
     TRY_STATUS(snapshots.tidy(directory.was_clean()));
     if (!snapshots.any()) TRY_STATUS(directory.set_format(store_format_plain));
   }
-  options.salvage = nullptr;  // reopen() gives nothing up.
-  options.had_broken = true;  // before reopen()
+  options.salvage = nullptr;  // reopen() never salvages.
+  options.had_broken = true;  // reopen() only follows a breakdown.
   auto state = std::make_unique<State>(executor, pool, std::move(path), options,
                                        std::move(directory), std::move(snapshots));
   state->history = std::move(history);
   const auto& registers = state->directory.registers;
   if (const auto table = registers.find(overflow_register); table != registers.end()) {
-    TRY(state->far, OverflowFiles::decode(table->second.content.value));
+    TRY(state->overflow, OverflowFiles::decode(table->second.content.value));
   }
   return state;
 }
@@ -113,16 +115,18 @@ bool DirectoryStore::contains(const lock::StorePosition& position) const {
 Task<Status> DirectoryStore::reopen() {
   State& old = *state_;
   CHECK(old.broken && !old.options.read_only);
-  // What the pool still changes belongs to before.
+  // Wait for the changes still running in the pool, which belong to the old incarnation.
   const Mutex::Guard leases_are_written = co_await old.leases_mutex.lock();
   while (!old.under_way.empty()) co_await old.change_ended.next();
   while (old.keeping) co_await old.keep_ended.next();
-  while (old.flushing) co_await old.flush_ended.next();  // Last: one may begin, and use the lock.
+  // Flushes come last, because one may start meanwhile, and it uses the lock file's descriptor.
+  while (old.flushing) co_await old.flush_ended.next();
   old.directory.release();
   CO_TRY(std::unique_ptr<State> fresh,
          open_state(old.executor, old.pool, old.path, old.options, &old));
   fresh->broken_handler = std::move(old.broken_handler);
-  // Else a file that is removed later keeps its space, and descriptors run out.
+  // Close the old files. Otherwise a file that is removed later would keep its space, and
+  // descriptors would run out.
   old.dirty_files.clear();
   old.files.forget_all();
   old.snapshots.close_list();

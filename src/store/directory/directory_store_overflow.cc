@@ -1,4 +1,5 @@
-// What DirectoryStore does beyond the longest file of its host: it calls itself for each stand-in.
+// The part of DirectoryStore that handles offsets beyond the host's maximum file size. It splits an
+// operation into runs, and calls the store again for each stand-in (overflow_files.h).
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -23,7 +24,7 @@ Task<Status> DirectoryStore::State::save_overflow_files(DirectoryStore& store, O
   CO_TRY_STATUS(may_change(lease));
   Bytes encoded = next.encode();
   if (encoded.size() > disk::register_size_max) {
-    co_return fail(Errc::no_space, absl::StrCat(path, ": too many overflow files of long files"));
+    co_return fail(Errc::no_space, absl::StrCat(path, ": too many overflow files"));
   }
   Task<Status> marking =
       pool.run([files = &directory] { return files->set_format(store_format_overflow); });
@@ -31,22 +32,22 @@ Task<Status> DirectoryStore::State::save_overflow_files(DirectoryStore& store, O
   CO_TRY(const disk::Register before, co_await store.read_register(overflow_register));
   CO_TRY_STATUS(
       co_await store.write_register(overflow_register, before.version, std::move(encoded), lease));
-  far = std::move(next);
+  overflow = std::move(next);
   co_return Status();
 }
 
-// The table is durable before a stand-in is written, so no file is there that nothing leads to.
+// The table is made durable before a stand-in is written, so that no file is left unreferenced.
 Task<Result<DirectoryStore::State::Runs>> DirectoryStore::State::place_overflow(
     DirectoryStore& store, Address from, std::uint64_t end, LeaseNumber lease) {
-  if (!far.covers(from, end)) {
+  if (!overflow.covers(from, end)) {
     const UnderWay guard(*this, lease);
-    const Mutex::Guard alone = co_await snapshots_mutex.lock();
-    OverflowFiles next = far;
+    const Mutex::Guard locked = co_await snapshots_mutex.lock();
+    OverflowFiles next = overflow;
     next.add(from, end);
-    if (!far.covers(from, end))
+    if (!overflow.covers(from, end))
       CO_TRY_STATUS(co_await save_overflow_files(store, std::move(next), lease));
   }
-  co_return far.runs(from, end);
+  co_return overflow.runs(from, end);
 }
 
 Task<Status> DirectoryStore::State::write_overflow(DirectoryStore& store, Address to,
@@ -70,22 +71,23 @@ Task<Status> DirectoryStore::State::preallocate_overflow(DirectoryStore& store, 
   co_return Status();
 }
 
-// Parts leave the table with a discard up to the end, once their files are durably gone.
+// A discard up to the end of the segment removes parts from the table, once their files are durably
+// gone.
 Task<Status> DirectoryStore::State::discard_overflow(DirectoryStore& store, Address from,
                                                      std::uint64_t end, LeaseNumber lease) {
   const UnderWay guard(*this, lease);
-  const Runs runs = far.overflow_runs(from, end);
+  const Runs runs = overflow.overflow_runs(from, end);
   bool removed = false;
   for (const OverflowFiles::Run& run : runs) {
-    const bool is_whole = run.length == far.reach();
+    const bool is_whole = run.length == overflow.reach();
     const std::uint64_t length = is_whole ? no_end : run.length;
     CO_TRY_STATUS(co_await store.discard(run.place, length, lease));
     removed |= is_whole;
   }
   if (!removed || end != no_end) co_return Status();
   CO_TRY_STATUS(co_await flush());
-  const Mutex::Guard alone = co_await snapshots_mutex.lock();
-  OverflowFiles next = far;
+  const Mutex::Guard locked = co_await snapshots_mutex.lock();
+  OverflowFiles next = overflow;
   next.remove_from(from);
   co_return co_await save_overflow_files(store, std::move(next), lease);
 }

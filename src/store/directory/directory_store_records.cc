@@ -83,7 +83,8 @@ Task<Status> DirectoryStore::admit(LeaseNumber lease) {
   disk::Admission next = admission;
   CO_TRY_STATUS(next.admit(lease));
   const std::vector<LeaseNumber> others = std::exchange(state.to_admit, {});
-  for (const LeaseNumber other : others) (void)next.admit(other);  // Its own call is told why not.
+  // If admitting one of them fails, its own call reports the error.
+  for (const LeaseNumber other : others) (void)next.admit(other);
   const auto encoded = std::make_shared<const Bytes>(next.encode());
   Task<Status> writing =
       state.pool.run([file = &state.directory.leases(), encoded] { return file->write(*encoded); });
@@ -95,9 +96,10 @@ Task<Status> DirectoryStore::admit(LeaseNumber lease) {
 Task<Status> DirectoryStore::fence(LeaseNumber lease) {
   State& state = *state_;
   if (state.options.read_only) co_return fail(Errc::read_only, state.path);
-  (void)state.directory.admission.fence(lease);  // From now on nothing is admitted …
+  (void)state.directory.admission.fence(lease);  // New changes are refused from here on.
   CO_TRY_STATUS(co_await state.persist_fences());
-  while (state.under_way.contains(lease)) co_await state.change_ended.next();  // … nor on its way.
+  // Wait for the changes that were already in progress.
+  while (state.under_way.contains(lease)) co_await state.change_ended.next();
   co_return Status();
 }
 

@@ -15,16 +15,17 @@
 namespace plumeria::stores {
 namespace {
 
-// What snapshots need is copied in rounds of at most this.
+// The most bytes that one round copies to a snapshot.
 constexpr std::uint64_t kept_at_once_max = 32u << 20;
 constexpr std::uint64_t discard_step = 4u << 20;
 constexpr std::uint64_t kept_reserve_max = 512u << 20;
-// Who changes what follows the last change will go on: more is copied at once, up to this.
+// A sequential writer is likely to continue, so up to this many bytes are copied ahead of it.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
 constexpr std::uint64_t new_segments_ahead = 64;
 
-// Data segments are handed out in the order of their numbers: that the next ones had nothing
-// either is noted with the same sync. An error is met again by who writes to that segment.
+// Data segments are allocated in ascending order. So when one is new, the same sync records that
+// the following ones were empty too. Errors are ignored here: a write to that segment meets them
+// again.
 void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, Range>>& wanted) {
   const auto is_new = [&files](Segment segment) {
     if (directory_of(segment) == regions_directory || is_stand_in(segment)) return false;
@@ -40,28 +41,29 @@ void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, R
 
 }  // namespace
 
-// What logs and metadata take may have to be copied before they are written again.
+// Logs and metadata may have to be copied in full before they can be overwritten.
 std::uint64_t DirectoryStore::State::snapshot_reserve() const {
   const auto regions = os::space_in(segment_directory(path, regions_directory));
   return std::min(regions.value_or(kept_reserve_max), kept_reserve_max);
 }
 
 Task<Status> DirectoryStore::State::keep(Segment segment, Range range) {
-  // A round may fail for what others want, or for what lies ahead: then the range is tried alone.
-  bool alone = false;
+  // A shared round may fail because of another caller's range, or one that is copied ahead. This
+  // range is then retried on its own.
+  bool is_retry = false;
   while (snapshots.needs(segment, range)) {
-    if (!alone) to_keep.emplace_back(segment, range);
+    if (!is_retry) to_keep.emplace_back(segment, range);
     if (keeping) {
       co_await keep_ended.next();
       continue;
     }
     keeping = true;
     std::vector<std::pair<Segment, Range>> wanted{{segment, range}};
-    if (!alone) wanted = std::exchange(to_keep, {});
-    const Status kept = co_await keep_round(std::move(wanted), /*looks_ahead=*/!alone);
+    if (!is_retry) wanted = std::exchange(to_keep, {});
+    const Status kept = co_await keep_round(std::move(wanted), /*looks_ahead=*/!is_retry);
     keeping = false;
     keep_ended.notify_all();
-    if (!kept && (broken || std::exchange(alone, true))) co_return kept;
+    if (!kept && (broken || std::exchange(is_retry, true))) co_return kept;
   }
   if (broken) co_return fail(*broken);
   co_return Status();
@@ -74,7 +76,7 @@ Task<Status> DirectoryStore::State::keep_end(Segment segment) {
   co_return co_await keep(segment, {page_end, no_end});
 }
 
-// How much beyond the range is to be kept with it.
+// Returns the offset up to which to copy: beyond the range if the segment is written sequentially.
 std::uint64_t DirectoryStore::State::look_ahead(Segment segment, Range range) {
   constexpr std::size_t remembered_max = 1000;
   if (ahead.size() > remembered_max) ahead.clear();
@@ -101,7 +103,7 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
     if (whole.end < no_end)
       whole.end = (whole.end + os::host_page - 1) / os::host_page * os::host_page;
     if (looks_ahead && whole.end < length) whole.end = look_ahead(segment, whole);
-    // There was nothing behind the end: then all of that is settled.
+    // The file has no data beyond its end, so one extent can cover the remainder of the segment.
     if (whole.end >= length) whole.end = no_end;
     if (whole.from > length)
       whole.from = (length + os::host_page - 1) / os::host_page * os::host_page;
@@ -131,13 +133,14 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
   co_return Status();
 }
 
-// What is copied away takes as much space as its discard gives back, so little more than a step's
-// is needed, however full the disk is. Holes stay holes, and need not be kept.
+// Copying a step takes as much space as discarding it frees. So a discard needs little more than
+// one step of free space, however full the disk is. Holes stay holes and need no copy.
 Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment segment,
                                                                          Range range,
                                                                          LeaseNumber lease) {
-  const Mutex::Guard alone = co_await discard_mutex.lock();
-  co_await yield_to(executor);  // Thousands of steps in a row may have nothing to wait for.
+  const Mutex::Guard locked = co_await discard_mutex.lock();
+  // Thousands of consecutive steps might otherwise run without ever suspending.
+  co_await yield_to(executor);
   for (;;) {
     co_await until_no_snapshot_waits();
     CO_TRY_STATUS(may_change(lease));
@@ -162,7 +165,7 @@ Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment
 
 // A segment that is discarded as a whole goes to the snapshot that needs it, as a file.
 Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
-  // What is being copied from it has to arrive first.
+  // Let a round that may be copying from this file finish first.
   while (keeping) co_await keep_ended.next();
   if (!snapshots.needs(segment, {0, no_end})) {
     CO_TRY_STATUS(files.unlink(segment));
@@ -172,12 +175,13 @@ Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
   const StoredSnapshotPointer to = snapshots.newest();
   CO_TRY(const SegmentFilePointer file, files.move_to(segment, to->whole_path(segment)));
   if (!file) co_return Status();
-  // What is kept elsewhere need not be kept here.
+  // Ranges that were copied earlier are punched out of the moved file.
   const std::vector<Range> had = snapshots.covered(segment, {0, file->length});
   to->whole.insert(segment);
   file_gone(segment);
   const std::string old_directory = segment_directory(path, directory_of(segment));
-  const ChangeInPool moving(*this);  // It is for the new snapshot's flush, and not in dirty_files.
+  // The file is not in dirty_files, so the flush of a new snapshot has to wait for it this way.
+  const ChangeInPool moving(*this);
   Task<Status> syncing = pool.run([file, to, had, old_directory]() -> Status {
     for (const Range& range : had) (void)punch(*file, range.from, range.end);
     TRY_STATUS(sync_segment(*file, to->whole_path(file->segment)));
@@ -189,7 +193,8 @@ Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
   co_return Status();
 }
 
-// After an error either list may be on the disk: nothing must change until it is read again.
+// After an error the disk may hold the old list or the new one. The store breaks, so that nothing
+// changes until the list has been read again.
 Task<Status> DirectoryStore::State::write_snapshot_list(Bytes encoded) {
   if (broken) co_return fail(*broken);
   const auto list = std::make_shared<const Bytes>(std::move(encoded));
@@ -205,19 +210,20 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
   CO_TRY_STATUS(disk::check_snapshot_name(name));
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
-  const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
+  const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
   for (const StoredSnapshotPointer& other : state.snapshots.chain()) {
     if (!other->is_rest && other->name == name) {
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
     }
   }
-  if (!state.snapshots.list_has_room_for(name)) {
+  if (!state.snapshots.list_can_hold(name)) {
     co_return fail(
         Errc::no_space,
         absl::StrCat("the list of snapshots of ", state.path,
                      " is full, counting deleted ones that older ones need; delete the oldest"));
   }
-  // Else the logs cannot be written any more, for want of a place for what they overwrite.
+  // Require the reserve. Without space for copies of what they overwrite, the logs could not be
+  // written any more.
   struct statvfs space {};
   if (::statvfs(state.path.c_str(), &space) != 0) {
     co_return fail(os::host_error(errno, "statvfs", state.path));
@@ -228,7 +234,7 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
                    absl::StrCat("a snapshot of ", state.path, " needs ", (needed >> 20) + 1,
                                 " MiB of its disk to begin with"));
   }
-  // A program that knows no snapshots keeps nothing for them.
+  // Lock out older programs, which would change data without copying them.
   Task<Status> marking = state.pool.run(
       [directory = &state.directory] { return directory->set_format(store_format_snapshots); });
   CO_TRY_STATUS(co_await marking);
@@ -236,12 +242,13 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
   co_return state.snapshots.newest()->id;
 }
 
-// From when it is in the chain things are kept for it. In the list it is a rest until all is
-// durable: a crash leaves what older ones may need by then, and nothing to be seen.
+// Data are copied for a snapshot from the moment it is in the chain. The list on disk shows it as a
+// rest until everything is durable. So a crash leaves no visible snapshot, but preserves the copies
+// that older snapshots may need by then.
 Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime created) {
   Registers registers;
   {
-    const Mutex::Guard settled = co_await registers_mutex.lock();
+    const Mutex::Guard locked = co_await registers_mutex.lock();
     for (const auto& [register_name, stored] : directory.registers) {
       registers.emplace(register_name, stored.content);
     }
@@ -251,13 +258,13 @@ Task<Status> DirectoryStore::State::make_snapshot(std::string name, WallTime cre
         return make_snapshot_files(store, id, name, created, registers);
       });
   CO_TRY(const StoredSnapshotPointer made, co_await making);
-  // What is not in the list is removed at the next start, with all that was kept in it.
+  // List it first: the next open() removes an unlisted snapshot with all the copies in it.
   Bytes with_a_rest = snapshots.encode_list(made);
   CO_TRY_STATUS(co_await write_snapshot_list(std::move(with_a_rest)));
-  // A round that is under way keeps things for the one before.
-  co_await come_to_rest();
+  // A round that is in progress copies into the previous snapshot, so wait for it.
+  co_await quiesce();
   snapshots.add(made);
-  go_on();
+  resume_changes();
   const Status flushed = co_await flush();
   while (changing_in_pool > 0) co_await pool_changed.next();
   if (!flushed) co_return flushed;  // The store has broken down, and the next open finds a rest.
@@ -270,23 +277,23 @@ Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber le
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
-  const Mutex::Guard alone = co_await state.snapshots_mutex.lock();
+  const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
   const StoredSnapshotPointer snapshot = state.snapshots.find(id);
   if (!snapshot) co_return fail(state.no_snapshot(id));
-  // As long as a crash may leave it, things are kept for it.
+  // Write the list first. While a crash could bring the snapshot back, copying for it must go on.
   Bytes list = state.snapshots.encode_list({}, snapshot);
   CO_TRY_STATUS(co_await state.write_snapshot_list(std::move(list)));
   snapshot->is_rest = true;
   co_return co_await state.free_unneeded(snapshot);
 }
 
-// What no snapshot shows any more. Requires: snapshots_mutex.
+// Frees the data that no snapshot needs any more. Requires: snapshots_mutex.
 Task<Status> DirectoryStore::State::free_unneeded(StoredSnapshotPointer deleted) {
-  co_await come_to_rest();
+  co_await quiesce();
   std::vector<StoredSnapshotPointer> gone = snapshots.take_unneeded();
   std::vector<Unneeded> parts = snapshots.trim_rests(deleted);
   for (const StoredSnapshotPointer& empty : snapshots.take_empty_rests()) gone.push_back(empty);
-  go_on();
+  resume_changes();
   if (!gone.empty()) {
     Bytes list = snapshots.encode_list();
     CO_TRY_STATUS(co_await write_snapshot_list(std::move(list)));
@@ -345,9 +352,9 @@ Result<std::vector<DirectoryStore::State::Part>> DirectoryStore::State::parts_of
 Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address from,
                                                   std::uint64_t length) {
   CHECK(length > 0 && length <= disk::transfer_max);
-  CO_TRY(const OverflowFiles far, state_->overflow_files_of(id));
-  if (end_of(from, length) > far.reach() && far.has(from.segment)) {
-    const State::Runs runs = far.runs(from, end_of(from, length));
+  CO_TRY(const OverflowFiles overflow, state_->overflow_files_of(id));
+  if (end_of(from, length) > overflow.reach() && overflow.has(from.segment)) {
+    const State::Runs runs = overflow.runs(from, end_of(from, length));
     co_return co_await State::read_runs(*this, id, runs, from.offset, length);
   }
   for (;;) {
@@ -373,7 +380,7 @@ Task<Result<Bytes>> DirectoryStore::read_snapshot(disk::SnapshotId id, Address f
       return bytes;
     });
     Result<Bytes> bytes = co_await reading;
-    // The present may have become the past while it was read.
+    // Live data may have been copied and overwritten during the read. If so, read again.
     CO_TRY(const std::vector<State::Part> after, state_->parts_of(id, from, length));
     if (after == before) co_return bytes;
   }
@@ -419,8 +426,8 @@ Task<Result<std::optional<Extent>>> DirectoryStore::next_snapshot_extent(disk::S
     at = end;
   }
   if (extent) co_return extent;
-  CO_TRY(const OverflowFiles far, state.overflow_files_of(id));
-  const State::Runs runs = far.overflow_runs({segment, from});
+  CO_TRY(const OverflowFiles overflow, state.overflow_files_of(id));
+  const State::Runs runs = overflow.overflow_runs({segment, from});
   co_return co_await State::first_extent(*this, id, runs);
 }
 
@@ -428,16 +435,17 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::
                                                                           Segment first,
                                                                           std::size_t limit) {
   State& state = *state_;
-  CO_TRY(const OverflowFiles far, state.overflow_files_of(id));
+  CO_TRY(const OverflowFiles overflow, state.overflow_files_of(id));
   CO_TRY_STATUS(co_await state.index.load());
   std::vector<Segment> found;
   while (found.size() < limit) {
-    // Both at one moment, as files go from the present to snapshots. Many may be newer than it.
+    // Consult the snapshots and the live index at the same moment, because files move from one to
+    // the other. Many live segments may be newer than the snapshot, hence the large steps.
     const std::size_t step = std::max<std::size_t>(limit, 1024);
     absl::btree_set<Segment> with_files = state.snapshots.segments_since(id);
     for (const Segment one : state.index.candidates(first, step)) with_files.insert(one);
     const std::vector<Segment> next =
-        far.visible({with_files.begin(), with_files.end()}, first, step);
+        overflow.visible({with_files.begin(), with_files.end()}, first, step);
     for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
       CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
       if (extent) found.push_back(*it);

@@ -1,6 +1,6 @@
-// What the parts of DirectoryStore share: the files of the store, and what is known of them.
+// The state that the source files of DirectoryStore share. directory_store.h has the contract.
 //
-// Threads  The executor's.
+// To "keep" a range means to copy it into the newest snapshot before it changes.
 #pragma once
 
 #include <cstdint>
@@ -37,14 +37,14 @@ struct DirectoryStore::State {
   State(os::RealExecutor& e, os::ThreadPool& p, std::string store_path, Options o, ControlFiles d,
         SnapshotFiles s);
 
-  // Asked before every change.
+  // Checked before every change.
   Status may_change(LeaseNumber lease) {
     if (options.read_only) return fail(Errc::read_only, path);
     if (broken) return fail(*broken);
     return directory.admission.check(lease);
   }
 
-  // A change that has left for the pool; fence() waits for those of its lease.
+  // Marks a change that has been handed to the pool. fence() waits for those of its lease.
   class UnderWay {
    public:
     UnderWay(State& state, LeaseNumber lease) : state_(state), lease_(lease) {
@@ -63,7 +63,7 @@ struct DirectoryStore::State {
     const LeaseNumber lease_;
   };
 
-  // Around a change of segments in the pool, which begins while no snapshot is being made.
+  // Marks a change of segments that runs in the pool. It may only begin while no snapshot waits.
   class ChangeInPool {
    public:
     explicit ChangeInPool(State& state) : state_(state) { ++state_.changing_in_pool; }
@@ -79,16 +79,16 @@ struct DirectoryStore::State {
   Task<void> until_no_snapshot_waits() {
     while (snapshot_waits) co_await pool_changed.next();
   }
-  // Once this is through nothing is on its way to a snapshot, nor changes in the pool, and so it
-  // stays until the end of the caller's step: he calls go_on() before he waits for anything.
+  // Waits until no copy to a snapshot and no change in the pool is in progress, and holds back new
+  // changes. The caller must call resume_changes() before it awaits anything else.
   // Requires: snapshots_mutex.
-  Task<void> come_to_rest() {
+  Task<void> quiesce() {
     snapshot_waits = true;
     while (keeping || changing_in_pool > 0) {
       co_await (keeping ? keep_ended : pool_changed).next();
     }
   }
-  void go_on() {
+  void resume_changes() {
     snapshot_waits = false;
     pool_changed.notify_all();
   }
@@ -110,14 +110,15 @@ struct DirectoryStore::State {
       dirty_directories.erase(found);
   }
 
-  // After a failed sync nobody knows which acknowledged data the host has dropped.
+  // Marks the store as broken. After a failed sync it is unknown which acknowledged data the host
+  // has dropped.
   Status break_down(Error error);
 
-  // A segment without a file was never written, if the store is still there.
+  // Null means that the segment was never written. Fails if the store's directory has gone.
   Result<SegmentFilePointer> find(Segment segment);
   Result<SegmentFilePointer> find_or_make(Segment segment);
 
-  // Runs `make_durable` in the pool. If it succeeds, the history counts it there.
+  // Runs `make_durable` in the pool and, if it succeeds, advances the history on the same thread.
   template <class Function>
   Task<std::invoke_result_t<Function&>> run_and_count(Function make_durable) {
     return pool.run([make_durable = std::move(make_durable), counter = history.get()] {
@@ -134,15 +135,15 @@ struct DirectoryStore::State {
   Task<Status> sync_segment_directory(int dir);
   Task<Status> persist_fences();
 
-  // Before a change of the range: what snapshots need of it is copied away. When the caller goes on
-  // a new snapshot may need it, so he asks again.
+  // Copies what snapshots need of the range, before it is changed. A new snapshot may appear before
+  // the caller resumes, so the caller must check again.
   Task<Status> keep(Segment segment, Range range);
-  // Notes that nothing was behind the segment's end: else the space that it gets there would go to
-  // a snapshot with its file.
+  // Records that the segment had no data beyond its end. Otherwise space that is allocated there
+  // later would move to a snapshot along with the file.
   Task<Status> keep_end(Segment segment);
   Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
   std::uint64_t look_ahead(Segment segment, Range range);
-  // Of the beginning of the range; returns where that ends.
+  // Keeps and discards the first part of the range. Returns the offset at which that part ends.
   Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,
                                                     LeaseNumber lease);
   Task<Status> move_to_snapshot(Segment segment);
@@ -162,7 +163,7 @@ struct DirectoryStore::State {
     return Error{Errc::stale, absl::StrCat(path, ": snapshot ", raw(id))};
   }
 
-  // Beyond the longest file of the host (store/directory/overflow_files.h). SnapshotId::none is the present.
+  // Overflow files (overflow_files.h). SnapshotId::none means the live disk.
   using Runs = std::vector<OverflowFiles::Run>;
   Result<OverflowFiles> overflow_files_of(disk::SnapshotId id) const;
   Task<Status> save_overflow_files(DirectoryStore& store, OverflowFiles next, LeaseNumber lease);
@@ -172,7 +173,7 @@ struct DirectoryStore::State {
                               LeaseNumber lease);
   Task<Status> preallocate_overflow(DirectoryStore& store, Address from, std::uint64_t end,
                                     LeaseNumber lease);
-  // Leaves the segment's own file to the caller.
+  // The caller discards the part that lies in the segment's own file.
   Task<Status> discard_overflow(DirectoryStore& store, Address from, std::uint64_t end,
                                 LeaseNumber lease);
   static Task<Result<Bytes>> read_runs(DirectoryStore& store, disk::SnapshotId id, Runs runs,
@@ -195,17 +196,17 @@ struct DirectoryStore::State {
   std::function<void(const Error&)> broken_handler;
 
   std::map<Segment, SegmentFilePointer> dirty_files;  // written since the last flush began
-  bool too_many_dirty = false;                        // then of all files
+  bool too_many_dirty = false;  // if so, the next flush syncs the host's whole file system
   const std::shared_ptr<bool> writes_behind = std::make_shared<bool>(false);
   std::map<int, std::uint64_t> dirty_directories;  // → segments_version of the last change
-  OverflowFiles far;
+  OverflowFiles overflow;
   std::uint64_t flushes_begun = 0, flushes_ended = 0;
   bool flushing = false;
   Event flush_ended{executor};
 
   std::map<LeaseNumber, std::size_t> under_way;
   Event change_ended{executor};
-  // Who writes the list of leases does so for all that wait behind him, too.
+  // The holder writes the list of leases for all callers that wait behind it, too.
   Mutex leases_mutex{executor};
   std::vector<LeaseNumber> to_admit;
   std::uint64_t fences_begun = 0, fences_durable = 0;
@@ -219,8 +220,8 @@ struct DirectoryStore::State {
   struct Ahead {
     std::uint64_t end = 0, window = 0;
   };
-  std::map<Segment, Ahead> ahead;  // of the last changes
-  // A change in the pool: what a snapshot of this moment would show there is not sure.
+  std::map<Segment, Ahead> ahead;  // copy-ahead windows of recently changed segments
+  // Changes running in the pool. While there are any, the content of a new snapshot is undefined.
   std::size_t changing_in_pool = 0;
   bool snapshot_waits = false;
   Event pool_changed{executor};

@@ -657,8 +657,8 @@ TEST_F(FullHostStoreTest, WritesFailCleanlyAndLeasesAndRegistersGoOn) {
 
 TEST_F(FullHostStoreTest, AStoreThatCannotBeMadeLeavesNothing) {
   std::ofstream(path + "/filler") << std::string(8u << 20, 'x');
-  for (std::uintmax_t room = 0; room < 200'000; room += 4096) {
-    std::filesystem::resize_file(path + "/filler", (4u << 20) - room);
+  for (std::uintmax_t freed = 0; freed < 200'000; freed += 4096) {
+    std::filesystem::resize_file(path + "/filler", (4u << 20) - freed);
     const std::string inside = path + "/store";
     auto made = DirectoryStore::create(executor, pool, inside, {});
     if (made) return;

@@ -68,7 +68,8 @@ Result<std::unique_ptr<HistoryFile>> HistoryFile::read(const std::string& store)
   return history;
 }
 
-// A write sets both times alike; a program that restores a file in place sets mtime back.
+// Detects a restore in place: a write sets mtime and ctime alike, but a program that restores a
+// file sets mtime back.
 Result<HistoryFile::Origin> HistoryFile::origin(bool* was_modified_by_others) const {
   struct statx status {};
   if (::statx(file_.get(), "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, &status) != 0) {

@@ -1,13 +1,14 @@
-// The file `history` of a directory store (docs/format.md, "History"): an id and a count of durable
-// changes for each of its last incarnations. See lock/store_history.h for their use.
+// The file `history` of a directory store (docs/format.md, "History"). It holds a random id and a
+// count of durable changes for each recent incarnation. With these a server notices that its store
+// was replaced by an older copy (lock/store_history.h).
 //
 // The count is written with every flush, but synced only once a second, so that a flush does not
 // cost two syncs. A copy of the file is therefore exact, while after a power cut the count may lag
 // behind. begin() decides which of the two has happened to the previous incarnation.
 //
-// Threads  read() and begin() block, and come before all other calls. advance() and close() block,
-//          and may be called from any thread. position() and contains() never wait.
-// Errors   A record that is missing or damaged contains no position, so its clients are refused.
+// Threads     read() and begin() block, and come before all other calls. advance() and close()
+//             block, and may be called from any thread. position() and contains() never wait.
+// Errors      A record that is missing or damaged contains no position, so its clients are refused.
 #pragma once
 
 #include <atomic>

@@ -1,9 +1,9 @@
-// Where a directory store keeps what lies beyond the longest file of its host, which on ext4 has 16 TiB
-// (docs/format.md, "Overflow files").
+// The table of a directory store's overflow files. They hold the bytes of a segment that lie beyond
+// the host's maximum file size, 16 TiB on ext4 (docs/format.md, "Overflow files").
 //
-// A segment is cut into parts of reach() bytes. Part 0 is the segment's own file. Each other part
-// that was written has a *stand-in*: a segment that nobody else sees, and that is written, synced
-// and kept for snapshots like any other. This is the table of them; a value, without I/O.
+// A segment is cut into parts of reach() bytes. Part 0 is the segment's own file. Every other part
+// that was written has a *stand-in*: a hidden segment that is written, synced and copied for
+// snapshots like any other. The table is a plain value and does no I/O.
 #pragma once
 
 #include <cstdint>
@@ -37,21 +37,22 @@ class OverflowFiles {
   Bytes encode() const;
 
   std::uint64_t reach() const { return reach_; }
-  // What has a stand-in of the bytes from `from` up to `end`, ascending.
+  // Returns the runs between `from` and `end` that lie in stand-ins, in ascending order.
   std::vector<Run> overflow_runs(disk::Address from, std::uint64_t end = disk::segment_limit) const;
-  // The same behind what lies in the segment's own file.
+  // Like overflow_runs(), preceded by the run that lies in the segment's own file.
   std::vector<Run> runs(disk::Address from, std::uint64_t end) const;
-  // Whether all of these bytes have a place.
+  // Whether every byte between `from` and `end` has a file assigned.
   bool covers(disk::Address from, std::uint64_t end) const;
   bool has(disk::Segment segment) const { return parts_.contains(segment); }
-  // Of the segments that have files, those that users see, ascending: the first `limit` from
-  // `first` on.
+  // Turns a list of segments that have files into the segments that callers see: up to `limit` of
+  // them, in ascending order, from `first` on.
   std::vector<disk::Segment> visible(std::vector<disk::Segment> with_files, disk::Segment first,
                                      std::size_t limit) const;
 
-  // Gives all of these bytes a place. Requires: from.offset < end <= disk::segment_limit.
+  // Assigns stand-ins to the bytes between `from` and `end` that lack one.
+  // Requires: from.offset < end <= disk::segment_limit.
   void add(disk::Address from, std::uint64_t end);
-  // Forgets the parts that begin at `from` or behind it.
+  // Removes the parts that begin at or after `from`.
   void remove_from(disk::Address from);
 
  private:

@@ -23,7 +23,7 @@ Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end) {
     return {};
   }
   if (errno != EOPNOTSUPP) return fail(os::host_error(errno, "discard", place_in(file, from)));
-  // A host without holes: at least the bytes are gone.
+  // The host cannot punch holes, so overwrite the range with zeros.
   const Bytes zeros(std::min<std::uint64_t>(end - from, 1u << 20));
   while (from < end) {
     const auto part = std::min<std::uint64_t>(end - from, zeros.size());
@@ -33,8 +33,8 @@ Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   return {};
 }
 
-// The host tells of a failed write once for each descriptor: whoever syncs the same file next has
-// to be told by us that his data may be lost, too.
+// The host reports a failed write only once for each descriptor. The failure is remembered here, so
+// that the next caller that syncs this file also learns that its data may be lost.
 Status sync_segment(SegmentFile& file, const std::string& path) {
   const std::lock_guard guard(file.sync_mutex);
   if (file.sync_failed) return fail(Errc::io, absl::StrCat("an earlier sync of ", path, " failed"));
@@ -101,7 +101,7 @@ SegmentFilePointer SegmentFiles::cached(disk::Segment segment) {
 }
 
 Result<SegmentFilePointer> SegmentFiles::open(disk::Segment segment, int flags) {
-  make_room();
+  evict_unused();
   auto file = std::make_shared<SegmentFile>();
   file->segment = segment;
   file->path = segment_path(store_, segment);
@@ -115,9 +115,9 @@ Result<SegmentFilePointer> SegmentFiles::open(disk::Segment segment, int flags) 
   return file;
 }
 
-// Closes the files not used for longest. One that is in use elsewhere stays: there must never be
-// two opinions about the length of one file.
-void SegmentFiles::make_room() {
+// Closes the least recently used files. A file that is still in use stays, because opening it again
+// would create a second cached length for it.
+void SegmentFiles::evict_unused() {
   auto last = recent_.end();
   while (entries_.size() >= open_files_max_ && last != recent_.begin()) {
     --last;

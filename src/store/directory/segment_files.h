@@ -1,7 +1,8 @@
-// The open segment files of a directory store: a bounded cache of descriptors, each with the length of
-// its file, which only we change.
+// The open segment files of a directory store: a bounded cache of file descriptors. It also caches
+// each file's length, which only this process changes.
 //
-// Threads     The executor's; a SegmentFile that somebody holds may be read and written elsewhere.
+// Threads     Calls come from the executor's thread. Other threads may read and write a SegmentFile
+//             to which they hold a pointer.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -24,20 +25,20 @@ struct SegmentFile {
   std::string path;
   os::FileDescriptor file;
   std::uint64_t length = 0;  // only grows, until the file is unlinked
-  std::mutex sync_mutex;     // of sync_segment(), and of sync_failed
+  std::mutex sync_mutex;     // guards sync_segment() and sync_failed
   bool sync_failed = false;
   std::atomic<std::uint32_t> syncs = 0;
-  std::uint64_t filled_from = 0, filled_end = 0;  // surely without holes, see fill_ahead()
+  std::uint64_t filled_from = 0, filled_end = 0;  // known to have no holes; see fill_ahead()
   std::atomic<std::uint64_t> unsent = 0;  // bytes written since the host last began to write it out
 };
 using SegmentFilePointer = std::shared_ptr<SegmentFile>;
 
-// For messages.
+// Describes an offset in the file, for messages.
 std::string place_in(const SegmentFile& file, std::uint64_t offset);
-// Frees the space of [from, end), which is zeros then.
+// Frees the space of [from, end), which then reads as zeros.
 Status punch(const SegmentFile& file, std::uint64_t from, std::uint64_t end);
-// What was written to it is durable, or an earlier sync has failed (Errc::io). `path`: where it is
-// now.
+// Makes the writes to the file durable. Errc::io if an earlier sync of it has failed. `path` is the
+// file's current location.
 Status sync_segment(SegmentFile& file, const std::string& path);
 
 class SegmentFiles {
@@ -53,16 +54,16 @@ class SegmentFiles {
 
   // Null if the segment has no file.
   Result<SegmentFilePointer> find(disk::Segment segment);
-  // Makes it if there is none; `made` tells.
+  // Creates the file if there is none, and reports that in `made`.
   Result<SegmentFilePointer> find_or_make(disk::Segment segment, bool* made);
-  // Unlinks the file. Its blocks are freed when the last pointer goes, which may take long: the
-  // pointer that is returned (null: there was none) is best dropped in the pool.
+  // Unlinks the file and returns it, or null if there was none. Dropping the last pointer frees its
+  // blocks, which can take long and is best done in the pool.
   Result<SegmentFilePointer> unlink(disk::Segment segment);
-  // Moves the file to `path`, of the same host file system. Null: there is none.
+  // Moves the file to `path` on the same host file system. Returns null if there is no file.
   Result<SegmentFilePointer> move_to(disk::Segment segment, const std::string& path);
-  // Each is closed when nobody holds it any more. Requires: nothing is changed from now on.
+  // Empties the cache. Each file closes with its last pointer. Requires: no change follows.
   void forget_all();
-  // Of those that are open: as drop_cached().
+  // Calls os::drop_cached() for every open file.
   void drop_cached_pages() const;
 
  private:
@@ -73,7 +74,7 @@ class SegmentFiles {
   Result<SegmentFilePointer> open(disk::Segment segment, int flags);
   SegmentFilePointer cached(disk::Segment segment);
   void forget(disk::Segment segment);
-  void make_room();
+  void evict_unused();
 
   const std::string store_;
   const bool read_only_;

@@ -36,9 +36,9 @@ Result<std::vector<Segment>> not_empty(const std::string& store, const std::vect
 
 }  // namespace
 
-// Directory by directory, so that neither the executor nor a thread of the pool is kept for long.
+// Reads one directory at a time, so that neither the executor nor a pool thread is busy for long.
 Task<Status> SegmentIndex::load() {
-  const Mutex::Guard alone = co_await loading_.lock();
+  const Mutex::Guard locked = co_await loading_.lock();
   for (; directories_read_ < segment_directories; ++directories_read_) {
     Task<Result<std::vector<Segment>>> reading = pool_.run(
         [dir = segment_directory(store_, directories_read_)] { return segments_in(dir); });
@@ -69,7 +69,7 @@ Task<Result<std::vector<Segment>>> SegmentIndex::stored(Segment first, std::size
     CO_TRY(const std::vector<Segment> good, co_await looking);
     found.insert(found.end(), good.begin(), good.end());
     first = Segment{raw(some.back()) + 1};
-  } while (raw(first) != 0);  // Else that was the very last one.
+  } while (raw(first) != 0);  // 0: the segment number has wrapped around.
   co_return found;
 }
 

@@ -1,7 +1,10 @@
-// Which segments of a directory store may have a file. Its directories are read once, when that is first
-// asked: each mount lists some segments every few seconds, and there is a file for each large file.
+// An index in memory of the segments of a directory store that may have a file.
 //
-// Threads: the executor's. Memory: about ten bytes for each file.
+// Every mount lists some segments every few seconds, and the store has a host file for each large
+// file. So the store's directories are read only once, at the first request.
+//
+// Memory      About ten bytes for each file.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -24,10 +27,11 @@ class SegmentIndex {
 
   // Reads the directories that have not been read.
   Task<Status> load();
-  // The first `limit` from `first` on, ascending, without stand-ins (overflow_files.h). The file of one
-  // may be empty, or have gone while its directory was read. Requires: load() has succeeded.
+  // Returns up to `limit` segments from `first` on, ascending, without stand-ins
+  // (overflow_files.h). A candidate's file may be empty, or may have been removed while its
+  // directory was read. Requires: load() has succeeded.
   std::vector<disk::Segment> candidates(disk::Segment first, std::size_t limit) const;
-  // The same of those whose file is there and not empty; loads by itself.
+  // Like candidates(), but only segments whose file exists and is not empty. Calls load() itself.
   Task<Result<std::vector<disk::Segment>>> stored(disk::Segment first, std::size_t limit);
 
  private:

@@ -1,6 +1,8 @@
-// A SharedSync for each of many things.
+// A SharedSync (base/shared_sync.h) for each of many keys: callers that sync the same file or
+// directory concurrently share the work.
 //
-// Threads: the executor's. Memory: nothing for a thing that nobody syncs.
+// Memory      None for a key that is not being synced.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <functional>

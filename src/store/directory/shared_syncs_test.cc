@@ -29,7 +29,7 @@ struct SharedSyncsTest : testing::Test {
   }
 };
 
-TEST_F(SharedSyncsTest, WhoComeDuringASyncShareTheNextAndItsResult) {
+TEST_F(SharedSyncsTest, CallersDuringASyncShareTheNextAndItsResult) {
   EXPECT_EQ(at_once({1, 1, 2, 1, 1}), (std::vector{true, false, true, false, false}));
   EXPECT_EQ(begun, (std::map<int, int>{{1, 2}, {2, 1}}));
   EXPECT_EQ(at_once({1}), std::vector{true});

@@ -67,7 +67,8 @@ Result<SlotFile> SlotFile::create(std::string directory, std::string name, ByteV
 
 Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool read_only) {
   SlotFile file(std::move(directory), std::move(name));
-  os::drop_cached(file.path_);  // A value whose sync has failed stays readable there.
+  // A value whose sync failed would still be readable in the page cache.
+  os::drop_cached(file.path_);
   TRY(const Bytes content, os::read_file(file.path_, slot_file_size_max));
   if (content.size() < 2 * header_size || content.size() % 1024 != 0) {
     return fail(Errc::corrupt, file.path_);
@@ -90,9 +91,10 @@ Result<SlotFile> SlotFile::open(std::string directory, std::string name, bool re
 }
 
 Status SlotFile::write(ByteView value) {
-  if (file_.get() < 0) return fail(Errc::io, path_);  // A larger one would replace another's file.
+  // The file is closed. Growing it now could replace the file of the store's next user.
+  if (file_.get() < 0) return fail(Errc::io, path_);
   if (header_size + value.size() > slot_size_) {
-    slot_size_ = 0;  // If this fails, our file may have lost its name all the same.
+    slot_size_ = 0;  // If create() fails, it may already have replaced the file that is open here.
     TRY(SlotFile larger, create(directory_, name_, value, sequence_ + 1));
     *this = std::move(larger);
     return {};

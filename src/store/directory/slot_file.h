@@ -1,15 +1,18 @@
-// A small value on the host's disk, replaced as a whole and durably, also when the disk is full.
+// A small value in a host file that is replaced atomically and durably, even when the disk is full.
 //
-// The file holds two slots of equal size, all of whose blocks are allocated; a write goes to the
-// slot with the older value and then syncs. So a power cut leaves the old value or the new one, and
-// a replacement that fits needs no space. Layout of a slot: magic, sequence number, length,
-// checksum of the value seeded with the sequence number, the value. A slot of zeros is empty. The
-// sequence number grows by one with each write.
+// The file holds two fully allocated slots of equal size. A write goes to the slot with the older
+// value and then syncs. So a power cut leaves the old value or the new one, and a value that fits
+// into a slot needs no new space.
+//
+// A slot holds a magic number, a sequence number, the length, a checksum of the value seeded with
+// the sequence number, and the value. A slot of zeros is empty. The sequence number grows by one
+// with each write.
 //
 // A damaged slot is either a write that a power cut tore or a fault of the medium. Only the owner
-// knows whether a write can have been torn (one_slot_damaged()).
+// knows whether a write can have been torn, so it must check one_slot_damaged().
 //
-// Threads     Any, one at a time; every call blocks. Errors name the path.
+// Threads     Any, one at a time. Every call blocks.
+// Errors      The message names the path.
 #pragma once
 
 #include <cstdint>
@@ -35,7 +38,7 @@ class SlotFile {
   std::uint64_t sequence() const { return sequence_; }
   const std::string& path() const { return path_; }
   bool one_slot_damaged() const { return one_slot_damaged_; }
-  // The value that open() found; empties it.
+  // Moves out the value that open() found.
   Bytes take_value() { return std::move(value_); }
 
   // Durable when it returns; the sequence number is one higher. After an error either value may be

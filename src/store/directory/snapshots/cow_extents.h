@@ -1,6 +1,8 @@
-// Which bytes of one segment a snapshot keeps, and where in its data file each of them lies.
+// The copy-on-write extents of one segment in one snapshot: which bytes the snapshot has saved
+// ("keeps"), and at which offset ("place") in its data file. Does no I/O.
 //
-// Pure. Invariant: ranges do not overlap; those that follow one another in both places are one.
+// Invariant   Extents do not overlap. Extents that are adjacent both in the segment and in the data
+//             file are merged.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -22,19 +24,19 @@ struct Range {
 
 class CowExtents {
  public:
-  static constexpr std::uint64_t zeros = no_end;  // kept, but nowhere: they were zeros
+  static constexpr std::uint64_t zeros = no_end;  // the place of bytes that were zeros
 
   struct Found {
     bool is_kept = false;
-    std::uint64_t end = no_end;  // of the run of bytes that are kept together, or are not
+    std::uint64_t end = no_end;  // where the extent, or the gap, ends
     std::uint64_t place = 0;     // of the byte asked for; or `zeros`
   };
   Found find(std::uint64_t offset) const;
-  // What of [from, end) is not kept.
+  // Returns the parts of [from, end) that no extent covers.
   std::vector<Range> gaps(std::uint64_t from, std::uint64_t end) const;
-  // Requires: nothing of it is kept yet.
+  // Requires: `range` overlaps no extent.
   void insert(Range range, std::uint64_t place);
-  // For a walk: range and place.
+  // Returns every extent with its place.
   std::vector<std::pair<Range, std::uint64_t>> all() const;
   bool has_bytes() const;
   std::size_t size() const { return ranges_.size(); }

@@ -36,7 +36,7 @@ void remove_unlisted(const std::string& dir, const std::vector<StoredSnapshotPoi
   }
 }
 
-// `parts` lie in the range, in order.
+// Returns `range` without `parts`, which lie within it in ascending order.
 std::vector<Range> all_but(Range range, const std::vector<Range>& parts) {
   std::vector<Range> found;
   std::uint64_t at = range.from;
@@ -121,7 +121,8 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
   const std::string path = dir_ + "/list";
   if (const auto length = os::length_of(path); !length) {
     if (length.error().code != Errc::no_entry) return fail(length.error());
-    // The first one did not come about, unless something was kept for it.
+    // There is no list. Either the first snapshot was never completed, or, if data were copied for
+    // a snapshot, the list has been lost.
     const auto names = os::names_in(dir_);
     if (!names) return is_damage(names.error()) ? Status() : fail(names.error());
     for (const std::string& name : *names) {
@@ -153,7 +154,7 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
   }
   if (!reader.finished() || magic != list_magic) return fail(Errc::corrupt, path);
   list_ = std::move(list);
-  // Before they are read: a crash may have come in the middle of their removal.
+  // Drop unneeded rests before reading them: a crash may have interrupted their removal.
   list_is_behind_ |= !take_unneeded().empty();
   return {};
 }
@@ -161,7 +162,8 @@ Status SnapshotFiles::read_list(bool read_only, bool was_clean, const Salvage& s
 Status SnapshotFiles::read_snapshots(bool was_clean, const Salvage& salvage) {
   for (std::size_t i = 0; i < chain_.size(); ++i) {
     StoredSnapshot& snapshot = *chain_[i];
-    std::size_t first_lost = 0;  // Older ones read what it keeps, but have their own registers.
+    // Older snapshots depend on this one's data, but not on its registers.
+    std::size_t first_lost = 0;
     Status read = read_kept(snapshot, was_clean);
     if (read && !snapshot.is_rest) {
       first_lost = i;
@@ -192,7 +194,7 @@ Status SnapshotFiles::tidy(bool was_clean) {
   return {};
 }
 
-Status SnapshotFiles::settle() {
+Status SnapshotFiles::write_both_slots() {
   if (!list_) return {};
   const Bytes list = encode_list();
   TRY_STATUS(write_list(list));
@@ -206,7 +208,8 @@ StoredSnapshotPointer SnapshotFiles::find(SnapshotId id) const {
   return nullptr;
 }
 
-// What a rest keeps is for the older ones alone, and they need nothing that they have.
+// A rest keeps data only for older snapshots, and those do not need a range that they keep
+// themselves. So the search continues through rests, up to the first real snapshot.
 std::vector<Range> SnapshotFiles::gaps(Segment segment, Range range) const {
   std::vector<Range> left{range};
   for (auto it = chain_.rbegin(); it != chain_.rend() && !left.empty(); ++it) {
@@ -288,7 +291,8 @@ std::vector<Unneeded> SnapshotFiles::trim_rests(const StoredSnapshotPointer& del
       walk = {*it, {}};
       continue;
     }
-    // Each change asks the newest first, and would have to go on through all the others.
+    // The newest one remembers its ranges. Every change consults it first, and would otherwise have
+    // to search the older ones too.
     Unneeded unneeded = trim_rest(walk, *it, /*forgets=*/*it != newest());
     if (it >= first) all.push_back(std::move(unneeded));
   }
@@ -322,7 +326,7 @@ Bytes SnapshotFiles::encode_list(const StoredSnapshotPointer& added,
   return writer.take();
 }
 
-bool SnapshotFiles::list_has_room_for(const std::string& name) const {
+bool SnapshotFiles::list_can_hold(const std::string& name) const {
   const auto added = std::make_shared<StoredSnapshot>();
   added->name = name;
   return encode_list(added).size() <= SlotFile::value_size_max;

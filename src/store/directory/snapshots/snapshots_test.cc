@@ -1,5 +1,4 @@
-// Snapshots of a directory store as files: what the contract of all disks (disk/test_contract.h) does
-// not say.
+// Tests of a directory store's snapshot files, beyond what disk/test_contract.h checks.
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <gmock/gmock.h>
@@ -73,7 +72,8 @@ class SnapshotsTest : public testing::Test {
     store = *std::move(opened);
     return {};
   }
-  // After a clean end, and damage that keeps the store from being opened. What it is told.
+  // Closes the store cleanly after damage that prevents opening it, and returns what salvage
+  // reports.
   std::vector<std::string> salvage() {
     std::vector<std::string> lines;
     // The first refusal must not make the damage look like what a crash leaves.
@@ -105,7 +105,7 @@ class SnapshotsTest : public testing::Test {
     }
     return count;
   }
-  // Until the store is opened anew: its descriptor of the file is one for writing only.
+  // Makes reads of the segment fail until the store is reopened, by way of a write-only descriptor.
   void make_unreadable(Segment segment) const {
     const std::string name = segment_path(path, segment);
     const os::FileDescriptor for_writing = *os::open_file(name, O_WRONLY);
@@ -296,14 +296,14 @@ TEST_F(SnapshotsTest, EachShowsItsMomentWhicheverOthersAreDeleted) {
   }
 }
 
-TEST_F(SnapshotsTest, NoneIsMadeThatTheListHasNoRoomFor) {
+TEST_F(SnapshotsTest, NoneIsMadeThatDoesNotFitIntoTheList) {
   const SnapshotId old = make("old");
   ASSERT_TRUE(wait(store->close()));
   SnapshotFiles files = SnapshotFiles::open(path, false, true, {}).value();
   // One long name stands for many snapshots, which fill a slot of 4 MiB.
   for (const std::size_t length : {1u << 20, (4u << 20) - 80}) {
     files.newest()->name.resize(length, 'x');
-    ASSERT_TRUE(files.settle());
+    ASSERT_TRUE(files.write_both_slots());
   }
   ASSERT_TRUE(reopen(false));
   const auto made = wait(store->create_snapshot(std::string(64, 'n'), WallTime{1}, me));

@@ -33,7 +33,7 @@ std::uint64_t seed_of(SnapshotId id, std::uint64_t position) {
   return index_magic ^ (raw(id) << 40) ^ position;
 }
 
-// `durable`: how much of the index surely was, when this was written.
+// `durable` is the length of the index that was known to be durable when the record was written.
 Bytes encode_record(SnapshotId id, std::uint64_t position, std::uint64_t durable,
                     const NowKept& kept) {
   Writer writer(record_size);
@@ -99,8 +99,8 @@ Result<Registers> registers_in(const std::string& path) {
   return registers;
 }
 
-// A power cut leaves records of which nobody was told; what was told of and is gone is damage, and
-// so is whatever is wrong after a clean end.
+// A power cut may leave torn records that were never acknowledged; they are ignored. A bad record
+// is damage if a later record shows that it was durable, or if the store was shut down cleanly.
 Status read_index(StoredSnapshot& snapshot, bool was_clean) {
   const std::string path = snapshot.index_path();
   TRY(const Bytes bytes, os::read_file(path, index_size_max));
@@ -146,17 +146,17 @@ Status cut_off(const std::string& path, std::uint64_t length) {
   return os::sync_data(file.get(), path);
 }
 
-// A snapshot's `data`, while something is appended.
+// A snapshot's `data` file, open for appending.
 struct DataFile {
   std::string path;
   os::FileDescriptor file;
   std::uint64_t end = 0;
 };
 
-// Told apart from a failure of the snapshot's own files, see copy_away().
+// Marks a failure to read live data, as opposed to one of the snapshot's files (see copy_away()).
 Error unreadable(Error error) { return Error{Errc::corrupt, std::move(error.what)}; }
 
-// Of a part that has data in its file.
+// Copies a run of a segment file that contains data.
 Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t place) {
   Bytes buffer(std::min<std::uint64_t>(copy_size, run.end - run.from));
   for (std::uint64_t at = run.from; at < run.end;) {
@@ -170,7 +170,7 @@ Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t
   return {};
 }
 
-// Holes need no bytes.
+// Copies one range. Holes are recorded as zeros and take no space.
 Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept) {
   const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
   std::uint64_t at = part.range.from;
@@ -187,7 +187,7 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
     const auto begin = found < 0 ? stored : std::min(static_cast<std::uint64_t>(found), stored);
     are_zeros(begin);
     if (begin == stored) break;
-    // The host looks as far as it takes, through all extents of a large file.
+    // Avoid SEEK_HOLE for a single page: the host may scan all the extents of a large file.
     const bool is_one_page = stored - begin <= os::host_page;
     const off_t hole = is_one_page ? static_cast<off_t>(stored)
                                    : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
@@ -224,7 +224,7 @@ Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vec
   DataFile data{snapshot.data_path(), {}, snapshot.data_length};
   TRY(data.file, os::open_file(data.path, O_WRONLY));
   for (const ToKeep& part : all) TRY_STATUS(copy_part(data, part, kept));
-  // A record must never be there without its bytes.
+  // Sync the data first, so that no index record is ever durable without its bytes.
   if (data.end > snapshot.data_length) TRY_STATUS(os::sync_data(data.file.get(), data.path));
   TRY_STATUS(write_index(snapshot, kept));
   snapshot.data_length = data.end;
@@ -293,7 +293,7 @@ Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vect
   Result<std::vector<NowKept>> kept = copy_round(snapshot, all);
   if (kept) return kept;
   const Status cut = cut_off_unfinished(snapshot);
-  if (!cut) return fail(Errc::io, cut.error().what);  // The end of the store's incarnation.
+  if (!cut) return fail(Errc::io, cut.error().what);  // Errc::io breaks the store.
   return kept;
 }
 
@@ -312,14 +312,15 @@ Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, Snap
   made->created = created;
   made->dir = directory_of_snapshot(dir, id);
   made->registers = std::move(registers);
-  // Of an attempt that failed.
+  // Remove what a failed attempt may have left.
   std::error_code ignored;
   std::filesystem::remove_all(made->dir, ignored);
   TRY_STATUS(os::make_directory(made->dir));
   TRY_STATUS(os::make_directory(made->dir + "/segments"));
   TRY_STATUS(os::open_file(made->index_path(), O_RDWR | O_CREAT | O_EXCL));
   TRY_STATUS(os::open_file(made->data_path(), O_RDWR | O_CREAT | O_EXCL));
-  // Everybody waits for this, and a host's journal writes what was changed before with one sync.
+  // All writers wait for this. The syncs come last, because the first one lets the host's journal
+  // commit all the earlier changes together.
   const std::string of_registers = made->dir + "/registers";
   TRY(const os::FileDescriptor file, os::open_file(of_registers, O_WRONLY | O_CREAT | O_EXCL));
   TRY_STATUS(os::write_at(file.get(), of_registers, 0, encode_registers(made->registers)));

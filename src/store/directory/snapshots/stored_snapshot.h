@@ -1,12 +1,12 @@
-// What one snapshot of a directory store keeps, and its files (docs/format.md, "Snapshots"). How the
-// snapshots depend on each other: store/directory/snapshots/snapshot_files.h.
+// One snapshot of a directory store and its files (docs/format.md, "Snapshots"). snapshot_files.h
+// explains how snapshots depend on each other.
 //
-//   snapshots/ID/index      what is kept, a record for each range
-//   snapshots/ID/data       its bytes
-//   snapshots/ID/registers  as they were
-//   snapshots/ID/segments/  segment files that were discarded as a whole since
+//   snapshots/ID/index      a record for each copy-on-write extent
+//   snapshots/ID/data       the bytes of those extents
+//   snapshots/ID/registers  the registers at the time of the snapshot
+//   snapshots/ID/segments/  segment files that were discarded as a whole since then
 //
-// Threads: what is marked "blocks" may run in the pool, one at a time for each snapshot.
+// Threads     Calls marked "Blocks" may run in the pool, one at a time for each snapshot.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -31,15 +31,16 @@ struct StoredSnapshot {
   disk::SnapshotId id{};
   std::string name;
   WallTime created{};
-  bool is_made = false;  // else a crash takes it back
+  bool is_made = false;  // until then a crash undoes its creation
   bool is_rest = false;  // it was deleted
   std::string dir;
-  std::uint64_t index_length = 0, data_length = 0;  // of what counts
+  std::uint64_t index_length = 0, data_length = 0;  // valid bytes of the two files
   Registers registers;
   absl::btree_map<disk::Segment, CowExtents> kept;
-  absl::btree_set<disk::Segment> whole;  // a file in segments/ has what `kept` has not
+  absl::btree_set<disk::Segment> whole;  // segments/ has a file with what `kept` lacks
 
-  // Opened for each use: a store may have more snapshots than a process has descriptors.
+  // The files are opened for each use, because a store may have more snapshots than a process has
+  // descriptors.
   std::string index_path() const { return dir + "/index"; }
   std::string data_path() const { return dir + "/data"; }
   std::string whole_path(disk::Segment segment) const;
@@ -47,8 +48,8 @@ struct StoredSnapshot {
 };
 using StoredSnapshotPointer = std::shared_ptr<StoredSnapshot>;
 
-// A range of the present that is to be kept. Beyond `stored` there is nothing; then `file` may be
-// null.
+// A range of live data to copy. The segment has no data beyond offset `stored`. If the whole range
+// lies there, `file` may be null.
 struct ToKeep {
   disk::Segment segment{};
   Range range;
@@ -61,18 +62,22 @@ struct NowKept {
   std::uint64_t place = 0;
 };
 
-// `dir`: that of all snapshots.
+// `dir` is the directory that holds all snapshots.
 std::string directory_of_snapshot(const std::string& dir, disk::SnapshotId id);
-// All that older snapshots need of it. Errc::corrupt or Errc::no_entry name a file. Blocks.
+// Reads the part of the snapshot that older snapshots depend on too. Errc::corrupt and
+// Errc::no_entry name a file. Blocks.
 Status read_kept(StoredSnapshot& snapshot, bool was_clean);
-Status read_registers(StoredSnapshot& snapshot);  // The same, for what it alone needs.
-// What a round of copying has left that did not come to its end must never count. Blocks.
+// Reads the registers, which only this snapshot needs. Errors as for read_kept(). Blocks.
+Status read_registers(StoredSnapshot& snapshot);
+// Truncates what an interrupted round of copying left in the files, so that it is never taken for
+// valid. Blocks.
 Status cut_off_unfinished(const StoredSnapshot& snapshot);
 
-// Copies all of it, durably. After an error nothing of it is kept. Errc::corrupt: the present
-// cannot be read, which does no harm to the snapshot; Errc::io: its files are in doubt. Blocks.
+// Copies all the ranges into the snapshot, durably. After an error none of them is kept.
+// Errc::corrupt: the live data cannot be read, and the snapshot is unharmed. Errc::io: the state of
+// the snapshot's files is unknown. Blocks.
 Result<std::vector<NowKept>> copy_away(StoredSnapshot& snapshot, const std::vector<ToKeep>& all);
-// The files of a new snapshot, durably, but not in the list. Blocks.
+// Durably creates the files of a new snapshot, without adding it to the list. Blocks.
 Result<StoredSnapshotPointer> make_snapshot_files(const std::string& store, disk::SnapshotId id,
                                                   std::string name, WallTime created,
                                                   Registers registers);
@@ -80,7 +85,7 @@ void remove_snapshot_files(const StoredSnapshot& snapshot);  // Blocks.
 // Bytes of the host's disk that its files take. Blocks.
 std::uint64_t space_of(const StoredSnapshot& snapshot);
 
-// What of a rest nobody needs.
+// The parts of a rest that no snapshot needs. give_back() frees their space.
 struct Unneeded {
   StoredSnapshotPointer rest;
   std::vector<Range> of_data;
