@@ -32,14 +32,14 @@ using Clock = std::chrono::steady_clock;
 using Seconds = std::chrono::duration<double>;
 using Microseconds = std::chrono::duration<double, std::micro>;
 
-constexpr std::uint64_t small_size = 4096;          // bytes
-constexpr std::uint64_t large_fragment = 1u << 20;  // bytes of one sequential call
-constexpr std::uint64_t listings = 5;               // of each thread's directory
+constexpr std::uint64_t small_size = 4096;       // bytes
+constexpr std::uint64_t large_chunk = 1u << 20;  // bytes of one sequential call
+constexpr std::uint64_t listings = 5;            // of each thread's directory
 constexpr auto watch_interval = std::chrono::milliseconds(100);
 
-// How many of each a thread makes.
+// The number of items of each kind that one thread creates.
 struct Share {
-  std::uint64_t files = 0, directories = 0, synced = 0, fragments = 0;
+  std::uint64_t files = 0, directories = 0, synced = 0, chunks = 0;
 
   explicit Share(const BenchPlan& plan) {
     const auto part = [&plan](std::uint64_t all) {
@@ -48,15 +48,15 @@ struct Share {
     files = part(plan.files);
     directories = part(plan.files / 4);
     synced = part(plan.files / 10);
-    fragments = part(plan.size / large_fragment);
+    chunks = part(plan.size / large_chunk);
   }
 };
 
 // One thread's directory, and the calls that are measured. `i` counts them from 0 on.
-class Hand {
+class Worker {
  public:
-  Hand(std::string dir, Share share)
-      : directory_(std::move(dir)), share_(share), bytes_(large_fragment) {
+  Worker(std::string dir, Share share)
+      : directory_(std::move(dir)), share_(share), bytes_(large_chunk) {
     // Not zeros, which a file system could store for nothing.
     for (std::size_t at = 0; at < bytes_.size(); at += sizeof(std::uint64_t)) {
       store(bytes_.data() + at, random_.next());
@@ -108,16 +108,16 @@ class Hand {
     return read_all(file.get(), path, 0, small_size);
   }
 
-  Status write_fragment(std::uint64_t i) {
+  Status write_chunk(std::uint64_t i) {
     if (i == 0) {
       TRY(large_, open_file(large_path(), O_RDWR | O_CREAT | O_EXCL));
     }
-    TRY_STATUS(write_at(large_.get(), large_path(), i * large_fragment, bytes_));
-    if (i + 1 < share_.fragments) return {};
+    TRY_STATUS(write_at(large_.get(), large_path(), i * large_chunk, bytes_));
+    if (i + 1 < share_.chunks) return {};
     return check(::fsync(large_.get()), "fsync", large_path());
   }
-  Status read_fragment(std::uint64_t i) {
-    return read_all(large_.get(), large_path(), i * large_fragment, large_fragment);
+  Status read_chunk(std::uint64_t i) {
+    return read_all(large_.get(), large_path(), i * large_chunk, large_chunk);
   }
   Status write_anywhere(std::uint64_t) {
     const ByteView bytes = ByteView(bytes_).first(small_size);
@@ -140,7 +140,7 @@ class Hand {
   }
   std::string large_path() const { return directory_ + "/large"; }
   std::uint64_t anywhere() {
-    return random_.next() % (share_.fragments * large_fragment / small_size) * small_size;
+    return random_.next() % (share_.chunks * large_chunk / small_size) * small_size;
   }
 
   Status write_whole(const std::string& path, bool sync) {
@@ -148,8 +148,7 @@ class Hand {
     TRY_STATUS(write_at(file.get(), path, 0, ByteView(bytes_).first(small_size)));
     return sync ? check(::fsync(file.get()), "fsync", path) : Status{};
   }
-  // One call, unlike read_at(), unless the kernel gives less; and a file that ends early is
-  // noticed.
+  // Unlike read_at(), reports a file that ends early. Makes one call unless the read is short.
   Status read_all(int file, const std::string& path, std::uint64_t offset, std::uint64_t length) {
     for (std::uint64_t got = 0; got < length;) {
       const ssize_t now =
@@ -173,7 +172,7 @@ struct Step {
   const char *group, *name, *unit;
   double units = 1;         // that one call counts
   std::uint64_t calls = 0;  // of each thread
-  Status (Hand::*call)(std::uint64_t) = nullptr;
+  Status (Worker::*call)(std::uint64_t) = nullptr;
 };
 
 std::vector<Step> steps(const Share& share) {
@@ -182,35 +181,35 @@ std::vector<Step> steps(const Share& share) {
   constexpr const char *operations = "operations", *entries = "entries", *mebibytes = "MiB";
   const double all = static_cast<double>(share.files + share.directories);
   return {
-      {metadata, "mkdir", operations, 1, share.directories, &Hand::make_directory},
-      {metadata, "create", operations, 1, share.files, &Hand::create},
-      {metadata, "stat", operations, 1, share.files, &Hand::stat},
-      {metadata, "readdir", entries, all, listings, &Hand::list},
-      {metadata, "rename", operations, 1, share.files, &Hand::rename},
-      {metadata, "unlink", operations, 1, share.files, &Hand::unlink},
-      {metadata, "rmdir", operations, 1, share.directories, &Hand::remove_directory},
-      {small, "create+write", operations, 1, share.files, &Hand::write_small},
-      {small, "open+read", operations, 1, share.files, &Hand::read_small},
-      {small, "create+write+fsync", operations, 1, share.synced, &Hand::write_synced},
-      {sequential, "write, one fsync", mebibytes, 1, share.fragments, &Hand::write_fragment},
-      {sequential, "read, warm", mebibytes, 1, share.fragments, &Hand::read_fragment},
-      {random, "write+fdatasync", operations, 1, share.synced, &Hand::write_anywhere},
-      {random, "read, warm", operations, 1, share.files, &Hand::read_anywhere},
+      {metadata, "mkdir", operations, 1, share.directories, &Worker::make_directory},
+      {metadata, "create", operations, 1, share.files, &Worker::create},
+      {metadata, "stat", operations, 1, share.files, &Worker::stat},
+      {metadata, "readdir", entries, all, listings, &Worker::list},
+      {metadata, "rename", operations, 1, share.files, &Worker::rename},
+      {metadata, "unlink", operations, 1, share.files, &Worker::unlink},
+      {metadata, "rmdir", operations, 1, share.directories, &Worker::remove_directory},
+      {small, "create+write", operations, 1, share.files, &Worker::write_small},
+      {small, "open+read", operations, 1, share.files, &Worker::read_small},
+      {small, "create+write+fsync", operations, 1, share.synced, &Worker::write_synced},
+      {sequential, "write, one fsync", mebibytes, 1, share.chunks, &Worker::write_chunk},
+      {sequential, "read, warm", mebibytes, 1, share.chunks, &Worker::read_chunk},
+      {random, "write+fdatasync", operations, 1, share.synced, &Worker::write_anywhere},
+      {random, "read, warm", operations, 1, share.files, &Worker::read_anywhere},
   };
 }
 
 // One step, done by all threads at once.
 class Round {
  public:
-  Round(const Step& step, std::deque<Hand>& hands)
-      : step_(step), hands_(hands), ready_(static_cast<std::ptrdiff_t>(hands.size())) {}
+  Round(const Step& step, std::deque<Worker>& workers)
+      : step_(step), workers_(workers), ready_(static_cast<std::ptrdiff_t>(workers.size())) {}
 
   Result<Figure> run(const BenchWatch& watch) {
-    std::vector<Timing> timings(hands_.size());
+    std::vector<Timing> timings(workers_.size());
     std::vector<std::thread> threads;
-    for (std::size_t i = 0; i < hands_.size(); ++i) {
+    for (std::size_t i = 0; i < workers_.size(); ++i) {
       try {
-        threads.emplace_back([this, i, &timings] { work(hands_[i], timings[i]); });
+        threads.emplace_back([this, i, &timings] { work(workers_[i], timings[i]); });
       } catch (const std::system_error&) {
         note_error(Error{Errc::io, "cannot make so many threads; ask for fewer"});
         ready_.arrive_and_drop();
@@ -230,12 +229,12 @@ class Round {
     std::vector<float> calls_us;
   };
 
-  void work(Hand& hand, Timing& timing) {
+  void work(Worker& worker, Timing& timing) {
     timing.calls_us.reserve(step_.calls);
     ready_.arrive_and_wait();
     Clock::time_point last = timing.begin = Clock::now();
     for (std::uint64_t i = 0; i < step_.calls && !stop_; ++i) {
-      const Status status = (hand.*step_.call)(i);
+      const Status status = (worker.*step_.call)(i);
       if (!status) {
         note_error(status.error());
         break;
@@ -261,14 +260,14 @@ class Round {
     stop_ = true;
   }
 
-  // Whether the watch never wanted the end.
+  // Returns false if `watch` asked to stop.
   bool watch_until_done(const BenchWatch& watch) {
     std::unique_lock lock(mutex_);
     bool wanted = true;
     while (
-        !changed_.wait_for(lock, watch_interval, [this] { return finished_ == hands_.size(); })) {
+        !changed_.wait_for(lock, watch_interval, [this] { return finished_ == workers_.size(); })) {
       lock.unlock();
-      const std::uint64_t all = step_.calls * hands_.size();
+      const std::uint64_t all = step_.calls * workers_.size();
       if (!watch(BenchProgress{step_.group, step_.name, done_, all})) wanted = false;
       if (!wanted) stop_ = true;
       lock.lock();
@@ -296,7 +295,7 @@ class Round {
   }
 
   const Step& step_;
-  std::deque<Hand>& hands_;
+  std::deque<Worker>& workers_;
   std::barrier<> ready_;
   std::atomic<bool> stop_ = false;
   std::atomic<std::uint64_t> done_ = 0;
@@ -309,17 +308,17 @@ class Round {
 Result<std::vector<Figure>> measure(const BenchPlan& plan, const std::string& dir,
                                     const BenchWatch& watch) {
   const Share share(plan);
-  std::deque<Hand> hands;
+  std::deque<Worker> workers;
   for (std::uint64_t i = 0; i < plan.threads; ++i) {
     const std::string own = absl::StrCat(dir, "/", i);
     TRY_STATUS(make_directory(own));
-    hands.emplace_back(own, share);
+    workers.emplace_back(own, share);
   }
   std::vector<Figure> figures;
   for (const Step& step : steps(share)) {
-    // Asked here too, because a step can be done before it would be asked in it.
+    // Call `watch` here too, because a short step can finish before its first periodic call.
     if (!watch(BenchProgress{step.group, step.name, 0, step.calls})) return fail(Errc::interrupted);
-    TRY(const Figure figure, Round(step, hands).run(watch));
+    TRY(const Figure figure, Round(step, workers).run(watch));
     figures.push_back(figure);
   }
   return figures;

@@ -1,12 +1,12 @@
-// Measures a directory of any file system by plain POSIX calls: `plumeria bench`.
+// Benchmarks a directory of any file system with plain POSIX calls: `plumeria bench`.
 //
-// Everything happens in a directory of its own, which is removed at the end, however it ends. Each
-// thread works on files and directories of its own; all do the same thing at a time. Nothing is
-// taken out of caches: what was written is read back warm.
+// It works in a new subdirectory, which it removes at the end, even after an error. Each thread has
+// its own files and directories, and all threads run the same step at the same time. Caches are not
+// dropped, so reads are warm.
 //
-// Threads  Makes its own and waits for them; `watch` is called on the caller's.
-// Errors   The first call that fails ends it; the message names the file. Errc::interrupted when
-//          `watch` wanted the end.
+// Threads     Starts its own threads and waits for them. `watch` runs on the caller's thread.
+// Errors      The first call that fails ends the benchmark, and the message names the file.
+//             Errc::interrupted if `watch` returned false.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +30,7 @@ struct Figure {
   std::string unit;         // of what is counted: "operations", "entries" or "MiB"
   double rate = 0;          // units a second, of all threads together
   std::uint64_t calls = 0;  // of all threads together
-  double seconds = 0;       // from the first thread's begin to the last one's end
+  double seconds = 0;       // from the first thread's start to the last one's end
   // How long one call took, in microseconds.
   double median_us = 0, p99_us = 0, max_us = 0;
 };

@@ -1,7 +1,7 @@
-// The second process of a measurement.
+// A child process that plays the other side in a measurement.
 //
-// Ownership  It is killed with its object, or with this process, whatever that dies of.
-// Threads    One; all calls block.
+// Ownership   The child is killed when its object is destroyed, or when this process dies.
+// Threads     One. All calls block.
 #pragma once
 
 #include <sys/types.h>
@@ -30,7 +30,7 @@ class Partner {
   pid_t pid_ = -1;
 };
 
-// A partner that sends back what it gets, over TCP on loopback with nothing of ours in between.
+// A partner that echoes over a plain loopback TCP connection, with no Plumeria code in between.
 class LoopbackEcho {
  public:
   Status start();

@@ -1,6 +1,7 @@
-// Calls to the host's files as Results: every error names the path and what was tried.
+// System calls on the host's files, wrapped to return Results.
 //
-// All of them block. Threads: any.
+// Threads     Any. All calls block.
+// Errors      Every error names the path and the operation that failed.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +15,7 @@
 
 namespace plumeria::os {
 
-// What the host caches and allocates at least.
+// The smallest unit in which the host caches and allocates, in bytes.
 constexpr std::uint64_t host_page = 4096;
 
 // Owns a file descriptor.
@@ -36,27 +37,30 @@ class FileDescriptor {
   int fd_ = -1;
 };
 
-// "<path>: cannot <action>", with the Errc that fits: no_space, no_entry, not_directory,
-// file_too_big, access, read_only, exist; else "<path>: cannot <action> (<strerror>)" and io.
+// Converts an errno to an Error with the message "<path>: cannot <action>" and the matching code:
+// no_space, no_entry, not_directory, file_too_big, access, read_only or exist. Any other errno
+// becomes Errc::io, with " (<strerror>)" appended.
 Error host_error(int error_number, const std::string& action, const std::string& path);
 
 Result<FileDescriptor> open_file(const std::string& path, int flags, unsigned mode = 0600);
-// All of it. Errc::corrupt if it is longer than `limit`.
+// Reads the whole file. Errc::corrupt if it is longer than `limit` bytes.
 Result<Bytes> read_file(const std::string& path, std::size_t limit);
-// The whole range; a hole or the end of the file reads as zeros.
+// Fills all of `into`. Holes, and bytes beyond the end of the file, read as zeros.
 Status read_at(int fd, const std::string& path, std::uint64_t offset, MutableByteView into);
 Status write_at(int fd, const std::string& path, std::uint64_t offset, ByteView data);
 Status sync_data(int fd, const std::string& path);
 Status sync_directory(const std::string& path);
-// The next read is from the disk, but for what is still to be written. Errors are ignored.
+// Evicts the file's clean pages from the page cache, so that the next read comes from the disk.
+// Errors are ignored.
 void drop_cached(const std::string& path);
 Result<std::uint64_t> length_of(const std::string& path);  // bytes
-// Ascending, without "." and "..".
+// Returns the directory's entries in ascending order, without "." and "..".
 Result<std::vector<std::string>> names_in(const std::string& directory);
-// Bytes of the host's disk that the regular files in it take. They may be removed meanwhile.
+// Returns the bytes of disk space that the directory's regular files occupy. Files may be removed
+// during the call.
 Result<std::uint64_t> space_in(const std::string& directory);
 Status make_directory(const std::string& path);
-// Durable, and either the old or the new content after a power cut.
+// Replaces the file durably and atomically: a power cut leaves the old content or the new.
 Status replace_file(const std::string& directory, const std::string& name, ByteView content);
 
 }  // namespace plumeria::os

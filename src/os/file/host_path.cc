@@ -37,7 +37,7 @@ bool has_entries(const std::string& directory) {
 PathToReopen::PathToReopen(const std::string& path) {
   std::error_code ignored;
   name_ = std::filesystem::absolute(path, ignored);
-  // A process that begins anew may find it covered already.
+  // After a restart of the daemon a mount may already cover the path. Then it is not resolved.
   real_at_first_ = name_;
   if (check()) real_at_first_ = std::filesystem::weakly_canonical(name_, ignored);
 }

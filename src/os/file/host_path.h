@@ -1,6 +1,6 @@
-// Paths as people type them, made into paths that mean the same from any working directory.
+// Converts paths as people type them into paths that mean the same in any working directory.
 //
-// Threads  Any.
+// Threads     Any.
 #pragma once
 
 #include <string>
@@ -9,23 +9,24 @@
 
 namespace plumeria::os {
 
-// These two do not touch what the path names, so they cannot hang on it.
+// absolute_path() and normal_path() do not access the file, so they cannot hang on it.
 std::string absolute_path(const std::string& path);
-// Absolute, and without ".", ".." and a slash at the end.
+// Returns an absolute path without ".", ".." or a trailing slash.
 std::string normal_path(const std::string& path);
 
 // Absolute, without symbolic links. Errc::no_entry, not_directory.
 Result<std::string> real_directory(const std::string& path);
-// False also if it cannot be read.
+// Whether the directory has entries. False if it cannot be read.
 bool has_entries(const std::string& directory);
 
-// What a process that runs opens again. If it has come to lie on a Plumeria mount, that may be this
-// process, or wait for it.
+// A path that a running process will open again, such as its log file. If a Plumeria mount has
+// covered the path meanwhile, opening it could deadlock: this process may serve that mount, or the
+// mount may be waiting for this process.
 class PathToReopen {
  public:
   explicit PathToReopen(const std::string& path);
   const std::string& name() const { return name_; }  // absolute
-  // Errc::not_permitted: it lies on such a mount. Does not touch the path.
+  // Errc::not_permitted if the path lies on a Plumeria mount. Does not access the path.
   Status check() const;
 
  private:

@@ -62,7 +62,7 @@ void CallbackThread::run() {
     callbacks_.pop_front();
     lock.unlock();
     callback();
-    callback = nullptr;  // What it owned may call us.
+    callback = nullptr;  // Destructors of its captures may call post().
     lock.lock();
   }
 }

@@ -1,5 +1,5 @@
-// Threads of a library inside somebody else's program. They take none of the program's signals,
-// and a thread of the program that waits for them can still be interrupted by one.
+// Threads for a library that runs inside another program. They receive none of the program's
+// signals, and a program thread that waits for them can still be interrupted by a signal.
 #pragma once
 
 #include <condition_variable>
@@ -12,16 +12,17 @@ namespace plumeria::os {
 
 std::thread thread_without_signals(std::function<void()> run);
 
-// Runs callbacks one after the other, in the order in which they were given, with no mutex held.
+// Runs callbacks one at a time, in the order in which they were posted, with no mutex held.
 //
-// Threads  post() and is_this_thread() from any; start() and stop() from one other at a time.
+// Threads     post() and is_this_thread() may be called from any thread. start() and stop() come
+//             from one other thread at a time.
 class CallbackThread {
  public:
   CallbackThread();
   ~CallbackThread();
 
   void start();
-  // Returns when all that was posted has run. Does nothing if the thread does not run.
+  // Returns when all posted callbacks have run. Does nothing if the thread is not running.
   void stop();
   void post(std::function<void()> callback);
   bool is_this_thread() const;
@@ -36,22 +37,23 @@ class CallbackThread {
   std::thread thread_;
 };
 
-// Wakes threads that wait. Once rung it rings until take().
+// Wakes waiting threads. Once rung, the bell keeps ringing until take().
 //
-// Threads  Any; ring() also in the handler of a signal.
+// Threads     Any. ring() may also be called from a signal handler.
 class Bell {
  public:
   Bell();
   ~Bell();
   Bell(const Bell&) = delete;
   Bell& operator=(const Bell&) = delete;
-  // False if it could not be made; errno tells why.
+  // False if the descriptor could not be created; errno has the reason.
   bool works() const { return descriptor_ >= 0; }
 
   void ring();
-  // 0 when it rings; ECANCELED when `stop` (if any) rings first; EINTR after a signal's handler.
+  // Returns 0 when the bell rings, ECANCELED if `stop` (optional) rings first, and EINTR after a
+  // signal handler has run.
   int wait(const Bell* stop) const;
-  // Waits whatever happens. The caller then sees all that was done before ring().
+  // Waits for the bell in spite of signals. The caller then sees everything done before ring().
   void take();
 
  private:

@@ -44,7 +44,7 @@ void Monitor::run_loop() {
     const std::lock_guard lock(mutex_);
     loop_thread_ = std::this_thread::get_id();
   }
-  { const Guard guard(*this); }  // what was posted before
+  { const Guard guard(*this); }  // runs what was posted earlier
   loop_.run();
 }
 
@@ -56,7 +56,8 @@ void Monitor::ask_loop() {
   });
 }
 
-// On the loop's thread: all that is posted and due, then the alarm for what is not.
+// On the loop's thread: runs everything that is posted or due, then sets the loop's timer for the
+// next deadline.
 void Monitor::run_ready() {
   do {
     while (!ready_.empty()) {
@@ -64,7 +65,7 @@ void Monitor::run_ready() {
     }
   } while (run_due_timer());
   const TimePoint next = timers_.empty() ? TimePoint::max() : timers_.begin()->first.first;
-  if (next >= armed_at_) return;  // It looks again then.
+  if (next >= armed_at_) return;  // The loop wakes up early enough anyway.
   if (armed_ != TimerId::none) loop_.cancel(armed_);
   armed_at_ = next;
   armed_ = loop_.at(next, [this] {

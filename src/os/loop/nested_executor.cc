@@ -26,7 +26,7 @@ NestedExecutor::~NestedExecutor() {
 }
 
 void NestedExecutor::post_to_inner(Callback callback) {
-  // The caller is the outer executor, so that need not be woken.
+  // The caller is the outer executor, which therefore needs no wake-up.
   if (!is_scheduled_.exchange(true)) outer_.post([this] { run_inner(); });
   inner_.post_from_any_thread(std::move(callback));
 }

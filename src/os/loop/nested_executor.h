@@ -1,6 +1,12 @@
 // Runs an executor whose work may block (the inner one) on the thread of an executor that has to
 // stay responsive (the outer one), without a hand-off between threads while nothing blocks.
 //
+// `plumeria serve` runs its store on the inner one, so that a slow disk does not stop the renewal
+// of leases. Any inline call of the store can block, such as a write that the host throttles or an
+// open() that waits for the journal. A dedicated thread for the store would cost two hand-offs for
+// each request, and moving single calls to the pool would leave the next blocking call to be found.
+//
+//
 // The inner executor's work runs as one event of the outer executor. When such an event has lasted
 // for 10 to 20 ms, a standby thread runs the outer executor until the inner one is idle again:
 //
@@ -41,9 +47,9 @@ class NestedExecutor {
   template <class Work>
   std::invoke_result_t<Work&> run(Work work);
 
-  // For the outer executor: if true, its present event may read what belongs to the inner one.
+  // For the outer executor: if true, its current event may read the inner executor's state.
   bool is_inner_paused() const { return !standby_runs_; }
-  // For the inner executor: its present event may use what belongs to the outer one from here on.
+  // For the inner executor: lets the rest of its current event use the outer executor's state.
   void pause_outer();
 
  private:
@@ -59,7 +65,7 @@ class NestedExecutor {
   TaskScope tasks_;                         // the inner executor's
   bool is_recalled_ = false;                // the outer executor's: the standby thread is to stop
 
-  std::mutex mutex_;  // of the following
+  std::mutex mutex_;  // guards the following
   std::condition_variable changed_;
   std::uint64_t turns_ = 0;  // calls of run_inner()
   bool may_take_over_ = false, standby_runs_ = false, standby_sleeps_ = false, is_ending_ = false;

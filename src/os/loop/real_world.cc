@@ -24,16 +24,16 @@ namespace plumeria::os {
 
 namespace {
 
-// So many events run before file descriptors, timers and other threads get their turn: it makes
-// their system call cheap beside the events, and keeps them from starving.
+// This many events run before file descriptors, timers and other threads get a turn. That makes the
+// system call for polling cheap beside the events, and starves nobody.
 constexpr std::size_t events_per_poll = 32;
 constexpr int descriptors_per_poll = 16;
-// One call of a descriptor or of the idle poll may stand for many requests: then the others are
-// next.
+// One call for a descriptor, or of the idle poll, may handle many requests. If it takes this long,
+// the other sources of work come next.
 constexpr Duration long_turn = 100us;
 constexpr Duration spin_time = 50us;
-// Of so many looks for work one is at all file descriptors, which costs as much as the idle poll.
-// It is the first: who was just answered cannot be back yet.
+// While spinning, one poll in this many checks all file descriptors, which costs as much as the
+// idle poll. It is the first one, because the caller that was just answered cannot be back yet.
 constexpr int looks_per_poll = 16;
 
 timespec read_clock(clockid_t clock) {
@@ -44,8 +44,8 @@ timespec read_clock(clockid_t clock) {
 
 }  // namespace
 
-// Asio does the sockets and the sleeping. Its own timers know only milliseconds here, so a timerfd
-// wakes the loop for ours.
+// Asio handles the sockets and the sleeping. Its timers have only millisecond resolution here, so a
+// timerfd wakes the loop instead.
 struct RealExecutor::Reactor {
   Reactor() : work(asio::make_work_guard(io)), timer(io) {
     const int fd = timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
@@ -94,7 +94,8 @@ RealExecutor::RealExecutor() : reactor_(std::make_unique<Reactor>()) {}
 
 RealExecutor::~RealExecutor() {
   watches_.clear();
-  // Callbacks may own things whose destructors post or cancel: drop them while all parts stand.
+  // Callbacks may own objects whose destructors post or cancel, so drop them while the executor is
+  // still intact.
   while (!ready_.empty() || !batch_.empty() || !timers_.empty()) {
     const auto ready = std::exchange(ready_, {});
     const auto batch = std::exchange(batch_, {});
@@ -241,8 +242,9 @@ bool RealExecutor::find_work() {
   TimePoint until = expects_until_;
   if (!timers_.empty()) until = std::min(until, timers_.begin()->first.first);
   if (!idle_poll_ || until <= start || !spin_.wants(start)) return false;
-  if (idle_poll_()) return true;  // That was no waiting, and says nothing of its use.
-  // A thread that never sleeps keeps its CPU for milliseconds, also from the one that syncs.
+  if (idle_poll_()) return true;  // Work found at once is not a spin, and does not count as one.
+  // Yield now and then. A thread that never sleeps keeps its CPU for milliseconds, even from the
+  // thread that syncs the disk.
   if (start - yielded_at_ > long_turn) {
     yielded_at_ = start;
     std::this_thread::yield();
@@ -251,7 +253,7 @@ bool RealExecutor::find_work() {
   TimePoint last = start;
   for (int look = 1; !found && last < until; ++look) {
     if (!idle_poll_ || !ready_.empty() || inbox_filled_ || stopping_) return true;
-    last = now();  // Before what is found takes its time.
+    last = now();  // Taken first, so that the work found does not count as spinning.
     found = look % looks_per_poll == 1 ? reactor_->io.poll_one() > 0 : idle_poll_();
   }
   spin_.spun(start, last, found);
@@ -259,7 +261,8 @@ bool RealExecutor::find_work() {
 }
 
 void RealExecutor::sleep() {
-  asleep_ = true;  // From here on other threads wake us, so look again what they did before.
+  // From here on other threads wake the loop. Check again for what they did before.
+  asleep_ = true;
   if (!inbox_filled_ && !stopping_) {
     if (!timers_.empty()) reactor_->wake_at(timers_.begin()->first.first);
     reactor_->io.run_one();
@@ -357,7 +360,7 @@ std::uint64_t RealRandom::next() {
 
 ThreadPool::ThreadPool(RealExecutor& executor, std::size_t threads) : executor_(executor) {
   CHECK(threads > 0);
-  // Signals are the main thread's business.
+  // Only the main thread handles signals.
   sigset_t all, before;
   sigfillset(&all);
   CHECK(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);

@@ -1,16 +1,15 @@
-// The real world behind base/world.h: an executor on one thread, the clocks, chance, and a small
-// pool of threads for calls that block.
+// The real implementation of base/world.h: a single-threaded executor, the clocks, random numbers,
+// and a small thread pool for blocking calls.
 //
-// Order       post() and resume() run in the order in which they were called; timers when due, in
-//             the order of their times. Between every few events file descriptors get their turn.
-// Cost        post/resume from the own thread need no system call and no lock. The loop sleeps in
-//             the kernel only when nothing is ready.
-// Threads     run() makes its caller the executor's thread. Only post_from_any_thread(), stop(),
-//             now() and wall() may be called from other threads; everything else belongs to the
-//             executor's thread, or to the thread that sets things up before run().
-//             Under a NestedExecutor the executor's thread is at times another one.
-// Ownership   Who posts a callback keeps alive what it refers to. What is still queued when the
-//             executor is destroyed is dropped without being run.
+// Order       post() and resume() run in the order in which they were called. Timers run when due,
+//             in the order of their deadlines. File descriptors are polled after every few events.
+// Cost        post() and resume() need no system call and no lock. The loop sleeps in the kernel
+//             only when nothing is ready, and may spin briefly first (spin_policy.h).
+// Threads     run() makes its caller the executor's thread. Other threads may call only
+//             post_from_any_thread(), stop(), now() and wall(). Before run(), the thread that sets
+//             things up may call anything. Under a NestedExecutor the executor's thread changes.
+// Ownership   The caller that posts a callback keeps alive what it refers to. Callbacks that are
+//             still queued when the executor is destroyed are dropped without being run.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -50,33 +49,34 @@ class RealExecutor final : public Executor, public Clock {
   TimerId at(TimePoint when, Callback callback) override;
   void cancel(TimerId timer) override;
 
-  TimePoint now() const override;  // CLOCK_BOOTTIME: goes on while the machine sleeps
+  TimePoint now() const override;  // CLOCK_BOOTTIME: keeps counting during suspend
   WallTime wall() const override;
 
-  // Runs until stop(); may be called again afterwards and goes on where it stopped.
+  // Runs until stop(). It may be called again afterwards, and continues where it stopped.
   void run();
   // Runs `task` to its end and returns its result; for main() and tests. Other work runs meanwhile.
   template <class T>
   T run_until_done(Task<T> task);
   void run_until_done(Task<void> task);
-  // Thread-safe; callable from the executor's own callbacks too. run() returns after the event that
-  // runs now.
+  // Makes run() return after the current event. May be called from any thread, including the
+  // executor's own callbacks.
   void stop();
 
   // Like post(), from any thread.
   void post_from_any_thread(Callback callback);
 
   // Calls `ready` whenever `fd` has one of `events` (EPOLLIN, EPOLLOUT; errors and hang-ups count
-  // as both). Level-triggered: what `ready` leaves unread is reported again. The fd stays the
-  // caller's, who calls unwatch() before closing it. One watch an fd.
+  // as both). Level-triggered: data that `ready` leaves unread are reported again. The caller still
+  // owns `fd`, and calls unwatch() before closing it. At most one watch for each descriptor.
   Status watch(int fd, std::uint32_t events, Callback ready);
   void unwatch(int fd);
 
-  // `poll` is asked instead of going to sleep while work is expected: it does what it finds to do
-  // without waiting and tells whether it found something. It spares a wake-up through the kernel,
-  // and is no substitute for a watch. One at a time; an empty one removes it.
+  // While work is expected, the loop calls `poll` instead of sleeping. `poll` does any work that it
+  // finds, without waiting, and returns whether it found some. This saves a wake-up through the
+  // kernel, but does not replace a watch. There is one at a time; an empty function removes it.
   void set_idle_poll(absl::AnyInvocable<bool()> poll);
-  // Somebody was answered, and may be back within microseconds (spin_policy.h).
+  // Announces that a caller was just answered, and may send its next request within microseconds.
+  // The loop may then spin for up to 50 us before it sleeps (spin_policy.h).
   void expect_work();
 
   // For AsioTransport, whose sockets share this loop.
@@ -86,16 +86,16 @@ class RealExecutor final : public Executor, public Clock {
   friend class NestedExecutor;
   // As run(), but also returns once an event has set `done`, and leaves a stop() for run() to see.
   void run_until(const bool& done);
-  // Runs what is posted, and what that posts. Neither timers nor file descriptors get a turn.
+  // Runs the posted events, and those that they post. Serves neither timers nor file descriptors.
   void run_posted();
   // `notify` is called by each post_from_any_thread(), on the thread of its caller.
   void on_post_from_any_thread(Callback notify);
   bool has_posts_from_other_threads() const { return inbox_filled_; }
-  // If the present event has been long, timers and file descriptors get the next turn.
+  // If the current event has run for long, serves timers and file descriptors next.
   void poll_if_long_since(TimePoint began);
 
   struct Item {
-    std::coroutine_handle<> coroutine;  // or else
+    std::coroutine_handle<> coroutine;  // if null, `callback` runs
     Callback callback;
   };
   struct Reactor;
@@ -142,9 +142,9 @@ class RealRandom final : public Random {
   std::uint64_t state_[4];
 };
 
-// A fixed number of threads for calls that block. Jobs start in the order in which they were given.
-// The destructor waits for all jobs; their completions are still posted to the executor, which
-// outlives the pool.
+// A fixed number of threads for blocking calls. Jobs start in the order in which they were
+// submitted. The destructor waits for all jobs. Their completions are still posted to the executor,
+// which outlives the pool.
 class ThreadPool {
  public:
   ThreadPool(RealExecutor& executor, std::size_t threads);
@@ -155,11 +155,11 @@ class ThreadPool {
   // Runs `work` on a thread of the pool, then `done` (if any) on the executor.
   void submit(Callback work, Callback done);
 
-  // `auto result = co_await pool.run([=] { … });` The work owns what it uses: the waiting coroutine
-  // may be destroyed meanwhile.
+  // `auto result = co_await pool.run([=] { … });` The work must own what it uses, because the
+  // waiting coroutine may be destroyed meanwhile.
   template <class Work>
   auto run(Work work) -> Task<std::invoke_result_t<Work&>>;
-  // Blocks until no work is left, for whoever owns what it may use.
+  // Blocks until no job is left. Call it before destroying something that jobs may use.
   void wait_until_idle();
 
  private:

@@ -1,10 +1,15 @@
-// Whether to look for work a little longer before going to sleep. To be woken on a sleeping
-// CPU costs 20 to 50 us, several times as much as most requests of the kernel; who makes one
-// call after the other, on another CPU, comes back sooner. Where nobody does (the caller
-// shares our CPU and waits for it, or thinks for longer), looking is given up, and tried
-// again so soon that a program that begins to make calls does not feel it, and so seldom that it
-// takes a hundredth of a CPU. The first rests are short: the caller may only have lost his
-// CPU for a moment.
+// Decides whether an idle executor spins, polling for work, before it goes to sleep.
+//
+// Waking a sleeping CPU takes 20 to 50 us, several times as long as most FUSE requests. A process
+// on another CPU that makes one call after another comes back sooner than that. With spinning, one
+// such process in a virtual machine created 6,500 files a second instead of 2,700. On the same CPU
+// nothing changed (19,000).
+//
+// Spinning is wasted if the caller shares this CPU and waits for it, or pauses between calls. So
+// when fewer than half of eight spins find work, the policy rests. Rests start short, because the
+// caller may only have lost its CPU for a moment. They double up to 100 times the time spent
+// spinning: that limits the waste to 1 % of a CPU, and a program that starts making calls does not
+// notice the delay.
 #pragma once
 
 #include <algorithm>
@@ -16,9 +21,9 @@ namespace plumeria::os {
 
 class SpinPolicy {
  public:
-  // There is nothing to do: whether to go on looking for a while.
+  // Whether to spin now that there is nothing to do.
   bool wants(TimePoint now) const { return now >= rests_until_; }
-  // That was done from `start` to `end`; `found`: with success.
+  // Records a spin from `start` to `end`, and whether it found work.
   void spun(TimePoint start, TimePoint end, bool found) {
     hits_ += found ? 1 : 0;
     spent_ += end - start;
@@ -34,7 +39,7 @@ class SpinPolicy {
 
   std::uint32_t tries_ = 0, hits_ = 0;
   Duration spent_{};
-  int rest_ = 0;  // in times what was spent
+  int rest_ = 0;  // as a multiple of the time spent spinning
   TimePoint rests_until_{};
 };
 

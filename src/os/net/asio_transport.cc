@@ -52,7 +52,7 @@ ino_t inode_at(const std::string& path) {
   return ::lstat(path.c_str(), &status) == 0 ? status.st_ino : 0;
 }
 
-// Whether only processes of this machine get there.
+// Whether only processes on this machine can reach the endpoint.
 bool is_of_this_machine(const Endpoint& endpoint) {
   if (endpoint.protocol().family() == AF_UNIX) return true;
   const auto* const address = endpoint.data();
@@ -69,16 +69,16 @@ bool is_of_this_machine(const Endpoint& endpoint) {
 struct AsioTransport::State final : public ConnectionOwner,
                                     public std::enable_shared_from_this<State> {
   struct Peer {
-    std::string address;  // of a client's server; empty: it connected to us
+    std::string address;  // the server's address; empty for an accepted connection
     std::string description;
     std::shared_ptr<Connection> connection;  // null while there is none
-    std::uint64_t attempts = 0;              // to connect; names the present one
+    std::uint64_t attempts = 0;  // counts attempts to connect; identifies the current one
     Duration retry{};
     std::string last_error;
-    bool is_foreign = false;     // who answered last is no server for us
-    std::uint64_t identity = 0;  // of what it served when it was met first
+    bool is_foreign = false;     // the last answer came from an incompatible server
+    std::uint64_t identity = 0;  // of the store that it served at first contact
     bool is_unprivileged = false;
-    bool was_trusted = false;  // a server of this machine that was run by root, or by our user
+    bool was_trusted = false;  // a local server that was run by root or by this user
   };
   struct Listener {
     Acceptor acceptor;
@@ -111,7 +111,7 @@ struct AsioTransport::State final : public ConnectionOwner,
                      std::shared_ptr<std::vector<Endpoint>> endpoints, std::size_t index);
   void attempt_failed(PeerId peer, std::uint64_t attempt, const std::string& why);
   void retry_later(PeerId peer);
-  // Null if that attempt is no more the present one.
+  // Returns null if `attempt` is no longer the current one.
   Peer* find(PeerId peer, std::uint64_t attempt);
 
   void look_for_timeout();
@@ -146,7 +146,7 @@ void AsioTransport::State::shut_down() {
   peers.clear();
   asio::error_code ignored;
   for (const auto& listener : listeners) {
-    // First, because afterwards the name may be somebody else's.
+    // Unlink before closing, because afterwards another process may have taken the name.
     const std::string& path = listener->unix_path;
     if (!path.empty() && inode_at(path) == listener->unix_inode) ::unlink(path.c_str());
     listener->acceptor.close(ignored);
@@ -239,7 +239,7 @@ void AsioTransport::State::accept(const std::shared_ptr<Listener>& listener) {
           state->accepted(std::move(socket));
           return state->accept(listener);
         }
-        // Out of descriptors or memory: others may end meanwhile.
+        // Out of descriptors or memory. Other connections may close meanwhile.
         log_warning(absl::StrCat("cannot accept connections at ", listener->address, " (",
                                  error.message(), "); trying again in a second"));
         state->executor.at(state->executor.now() + 1s, [weak, listener] {
@@ -249,7 +249,7 @@ void AsioTransport::State::accept(const std::shared_ptr<Listener>& listener) {
       });
 }
 
-// Again and again while it listens.
+// Runs periodically while the transport listens.
 void AsioTransport::State::look_for_timeout() {
   std::vector<std::shared_ptr<Connection>> accepted_ones;
   for (const auto& [id, peer] : peers) {
@@ -378,7 +378,7 @@ void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt,
 
 void AsioTransport::State::retry_later(PeerId id) {
   Peer& peer = peers.at(id);
-  // Many clients of one server that has come back must not all knock at once.
+  // Jitter keeps the clients of a restarted server from all reconnecting at once.
   const auto jitter =
       Duration(random.below(static_cast<std::uint64_t>(peer.retry.count()) / 4 + 1));
   const TimePoint when = executor.now() + peer.retry + jitter;
@@ -399,8 +399,8 @@ Status AsioTransport::State::accepts(Connection& connection) {
   return fail(Errc::corrupt, "serves another store than before");
 }
 
-// Unlike a socket's file, a port of loopback is open to all users: to connect to it, and to listen
-// there while the server is away.
+// Checks which user runs the peer. Unlike a socket file, a loopback port is open to all users: any
+// of them can connect to it, or listen on it while the server is down.
 Status AsioTransport::State::look_at_user(Peer& peer, Socket& socket) {
   asio::error_code error;
   const Endpoint ours = socket.local_endpoint(error);
@@ -456,7 +456,7 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
   peer.last_error = why;
   peer.is_foreign = !connection.is_established() && reason.code != Errc::unavailable;
   if (first_time) {
-    // Commands that ask a daemon of this machine end as soon as they know.
+    // Commands that query a local daemon disconnect as soon as they have their answer.
     const bool is_local =
         peer.address.empty() && peer.description == local_peer && is_end_of_peer(reason);
     const Severity severity = is_local ? Severity::debug
@@ -473,7 +473,7 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
     retry_later(id);
   }
   if (!connection.is_established()) return;
-  // In a later turn: whoever calls disconnect() does not expect its own handlers to run.
+  // Report it in a later event: the caller of disconnect() does not expect its own handlers to run.
   executor.post([weak = weak_from_this(), id] {
     if (const auto state = weak.lock()) state->report(id, false);
   });

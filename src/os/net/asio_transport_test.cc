@@ -184,7 +184,7 @@ TEST_P(AsioTransportTest, APeerOfAnotherVersionIsRefusedAndBothVersionsAreNamed)
   EXPECT_LE(log_lines.size(), 40u);
 }
 
-TEST_P(AsioTransportTest, WhoIsNoServerForUsIsToldFromWhoIsNotThere) {
+TEST_P(AsioTransportTest, AForeignServerIsDistinguishedFromAnAbsentOne) {
   using Contact = AsioTransport::Contact;
   Node client(executor, {.protocol_version = 99, .retry_min = 1ms, .retry_max = 20ms});
   auto server = std::make_unique<Node>(executor);
@@ -233,8 +233,8 @@ TEST_P(AsioTransportTest, APeerThatLacksANeededFeatureIsRefused) {
   EXPECT_TRUE(old.seen.empty());
 }
 
-TEST_P(AsioTransportTest, APeerMayBeGoneBeforeItIsGreeted) {
-  if (!GetParam()) return;  // Over TCP the greeting of a peer that is gone still can be sent.
+TEST_P(AsioTransportTest, APeerMayBeGoneBeforeTheHandshake) {
+  if (!GetParam()) return;  // Over TCP the handshake can still be sent to a peer that is gone.
   Node server(executor), client(executor);
   const std::string address = *server.transport->listen(wanted_address());
   sockaddr_un to{};
@@ -286,7 +286,7 @@ TEST_P(AsioTransportTest, ASocketFileLeftByADeadServerIsReplaced) {
   EXPECT_FALSE(std::filesystem::exists(socket_path));
 }
 
-TEST_P(AsioTransportTest, TwoWhoFloodEachOtherDoNotWaitForEachOther) {
+TEST_P(AsioTransportTest, TwoPeersThatFloodEachOtherDoNotDeadlock) {
   Node server(executor), client(executor);
   client.transport->connect(*server.transport->listen(wanted_address()));
   until([&] { return client.seen.size() == 1 && server.seen.size() == 1; });
@@ -394,7 +394,7 @@ TEST_P(GarbageTest, AMessageInFragmentsArrivesAndHalfAMessageIsDropped) {
   EXPECT_THAT(log_lines, Contains(HasSubstr("middle of a message")));
 }
 
-TEST_P(GarbageTest, WhoDoesNotReadItsAnswersIsNotHeardUntilItDoes) {
+TEST_P(GarbageTest, APeerThatDoesNotReadItsRepliesIsNotReadUntilItDoes) {
   Node server(executor);
   int questions = 0;
   server.transport->on_message(Channel::lock, [&](PeerId from, ByteView) {
@@ -408,9 +408,9 @@ TEST_P(GarbageTest, WhoDoesNotReadItsAnswersIsNotHeardUntilItDoes) {
   raw_send(fd, encode_frame(Channel::lock, {}, 0));
   run_for(100ms);
   EXPECT_EQ(questions, 1);
-  Bytes room(1u << 20);
+  Bytes scratch(1u << 20);
   until([&] {
-    (void)::recv(fd, room.data(), room.size(), MSG_DONTWAIT);
+    (void)::recv(fd, scratch.data(), scratch.size(), MSG_DONTWAIT);
     return questions == 2;
   });
   ::close(fd);
@@ -433,24 +433,24 @@ TEST_P(GarbageTest, QuestionsThatCameTogetherWaitTooAndNobodyIsBlamedForThePause
   raw_send(fd, ByteView(three).last(1));
   run_for(500ms);
   EXPECT_EQ(questions, 1);
-  Bytes room(1u << 20);
+  Bytes scratch(1u << 20);
   until([&] {
-    (void)::recv(fd, room.data(), room.size(), MSG_DONTWAIT);
+    (void)::recv(fd, scratch.data(), scratch.size(), MSG_DONTWAIT);
     return questions == 3;
   });
   ::close(fd);
 }
 
-TEST_P(GarbageTest, WhoDoesNotGreetInTimeIsDisconnected) {
+TEST_P(GarbageTest, APeerThatSendsNoHandshakeInTimeIsDisconnected) {
   Node server(executor, {.handshake_timeout = 20ms});
   const std::string address = *server.transport->listen(wanted_address());
   const int fd = raw_connection(address);
   until_closed(fd);
   ::close(fd);
-  EXPECT_THAT(log_lines, Contains(HasSubstr("greet")));
+  EXPECT_THAT(log_lines, Contains(HasSubstr("no handshake")));
 }
 
-TEST_P(GarbageTest, WhoGreetsAndSaysNothingIsDisconnected) {
+TEST_P(GarbageTest, APeerThatIsSilentAfterItsHandshakeIsDisconnected) {
   Node server(executor, {.silence_max = 20ms});
   Node client(executor);
   const std::string address = *server.transport->listen(wanted_address());
@@ -462,10 +462,10 @@ TEST_P(GarbageTest, WhoGreetsAndSaysNothingIsDisconnected) {
   until_closed(fd);
   ::close(fd);
   EXPECT_THAT(log_lines, Contains(HasSubstr("said nothing")));
-  EXPECT_EQ(client.seen.size(), 1u);  // Who has spoken may be silent.
+  EXPECT_EQ(client.seen.size(), 1u);  // After a message silence is allowed.
 }
 
-TEST_P(GarbageTest, WhoDoesNotFinishAMessageIsDisconnected) {
+TEST_P(GarbageTest, APeerThatDoesNotFinishAMessageIsDisconnected) {
   // One stops, the other one goes on too slowly.
   for (const bool goes_on : {false, true}) {
     Node server(executor, {.pause_max = goes_on ? 10s : 20ms, .message_time_max = 40ms});

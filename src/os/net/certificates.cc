@@ -51,7 +51,7 @@ void add_extension(X509& certificate, X509& issuer, int which, const std::string
   ::X509_EXTENSION_free(extension);
 }
 
-// Without extensions and signature.
+// Creates a certificate that still lacks its extensions and signature.
 Certificate begin_certificate(const std::string& name, EVP_PKEY& key, int days) {
   Certificate certificate(::X509_new());
   CHECK(certificate != nullptr && ::X509_set_version(certificate.get(), X509_VERSION_3) == 1);
@@ -98,12 +98,12 @@ Status write_new(const std::string& path, const std::string& text, unsigned mode
 }
 
 bool is_address(const std::string& name) {
-  unsigned char room[sizeof(in6_addr)];
-  return ::inet_pton(AF_INET, name.c_str(), room) == 1 ||
-         ::inet_pton(AF_INET6, name.c_str(), room) == 1;
+  unsigned char scratch[sizeof(in6_addr)];
+  return ::inet_pton(AF_INET, name.c_str(), scratch) == 1 ||
+         ::inet_pton(AF_INET6, name.c_str(), scratch) == 1;
 }
 
-// As the library wants them: "DNS:a,IP:1.2.3.4". Errc::invalid for what would be more than a name.
+// Formats names for OpenSSL: "DNS:a,IP:1.2.3.4". Errc::invalid for text that is not a plain name.
 Result<std::string> alternative_names(const std::vector<std::string>& names) {
   std::vector<std::string> all;
   for (const std::string& name : names) {

@@ -1,6 +1,7 @@
-// A certificate authority for those who have none: what `plumeria cert` makes.
+// A minimal certificate authority for sites that have none: `plumeria cert`.
 //
-// All block. Errors name the file; nothing that exists is overwritten (Errc::exist).
+// Threads     All calls block.
+// Errors      The message names the file. No existing file is overwritten (Errc::exist).
 #pragma once
 
 #include <string>
@@ -10,10 +11,10 @@
 
 namespace plumeria::os {
 
-// Makes `directory` with ca.crt and ca.key. Whoever has the key can let anybody in.
+// Creates `directory` with ca.crt and ca.key. Anyone who has that key can grant access.
 Status make_authority(const std::string& directory, int days);
-// Makes `to` with what one machine needs: ca.crt, node.crt, node.key. `names` are those that others
-// connect to it by, host names or addresses; a machine that only connects needs none.
+// Creates the directory `to` with one machine's identity: ca.crt, node.crt and node.key. `names`
+// are the host names or addresses by which others connect to it. A pure client needs none.
 Status issue_certificate(const std::string& authority, const std::string& to,
                          const std::string& machine, const std::vector<std::string>& names,
                          int days);

@@ -13,23 +13,23 @@ using net::PeerId;
 
 namespace {
 
-// A peer that has never filled the first size may be one of thousands that say little.
+// The buffer starts small, because there may be thousands of peers that send little.
 constexpr std::size_t buffer_size_first = 4u << 10, buffer_size_min = 64u << 10;
 constexpr std::size_t buffers_per_write = 48;
-// So much is written before others get their turn.
+// After writing this many bytes a connection lets others take a turn.
 constexpr std::size_t bytes_per_turn = 4u << 20;
-// Back-pressure: a server reads nothing of a client that has left so much about locks or
-// administration unread. Clients always read, so the two never wait for each other. Disk sessions
-// have bounds of their own.
+// Back-pressure: a server stops reading from a client that has left this many bytes of lock or
+// administration messages unread. Clients always read, so the two cannot deadlock. Disk sessions
+// have their own bounds.
 constexpr std::size_t backlog_max = 1u << 20;
-// After so many small messages in a row a large buffer is given back.
+// After this many consecutive small messages a large buffer is freed.
 constexpr int small_messages_to_shrink = 1000;
 
 void set_options(Socket& socket) {
   asio::error_code ignored;
   socket.non_blocking(true, ignored);
   (void)::fcntl(socket.native_handle(), F_SETFD,
-                FD_CLOEXEC);  // Commands that we start need it not.
+                FD_CLOEXEC);  // Child processes must not inherit it.
   const auto set = [&](int level, int name, int value) {
     (void)::setsockopt(socket.native_handle(), level, name, &value, sizeof value);
   };
@@ -66,12 +66,13 @@ Connection::Connection(RealExecutor& executor, ConnectionOwner& owner, PeerId pe
 }
 
 void Connection::start(Duration handshake_timeout) {
-  const auto alive = shared_from_this();  // A peer that is gone already ends us in write_now().
+  // Write_now() closes the connection if the peer has already gone.
+  const auto alive = shared_from_this();
   set_options(socket_);
   handshake_timer_ = executor_.at(executor_.now() + handshake_timeout, [weak = weak_from_this()] {
     const auto self = weak.lock();
     if (!self) return;
-    self->end(Error{Errc::unavailable, "did not greet in time"});
+    self->end(Error{Errc::unavailable, "sent no handshake in time"});
   });
   const Handshake handshake = encode_handshake(greeting_);
   Outgoing greeting{{}, 0, Bytes(handshake.begin(), handshake.end()), {}};
@@ -102,10 +103,10 @@ void Connection::end(Error reason) {
 void Connection::read_more() {
   reading_waits_ = backlog_ > backlog_max;
   if (reading_waits_) return;
-  const asio::mutable_buffer room =
+  const asio::mutable_buffer free_part =
       tls_ ? asio::buffer(encrypted_) : asio::buffer(buffer_.data() + end_, buffer_.size() - end_);
   socket_.async_read_some(
-      room, [self = shared_from_this()](asio::error_code error, std::size_t count) {
+      free_part, [self = shared_from_this()](asio::error_code error, std::size_t count) {
         if (self->owner_ == nullptr) return;
         if (error) {
           const bool half = self->begin_ < self->end_;
@@ -121,10 +122,10 @@ void Connection::read_more() {
       });
 }
 
-// What has come already is taken first, in a later turn: this one may be inside send().
+// Processes buffered data first, in a later event, because this call may come from inside send().
 void Connection::resume_reading() {
   reading_waits_ = false;
-  since_ = last_came_ = executor_.now();  // The pause was ours.
+  since_ = last_came_ = executor_.now();  // The peer is not to blame for this pause.
   executor_.post([self = shared_from_this()] {
     self->take_messages();
     if (self->tls_) self->take_decrypted();
@@ -132,7 +133,7 @@ void Connection::resume_reading() {
   });
 }
 
-// So many bytes stand behind `end_` now.
+// Handles `count` bytes that have just been placed at `end_`.
 void Connection::came(std::size_t count) {
   last_came_ = executor_.now();
   if (begin_ == end_) since_ = last_came_;
@@ -146,7 +147,8 @@ void Connection::take_messages() {
   }
 }
 
-// The library says nothing to who speaks no TLS, who then could not tell his user what is missing.
+// OpenSSL sends nothing to a peer that does not speak TLS, so that peer could not tell its user
+// what is wrong. Send it an alert.
 void Connection::tell_that_tls_is_wanted() {
   asio::error_code ignored;
   (void)socket_.write_some(asio::buffer(tls_alert), ignored);
@@ -163,7 +165,7 @@ void Connection::came_encrypted(std::size_t count) {
   const Status taken = tls_->receive(come);
   if (count == encrypted_.size()) encrypted_.resize(buffer_size_min);
   if (is_clear) tell_that_tls_is_wanted();
-  write_now();  // our part of the negotiation, or why we end it
+  write_now();  // this side's part of the negotiation, or an alert
   if (owner_ == nullptr) return;
   if (!taken) return end(taken.error());
   take_decrypted();
@@ -171,8 +173,8 @@ void Connection::came_encrypted(std::size_t count) {
 
 void Connection::take_decrypted() {
   while (owner_ != nullptr && backlog_ <= backlog_max) {
-    const MutableByteView room = MutableByteView(buffer_).subspan(end_);
-    const Result<std::size_t> plain = tls_->read(room);
+    const MutableByteView free_part = MutableByteView(buffer_).subspan(end_);
+    const Result<std::size_t> plain = tls_->read(free_part);
     if (!plain) return end(plain.error());
     if (*plain == 0) return;
     came(*plain);
@@ -208,7 +210,7 @@ bool Connection::take_handshake() {
 bool Connection::take_message() {
   const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
   if (come.size() < frame_header_size) {
-    make_room(frame_header_size);
+    reserve_buffer(frame_header_size);
     return false;
   }
   const Result<Frame> frame = decode_frame(come);
@@ -218,8 +220,8 @@ bool Connection::take_message() {
   }
   const std::size_t whole = frame_header_size + frame->body;
   if (come.size() < whole) {
-    // Not more than twice what has come: the length alone is only a claim.
-    make_room(std::min(whole, std::max(2 * come.size(), buffer_size_min)));
+    // Grow to at most twice what has arrived, because the announced length cannot be trusted.
+    reserve_buffer(std::min(whole, std::max(2 * come.size(), buffer_size_min)));
     return false;
   }
   const ByteView body = come.subspan(frame_header_size, frame->body);
@@ -241,15 +243,15 @@ void Connection::look_for_timeout(const AsioTransport::Options& options) {
   const TimePoint now = executor_.now();
   const bool half = begin_ < end_;
   if (!has_spoken_ && now - since_ > options.silence_max) {
-    end(Error{Errc::corrupt, "greeted and said nothing more"});
+    end(Error{Errc::corrupt, "said nothing after its handshake"});
   } else if (half &&
              (now - last_came_ > options.pause_max || now - since_ > options.message_time_max)) {
     end(Error{Errc::corrupt, "did not finish a message"});
   }
 }
 
-// Brings what has come to the front, in a buffer that can hold `wanted` bytes.
-void Connection::make_room(std::size_t wanted) {
+// Moves the unconsumed bytes to the front of a buffer that can hold `wanted` bytes.
+void Connection::reserve_buffer(std::size_t wanted) {
   const std::size_t come = end_ - begin_;
   const bool shrink = buffer_.size() > buffer_size_min && come <= buffer_size_min &&
                       wanted <= buffer_size_min && small_messages_ > small_messages_to_shrink;
@@ -275,8 +277,8 @@ void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
   if (outgoing.holds_reading_up) backlog_ += outgoing.size();
   queued_ += outgoing.size();
   outgoing_.push_back(std::move(outgoing));
-  // So many locks are worth a system call of their own: the peer can begin with them. An error is
-  // met again in the later turn.
+  // A batch of lock messages this large is worth its own system call, so that the peer can start on
+  // it. An error is ignored here; the scheduled write meets it again.
   constexpr std::size_t many_locks = 2048;  // bytes
   if (channel == Channel::lock && !tls_ && outgoing_.size() == 1 && queued_ >= many_locks) {
     std::vector<asio::const_buffer> buffers;
@@ -287,7 +289,7 @@ void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
   schedule_write();
 }
 
-// In a later turn, so that what is sent in this one leaves with one system call.
+// Writes in a later event, so that everything sent in this one leaves with one system call.
 void Connection::schedule_write() {
   if (write_scheduled_) return;
   write_scheduled_ = true;

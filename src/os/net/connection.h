@@ -26,7 +26,7 @@ class Connection;
 // What a connection reports to its transport.
 class ConnectionOwner {
  public:
-  // Asked when the peer has greeted.
+  // Called when the peer's handshake has arrived. An error closes the connection.
   virtual Status accepts(Connection& connection) = 0;
   virtual void established(Connection& connection) = 0;
   virtual void message(Connection& connection, net::Channel channel, ByteView message) = 0;
@@ -36,12 +36,12 @@ class ConnectionOwner {
   ~ConnectionOwner() = default;
 };
 
-// One connected socket: handshake, frames in, frames out. close() is final; afterwards the owner
-// hears nothing more. Kept alive by what waits on its socket.
+// Performs the handshake, then sends and receives frames. close() is final: the owner gets no more
+// calls after it. Pending operations on the socket keep the object alive.
 class Connection final : public std::enable_shared_from_this<Connection> {
  public:
-  // `server`: the host or socket file that we have connected to; empty: the peer has connected to
-  // us.
+  // `server` is the host or socket file that this side connected to; empty for an accepted
+  // connection.
   Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
              const Greeting& greeting, const TlsIdentity* identity, const std::string& server);
 
@@ -53,7 +53,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   Socket& socket() { return socket_; }
   std::size_t queued() const { return queued_; }
   std::uint64_t identity() const { return identity_; }  // of what the peer serves
-  // Ends it if its peer keeps us waiting.
+  // Closes the connection if the peer has exceeded one of the timeouts in `options`.
   void look_for_timeout(const AsioTransport::Options& options);
   bool is_established() const { return established_; }
 
@@ -72,14 +72,14 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void resume_reading();
   void came(std::size_t count);
   void came_encrypted(std::size_t count);
-  // Both stop when reading has to wait.
+  // Both stop when back-pressure suspends reading.
   void take_messages();
   void take_decrypted();
   void tell_that_tls_is_wanted();
-  // False: not enough has come for the next part.
+  // These return false if the next part has not fully arrived.
   bool take_handshake();
   bool take_message();
-  void make_room(std::size_t wanted);
+  void reserve_buffer(std::size_t wanted);
   void schedule_write();
   void write_now();
   void write_encrypted();
@@ -98,23 +98,23 @@ class Connection final : public std::enable_shared_from_this<Connection> {
 
   const bool is_client_;
   std::unique_ptr<TlsSession> tls_;  // null: in the clear
-  Bytes encrypted_;                  // what comes then
+  Bytes encrypted_;                  // receive buffer for TLS records
   Bytes buffer_;
-  std::size_t begin_ = 0, end_ = 0;  // of what has come and is not taken
+  std::size_t begin_ = 0, end_ = 0;  // bytes received and not yet consumed
   bool has_spoken_ = false;          // a whole message has come
-  TimePoint since_{};                // the handshake, or the last whole message, or the one begun
+  TimePoint since_{};  // time of the handshake, the last whole message, or the start of this one
   TimePoint last_came_{};
   int small_messages_ = 0;
 
   std::deque<Outgoing> outgoing_;
   std::size_t front_written_ = 0;  // bytes of the first one
   std::size_t queued_ = 0;
-  std::size_t backlog_ = 0;  // of queued_, what holds reading up
+  std::size_t backlog_ = 0;  // the part of queued_ that counts for back-pressure
   bool reading_waits_ = false;
   bool write_scheduled_ = false;
 };
 
-// Whether the peer closed the connection, before or after it had read all.
+// Whether `reason` says that the peer closed the connection, with or without unread data.
 bool is_end_of_peer(const Error& reason);
 
 }  // namespace plumeria::os

@@ -13,7 +13,7 @@ constexpr std::uint64_t handshake_magic = 0x414952454d554c50;  // "PLUMERIA"
 
 std::uint32_t short_checksum(ByteView bytes) { return static_cast<std::uint32_t>(checksum(bytes)); }
 
-// The first record of a peer: an alert, or a handshake.
+// Whether the bytes start a TLS record that a peer can send first: an alert or a handshake.
 bool begins_tls(ByteView bytes) {
   constexpr std::byte alert{21}, handshake{22}, major_version{3};
   return bytes.size() >= 2 && (bytes[0] == alert || bytes[0] == handshake) &&

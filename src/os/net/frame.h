@@ -1,5 +1,5 @@
-// What goes over a connection (docs/protocol.md, "Connections"): one handshake each way, then
-// frames. Encoding and checking only; little-endian.
+// The wire format of a connection (docs/protocol.md, "Connections"): one handshake each way, then
+// frames. This file only encodes and checks. Integers are little-endian.
 //
 //   handshake  magic "PLUMERIA", u32 protocol version, u32 zero, u64 features, u64 features needed,
 //              u64 identity of what is served (0: nothing), u64 checksum of all before. Magic and
@@ -25,7 +25,8 @@ constexpr std::size_t frame_header_size = 24;
 using Handshake = std::array<std::byte, handshake_size>;
 using FrameHeader = std::array<std::byte, frame_header_size>;
 
-// What TLS has for this (RFC 8446, 6): a fatal alert, "certificate required".
+// The reply to a peer that does not speak TLS: a fatal alert, "certificate required" (RFC 8446,
+// section 6).
 constexpr std::array<std::byte, 7> tls_alert = {std::byte{21}, std::byte{3}, std::byte{3},
                                                 std::byte{0},  std::byte{2}, std::byte{2},
                                                 std::byte{116}};
@@ -38,10 +39,11 @@ struct Greeting {
 };
 
 Handshake encode_handshake(const Greeting& ours);
-// Whether somebody speaks our protocol in the clear.
+// Whether the bytes start a handshake of this protocol, without TLS.
 bool begins_handshake(ByteView bytes);
-// Errc::version names both versions; Errc::corrupt: it is no handshake. The first looks at what has
-// come of it, whatever that is; the second requires that bytes.size() >= handshake_size.
+// check_handshake_start() accepts a prefix of any length. decode_handshake() requires bytes.size()
+// >= handshake_size. Errc::version names both versions. Errc::corrupt: the bytes are not a
+// handshake.
 Status check_handshake_start(ByteView bytes, const Greeting& ours);
 Result<Greeting> decode_handshake(ByteView bytes, const Greeting& ours);
 

@@ -1,6 +1,6 @@
-// Where the daemons of this machine have their Unix sockets, and whether one can be asked there.
+// Locates and probes the Unix sockets of the daemons on this machine.
 //
-// Threads  Any; only wait_for_end() waits for a daemon.
+// Threads     Any. Only wait_for_end() waits for a daemon.
 #pragma once
 
 #include <string>
@@ -13,15 +13,15 @@ namespace plumeria::os {
 
 // $PLUMERIA_RUN; else /run/plumeria for root, and for other users a directory of their own.
 std::string socket_directory();
-// If that fails, listening there does, and tells why.
+// Errors are ignored: listening in the directory then fails and reports the reason.
 void make_socket_directory();
-// Its name; who listens there keeps the connections that he has.
+// Unlinks the socket's file. The listener keeps the connections that it has.
 void remove_socket(const std::string& path);
-// Errc::unavailable: nobody listens at this socket; Errc::access: not for this user.
+// Errc::unavailable: no process listens at this socket. Errc::access: this user may not connect.
 Status probe_socket(const std::string& path);
-// The process that listens at this socket (pidfd_open(2)); none if that cannot be found out.
+// Returns a pidfd of the process that listens at this socket; empty if it cannot be determined.
 FileDescriptor process_at_socket(const std::string& path);
-// Whether it has ended in time.
+// Returns true if the process exited within `timeout`.
 bool wait_for_end(const FileDescriptor& process, Duration timeout);
 
 }  // namespace plumeria::os

@@ -37,7 +37,7 @@ Error netlink_error(int number) {
   return lasts ? Error{Errc::not_supported, "sock_diag"} : host_error(number, "ask", "sock_diag");
 }
 
-// Of the socket at `from` that is connected to `to`; else of one that listens there.
+// Looks up the socket at `from` that is connected to `to`, or else one that listens at `from`.
 Result<inet_diag_msg> ask_about_socket(const SocketEnd& from, const SocketEnd& to) {
   const FileDescriptor kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
   if (kernel.get() < 0) return fail(netlink_error(errno));
@@ -76,11 +76,11 @@ Result<std::uint32_t> user_of_peer(int socket) {
   if (!find_ends(socket, ours, theirs)) return fail(Errc::no_entry, "its socket");
   const Result<inet_diag_msg> other = ask_about_socket(theirs, ours);
   if (other) {
-    // One that was closed may be called root's, while what it has sent can still be read.
+    // A closed socket may be reported as root's, while the data that it sent can still be read.
     if (other->idiag_inode != 0 && other->idiag_state != TCP_LISTEN) return other->idiag_uid;
     return fail(Errc::no_entry, "its socket");
   }
-  // A kernel without the module tcp_diag finds none, not even ours, which is still connected.
+  // A kernel without the module tcp_diag finds no socket at all, not even this connected one.
   const Result<inet_diag_msg> own = ask_about_socket(ours, theirs);
   if (!own && own.error().code == Errc::no_entry && find_ends(socket, ours, theirs)) {
     return fail(Errc::not_supported, "tcp_diag");

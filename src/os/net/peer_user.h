@@ -1,6 +1,6 @@
-// Whose process is at the other end of a TCP connection within this machine (sock_diag(7)).
+// Finds the user at the other end of a TCP connection within this machine (sock_diag(7)).
 //
-// Threads  Any; the kernel answers at once.
+// Threads     Any. The call does not wait.
 #pragma once
 
 #include <cstdint>
@@ -9,8 +9,8 @@
 
 namespace plumeria::os {
 
-// The user who made the other socket. Errc::no_entry: no process of this network namespace has it,
-// or not any more. Errc::not_supported: this kernel does not tell.
+// Returns the uid that created the peer's socket. Errc::no_entry: no process in this network
+// namespace has that socket, or has it any more. Errc::not_supported: the kernel cannot report it.
 Result<std::uint32_t> user_of_peer(int socket);
 
 }  // namespace plumeria::os

@@ -22,7 +22,7 @@
 namespace plumeria::os {
 namespace {
 
-// The latest complaint of the library, which then forgets it.
+// Returns OpenSSL's latest error, and clears its error queue.
 std::string ssl_error() {
   const unsigned long code = ::ERR_peek_last_error();
   ::ERR_clear_error();
@@ -85,7 +85,7 @@ struct TlsIdentity::State {
     const std::lock_guard lock(mutex);
     serves |= as_server;
     const std::time_t now = std::time(nullptr);
-    // Not each time, as any stranger can make sessions fail.
+    // At most once a second, because any stranger can make sessions fail.
     if (now != read_again_at && (has_failed.exchange(false) || certificate_expires(context, 0))) {
       read_again_at = now;
       const Status renewed = renew();
@@ -116,7 +116,7 @@ struct TlsIdentity::State {
   TlsContext context;
   std::time_t read_again_at = 0;
   bool serves = false;
-  std::string told;  // why the directory was of no use the last time
+  std::string told;  // why the last reload failed
 };
 
 TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)) {}

@@ -1,15 +1,20 @@
-// TLS 1.3 between machines that know each other by certificates of one authority.
+// TLS 1.3 between machines whose certificates come from one authority.
 //
-// A machine has an identity: a directory with `ca.crt` (whom it believes), `node.crt` and `node.key`
-// (who it is), made by os/net/certificates.h or anybody else. Both sides show a certificate; a client
-// also checks that the server's is for the address that it has connected to.
+// TLS sits inside the transport, between its buffers and the socket, so no higher layer knows of
+// it. It costs one more copy each way, and nothing when it is off. A tunnel beside the daemons
+// would have to be set up correctly on every machine before the first mount.
 //
-// Certificates are renewed under running processes: after a session has failed, or when ours has
-// expired, a new session reads the directory again, once a second at most. If that fails, or finds a
-// certificate that has expired, or a client's for who serves, what was read before stays.
+// A machine's identity is a directory with `ca.crt` (the authority that it trusts), `node.crt` and
+// `node.key`, made by certificates.h or by any other tool. Both sides present a certificate. A
+// client also checks that the server's certificate is for the address that it connected to.
 //
-// A session is pure in this respect: bytes from the network go in, bytes for it come out. It owns
-// no socket and never waits. Threads: any, one at a time.
+// Renewal     Certificates can be replaced under a running process. After a session has failed, or
+//             when the own certificate has expired, the next session reads the directory again, at
+//             most once a second. The old identity stays in use if that fails, if the new
+//             certificate has expired, or if a server finds a client's certificate.
+// I/O         A session owns no socket and never waits. It takes the bytes that were received, and
+//             produces the bytes to send.
+// Threads     Any, one at a time.
 #pragma once
 
 #include <cstddef>
@@ -29,9 +34,9 @@ class TlsIdentity {
   TlsIdentity(const TlsIdentity&) = delete;
   TlsIdentity& operator=(const TlsIdentity&) = delete;
 
-  // Whether it is a server's, and for this name or address unless that is empty.
+  // Whether the certificate is a server's and, unless `host` is empty, valid for that host.
   bool may_serve(const std::string& host) const;
-  // Whether the certificate has expired, or will have in so many days.
+  // Whether the certificate has expired, or will within `days` days.
   bool expires_within(int days) const;
 
  private:
@@ -43,21 +48,22 @@ class TlsIdentity {
 
 class TlsSession {
  public:
-  // `server`: the host that a client has connected to; empty: this is the server's side.
+  // `server` is the host that a client connected to; empty on the server's side.
   TlsSession(const TlsIdentity& identity, const std::string& server);
   ~TlsSession();
   TlsSession(const TlsSession&) = delete;
   TlsSession& operator=(const TlsSession&) = delete;
 
-  // Bytes have come. Errc::access: it is nobody who may talk to us; output() may still tell him so.
+  // Takes bytes from the network. Errc::access: the peer is not authorized; output() may then still
+  // hold an alert for it.
   Status receive(ByteView encrypted);
-  // Of what has come, what it said; 0: nothing more.
+  // Decrypts received bytes into `into` and returns their count; 0 if there are no more.
   Result<std::size_t> read(MutableByteView into);
   // Whether write() may be called yet.
   bool is_open() const;
   Status write(ByteView plain);
 
-  // What is to be sent, until sent() has told that it was.
+  // The bytes waiting to be sent. sent() removes the first `size` of them.
   ByteView output() const { return ByteView(output_).subspan(sent_); }
   void sent(std::size_t size);
 

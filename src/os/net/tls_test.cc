@@ -1,4 +1,4 @@
-// Who may connect, and what others are told.
+// Which peers may connect, and which errors the others get.
 #include "os/net/tls.h"
 
 #include <absl/strings/match.h>
@@ -53,8 +53,7 @@ class TlsTest : public testing::Test {
     return *TlsIdentity::load(to);
   }
 
-  // What a client hears of a server that answers every message with the same: what it said last, or
-  // why it is not connected.
+  // Talks to an echo server. Returns its last reply, or the reason why the client is not connected.
   std::string talk(std::shared_ptr<const TlsIdentity> client_identity, std::size_t size = 5) {
     AsioTransport server(executor, random, {.tls = server_identity});
     AsioTransport client(executor, random,
@@ -142,7 +141,7 @@ TEST_F(TlsTest, OthersGetAClosedConnectionAndALineInTheLog) {
   EXPECT_THAT(talk(issue("stranger", {}, 10, "foreign")), HasSubstr("TLS: "));
 }
 
-TEST_F(TlsTest, WhoHasNoCertificateWhereOneIsWantedOrTheOtherWayRoundIsTold) {
+TEST_F(TlsTest, TlsOnOneSideOnlyIsReported) {
   EXPECT_THAT(talk(nullptr), HasSubstr("speaks TLS, and this side has no certificate"));
   server_identity = nullptr;
   EXPECT_THAT(talk(issue("client", {})), HasSubstr("speaks without TLS"));

@@ -38,7 +38,7 @@ std::vector<std::string> environment(const std::vector<std::string>& variables) 
   return all;
 }
 
-// In the child; only what is allowed between fork and exec.
+// Runs in the child, so it may only make calls that are safe between fork and exec.
 [[noreturn]] void become(char* const* words, char* const* variables, pid_t parent) {
   sigset_t none;
   ::sigemptyset(&none);

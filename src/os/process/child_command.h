@@ -1,6 +1,7 @@
-// A command that runs as a child of this process, at its terminal.
+// Runs a command as a child process, on this process's terminal.
 //
-// Threads: the executor's. The child gets SIGKILL when this process dies, whatever it dies of.
+// Ownership   The child gets SIGKILL when this process dies, for whatever reason.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <sys/types.h>
@@ -21,13 +22,14 @@ class ChildCommand {
   ChildCommand(const ChildCommand&) = delete;
   ChildCommand& operator=(const ChildCommand&) = delete;
 
-  // Starts `words` with these variables ("NAME=value") besides our own. `ended` is called once.
+  // Starts the command line `words`, with `variables` ("NAME=value") added to the environment.
+  // `ended` is called once, when the child has exited.
   Status start(const std::vector<std::string>& words, const std::vector<std::string>& variables,
                std::function<void()> ended);
   bool runs() const { return pid_ > 0; }
   void signal(int number);
-  // Of one that has ended, as a shell tells it: its exit code, or 128 and the number of the signal;
-  // 127 if there is no such command, 126 if it cannot be executed.
+  // After the child has ended, its status as a shell reports it: the exit code, or 128 plus the
+  // signal number; 127 if there is no such command, 126 if it cannot be executed.
   int exit_code() const { return exit_code_; }
 
  private:

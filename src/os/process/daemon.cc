@@ -46,7 +46,7 @@ void log_to_stderr(const std::string& name) {
   spdlog::set_pattern(absl::StrCat("%Y-%m-%d %H:%M:%S.%e %P ", name, " %^%l%$ %v"));
 }
 
-// For the same lines. Not through a pipe, which nobody would read any more when the process aborts.
+// Sends standard error to syslog. A pipe would not do: nothing reads it once the process aborts.
 void send_stderr_to_syslog() {
   cookie_io_functions_t functions{};
   functions.write = [](void*, const char* text, std::size_t size) {
@@ -77,7 +77,7 @@ int open_log_file(const std::string& path) {
   return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0644);
 }
 
-// If that fails the old one stays.
+// If the file cannot be opened, the old one stays in use.
 void reopen_log_file(const PathToReopen& path) {
   if (const Status safe = path.check(); !safe) {
     return log_warning("the log file is not opened again: " + safe.error().what);
@@ -110,14 +110,14 @@ std::string redirect(const std::string& log) {
 
 pid_t daemon_that_starts = 0;
 
-// Whoever interrupts the command means the daemon as well, which may have a session of its own.
+// Interrupting the command also stops the daemon, which may already have called setsid(2).
 void pass_on(int /*signal*/) { ::kill(daemon_that_starts, SIGTERM); }
 
-// What the daemon says while it starts: notes, each with this before it and a zero behind, and last
-// its exit code and a message.
+// While it starts, the daemon writes notes to the pipe, each preceded by this mark and ended by a
+// zero byte. Last come its exit code and a message.
 constexpr char note_mark = '\x7f';
 
-// Prints the notes that have come whole, and takes them out of what was told.
+// Prints the complete notes in `told` and removes them.
 void pass_on_notes(std::string& told, Daemon::Complain complain) {
   while (!told.empty() && told[0] == note_mark) {
     const std::size_t end = told.find('\0');
@@ -127,7 +127,7 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
   }
 }
 
-// The command's own process: passes on how the start of the daemon ended.
+// Runs in the original process: waits for the daemon's start-up and exits with its result.
 [[noreturn]] void wait_for_daemon(int from_daemon, pid_t daemon, Daemon::Complain complain) {
   daemon_that_starts = daemon;
   struct sigaction passing {};
@@ -141,7 +141,7 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
     pass_on_notes(told, complain);
     if (got < 0 && errno != EINTR) break;
   }
-  if (told.empty()) {  // It died without a word; its last words are in the log.
+  if (told.empty()) {  // The daemon died without a result; see the log.
     int status = 0;
     ::waitpid(daemon, &status, 0);
     complain(WIFSIGNALED(status) ? absl::StrCat("the daemon died of signal ", WTERMSIG(status),
@@ -165,9 +165,9 @@ void take_priority(std::optional<int> nice) {
   log_info(absl::StrCat("runs at nice level ", now, ", not ", wanted, ": ", std::strerror(errno)));
 }
 
-// Left to itself glibc gives the memory of a few large messages back to the kernel as soon as they
-// are sent, and has it cleared and mapped again for the next: more than half of what a server
-// spent on a sequential read.
+// By default glibc returns the memory of a few large messages to the kernel as soon as they are
+// sent, and has it cleared and mapped again for the next ones. That took more than half of a
+// server's time in a sequential read.
 void keep_memory_of_messages() {
   constexpr int mapped_from = 8 << 20, kept_max = 16 << 20;  // bytes
   (void)::mallopt(M_MMAP_THRESHOLD, mapped_from);
@@ -183,7 +183,7 @@ std::string write_pid_file(const std::string& path) {
   return written ? std::string() : absl::StrCat("pid file ", path, ": ", std::strerror(errno));
 }
 
-// A successor may have written his number into it.
+// Removes the file only if it has this process's id. A successor may have written its own.
 void remove_pid_file(const std::string& path) {
   pid_t written = 0;
   if (std::ifstream(path) >> written && written == ::getpid()) ::unlink(path.c_str());
@@ -207,8 +207,8 @@ int count_attempts() {
   return attempts;
 }
 
-// A signal ends it meanwhile, if it is one that asks for that.
-void wait_for_better_times(int attempts, bool foreground) {
+// Pauses before the next attempt to start. A termination signal ends the process meanwhile.
+void pause_before_retry(int attempts, bool foreground) {
   sigset_t all;
   sigfillset(&all);
   if (!foreground) sigdelset(&all, SIGHUP);
@@ -232,7 +232,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
   std::string wrong;
   if (is_again()) {
-    wait_for_better_times(attempts_, options_.foreground);
+    pause_before_retry(attempts_, options_.foreground);
     if (!options_.foreground && ::chdir("/") != 0) wrong = "cannot change to /";
   } else if (!options_.foreground) {
     int ends[2];
@@ -253,7 +253,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
     ::close(ends[0]);
     to_command_ = ends[1];
     wrong = redirect(options_.log);
-    // Else a lock or a pipe of whoever started it would be held for as long as it runs.
+    // Close inherited descriptors, or the daemon would hold its parent's locks and pipes for ever.
     ::close_range(STDERR_FILENO + 1, to_command_ - 1, 0);
     ::close_range(to_command_ + 1, ~0u, 0);
     if (wrong.empty() && ::chdir("/") != 0) wrong = "cannot change to /";
@@ -295,8 +295,8 @@ void Daemon::still_waits(std::string_view message) {
 void Daemon::ready(std::string_view message) {
   attempts_ = 0;
   is_ready_ = true;
-  // Not before: autofs lets only the process group of its own daemon (systemd) get at a mount point
-  // for which it waits.
+  // setsid() comes this late because autofs lets only the process group of its own daemon (systemd)
+  // access a mount point for which it is waiting.
   if (to_command_ >= 0) ::setsid();
   if (!message.empty()) log_info(message);
   tell(EXIT_SUCCESS, message);
@@ -331,7 +331,7 @@ void Daemon::begin_again(const Error& error) {
   pointers.push_back(nullptr);
   ::setenv(attempts_variable, std::to_string(attempts_ + 1).c_str(), 1);
   ::close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC);
-  // Where the arguments' relative paths lead from.
+  // Relative paths in the arguments refer to the original working directory.
   if (::chdir(started_in_.c_str()) == 0) ::execv("/proc/self/exe", pointers.data());
   die(Error{Errc::io, absl::StrCat("cannot begin anew: ", std::strerror(errno))}, EXIT_FAILURE);
 }

@@ -1,13 +1,17 @@
-// From a command to a daemon, so that the command ends when the daemon is usable, with its error
-// and exit code if it is not.
+// Turns a command into a daemon. The command returns once the daemon is usable, or else fails with
+// the daemon's error and exit code.
 //
-// Making one forks (unless in the foreground): the command's own process waits for ready() or
-// failed() and leaves; the constructor returns in the daemon only. To be made before any thread.
-// The daemon works in /, reads nothing and, once ready, has a session of its own; its messages go
-// to the log file (or syslog), what it prints on standard error too (a failed CHECK).
+// The constructor forks, unless the daemon runs in the foreground, and returns only in the daemon.
+// The original process waits for ready() or failed() and then exits. The daemon works in /, has no
+// standard input and, once ready, calls setsid(2). Its messages go to the log file or syslog, and
+// so does its standard error (a failed CHECK, for example).
 //
-// On a busy machine a mount that waits for a CPU keeps waiting everybody who wants its locks,
-// and at last loses its lease; so it goes before ordinary processes, if it may (CAP_SYS_NICE).
+// Priority    The daemon runs at nice level -10 if it may (CAP_SYS_NICE). On a busy machine a mount
+//             that waits for a CPU delays every mount that wants its locks, and can lose its lease.
+//             With twenty busy processes for each CPU, the longest call in
+//             tests/stress/real_mounts_test.py took 1.0 to 1.1 s at level 0, and 0.3 to 0.5 s at
+//             -10.
+// Threads     Construct it before any thread is started.
 #pragma once
 
 #include <optional>
@@ -24,41 +28,41 @@ struct DaemonOptions {
   std::string log = "/var/log/plumeria.log";  // or "syslog"; unused in the foreground
   std::string pid_file;                       // empty: none
   std::string name;                           // in each line of the log
-  std::optional<int> nice;  // -20 to 19; without, -10 unless whoever starts us has set another
+  std::optional<int> nice;  // -20 to 19; default: -10, unless started with another level
 };
 
 class Daemon {
  public:
-  // How the command tells its user what is wrong.
+  // Prints a message for the user of the command.
   using Complain = void (*)(std::string_view text);
 
-  // If it cannot become a daemon, the command complains and exits with 1.
+  // If the daemon cannot be set up, the command calls `complain` and exits with 1.
   Daemon(DaemonOptions options, Complain complain);
   // Removes the pid file.
   ~Daemon();
   Daemon(const Daemon&) = delete;
   Daemon& operator=(const Daemon&) = delete;
 
-  // The command that started us succeeds with `message` on standard output (if any).
+  // Makes the waiting command succeed and print `message`, if any, on standard output.
   void ready(std::string_view message);
-  // The command that started us says this to its user and goes on waiting; the log gets it, too.
+  // Logs `message`, and has the waiting command print it and keep waiting.
   void still_waits(std::string_view message);
-  // The command that started us fails with this error, which is logged too.
+  // Logs the error, and makes the waiting command fail with it.
   void failed(const Error& error, int exit_code);
-  // Logs the signal, and returns whether it asks for the end. In the background SIGHUP does not:
-  // it opens the log file again.
+  // Logs the signal, and returns whether it asks the daemon to stop. In the background SIGHUP does
+  // not: it reopens the log file.
   bool take_signal(int signal);
-  // Whoever asks to end a daemon that is not ready() yet need not wait for what it waits for: then
-  // this does not return.
+  // Exits at once if the daemon is not ready() yet, so that a request to stop need not wait for the
+  // start-up to finish. Otherwise does nothing.
   void end_if_starting(int signal);
   // Ends the process at once, as a crash would.
   [[noreturn]] void die(const Error& error, int exit_code);
-  // Ends this life of the process at once, as a crash would, and begins the next one with the same
-  // arguments and number; if that was not ready() either, after a pause that grows. The environment
-  // is passed on.
+  // Restarts the daemon: abandons all state as a crash would, and executes the program again with
+  // the same arguments, environment and process id. If the daemon was not ready() yet, the next
+  // attempt starts after a pause that grows.
   [[noreturn]] void begin_again(const Error& error);
   static bool is_next_life();
-  // Whether it was begun so: nobody waits for it, and what it finds wrong may pass.
+  // Whether begin_again() started this run. No command waits for it, and errors may be transient.
   bool is_again() const { return attempts_ > 0; }
 
  private:
@@ -67,9 +71,9 @@ class Daemon {
   DaemonOptions options_;
   std::optional<PathToReopen> log_file_;  // none in the foreground, and with syslog
   std::string started_in_;
-  int attempts_ = 0;  // since a life that was ready
+  int attempts_ = 0;  // restarts since the daemon was last ready
   bool is_ready_ = false;
-  int to_command_ = -1;  // pipe; -1 when it has been told, or in the foreground
+  int to_command_ = -1;  // pipe; -1 once the result was sent, and in the foreground
 };
 
 }  // namespace plumeria::os

@@ -9,7 +9,8 @@
 namespace plumeria::os {
 namespace {
 
-// Several huge pages: malloc touches the first before we hear of them, which makes it small ones.
+// The heap grows by several huge pages at a time, because malloc touches the first one before
+// follow() runs, which leaves that one in small pages.
 constexpr int heap_step = 8 << 20;
 
 std::uintptr_t heap_end() { return reinterpret_cast<std::uintptr_t>(::sbrk(0)); }

@@ -1,11 +1,11 @@
-// Has the kernel give the main thread's heap huge pages, where it gives them only to who asks
-// (Documentation/admin-guide/mm/transhuge.rst of Linux). Else a mount whose cache grows takes a
-// page fault for each inode and each 4 KiB of data. glibc does the same, but only if the
-// environment tells it to when the process starts (glibc.malloc.hugetlb).
+// Requests huge pages for the main thread's heap, on kernels that provide them only on request
+// (Linux's Documentation/admin-guide/mm/transhuge.rst). Without them a mount whose cache grows
+// takes a page fault for each inode and each 4 KiB of data. glibc can do the same, but only if the
+// environment says so when the process starts (glibc.malloc.hugetlb).
 //
-// Threads  One. It changes how malloc(3) grows the heap, for the whole process and for good.
-// Memory   Up to 8 MiB more stay resident at the heap's end.
-// Errors   None: without huge pages, or with another allocator, all is as before.
+// Threads     One. It changes how malloc(3) grows the heap, for the whole process and for good.
+// Memory      Up to 8 MiB more stay resident at the end of the heap.
+// Errors      None. Without huge pages, or with another allocator, it has no effect.
 #pragma once
 
 #include <cstdint>
@@ -16,8 +16,8 @@ class HugeHeap {
  public:
   HugeHeap();
 
-  // To be called often, as what the heap grows by is not covered until then. Makes no system call
-  // unless its end has moved.
+  // Extends the request to what the heap has grown by. Call it often: it makes no system call
+  // unless the end of the heap has moved.
   void follow();
 
  private:

@@ -45,7 +45,7 @@ std::vector<pid_t> descendants() {
 }
 
 void signal_descendants(int number) {
-  // Who has got any other signal may go on starting processes, faster than they are found.
+  // After any other signal a process may keep forking faster than its children can be found.
   const bool halts = number == SIGSTOP || number == SIGKILL;
   std::set<pid_t> told;
   for (bool found = true; found;) {

@@ -1,8 +1,8 @@
-// All processes that this one has started, and what they have started, however deep.
+// Finds and signals all descendants of this process.
 //
-// Not a process group: at a terminal a group of its own would lose ^C and the terminal, and a
-// command may leave its group. Requires adopt_orphans(), without which a process is out of sight
-// when its parent has ended.
+// A process group would not do: on a terminal a separate group loses ^C and the terminal, and a
+// command may leave its group. Call adopt_orphans() first, or a process drops out of sight when its
+// parent exits.
 #pragma once
 
 #include <sys/types.h>
@@ -11,11 +11,11 @@
 
 namespace plumeria::os {
 
-// From now on processes whose parents end become children of this one, and not of init.
+// From now on orphaned descendants become children of this process, and not of init.
 void adopt_orphans();
-// Those that run, without what has ended and was not waited for.
+// Returns the living descendants, without zombies.
 std::vector<pid_t> descendants();
-// Sends it to all of them; SIGSTOP and SIGKILL also to those that are started meanwhile.
+// Sends the signal to all descendants. SIGSTOP and SIGKILL also reach those started meanwhile.
 void signal_descendants(int number);
 
 }  // namespace plumeria::os

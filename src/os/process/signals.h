@@ -1,9 +1,9 @@
-// The signals that ask a process to end (SIGTERM, SIGINT, SIGHUP), as events that it takes when it
-// is ready for them.
+// Delivers the termination signals (SIGTERM, SIGINT, SIGHUP) as events, which the process handles
+// when it is ready for them.
 //
-// Threads    Made before any other thread: the signals are blocked in the thread that makes it and
-//            in all that this one starts. They stay so after its end.
-// Ownership  The executor of watch() outlives it.
+// Threads     Construct it before any other thread. It blocks the signals in the calling thread and
+//             in all threads started from it. They stay blocked after its destruction.
+// Ownership   The executor passed to watch() outlives it.
 #pragma once
 
 #include <functional>
@@ -21,11 +21,11 @@ class EndingSignals {
   EndingSignals(const EndingSignals&) = delete;
   EndingSignals& operator=(const EndingSignals&) = delete;
 
-  // One that has arrived, if any. Never waits.
+  // Returns a pending signal, if there is one. Never waits.
   std::optional<int> take();
   // Calls `handler` on the executor for each one.
   void watch(RealExecutor& executor, std::function<void(int signal)> handler);
-  // From now on they have their ordinary effect.
+  // Unblocks the signals, which then have their ordinary effect.
   void let_through();
 
  private:
@@ -33,8 +33,8 @@ class EndingSignals {
   RealExecutor* executor_ = nullptr;
 };
 
-// From now on a write that nobody will read, or beyond RLIMIT_FSIZE, is an error, and does not end
-// the process.
+// From now on a write to a closed pipe or socket, or beyond RLIMIT_FSIZE, returns an error instead
+// of killing the process.
 void ignore_signals_of_writes();
 
 }  // namespace plumeria::os

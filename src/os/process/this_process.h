@@ -1,7 +1,7 @@
-// Who this process is, and what it has got from whoever started it: terminal, limits, environment.
+// The identity of this process, and what it has inherited: terminal, limits and environment.
 //
-// Threads  Any, but for pass_on_variable().
-// Errors   None: what cannot be found out has a harmless answer.
+// Threads     Any, except for pass_on_variable().
+// Errors      None. A value that cannot be determined is replaced by a harmless one.
 #pragma once
 
 #include <cstddef>
@@ -12,23 +12,25 @@ namespace plumeria::os {
 
 int process_id();
 std::string host_name();
-// "HOST:PID WHAT", by which people find this process; without `what`, the name of the program.
+// Returns "HOST:PID WHAT", by which people can find this process. `what` defaults to the name of
+// the program.
 std::string process_label(const std::string& what = {});
 
-// Grows in the child of each fork that follows the first call. What was made at another depth is
-// an ancestor's: its threads do not exist here, and its mutexes may be locked for ever.
+// A counter that grows in the child of every fork after the first call. An object created at
+// another depth belongs to an ancestor: its threads do not exist here, and its mutexes may be
+// locked for ever.
 int fork_depth();
 
-// Opens /dev/null in place of those of the three that are closed. Else a file of a store could get
-// the number of standard error, and all messages with it.
+// Opens /dev/null for each closed standard descriptor. Otherwise a file of a store could get the
+// number of standard error, and messages would be written into it.
 void fill_standard_descriptors();
 bool is_terminal(std::FILE* stream);
 
-// Allows this process as many open files as it may have.
+// Raises the limit on open files as far as this process may.
 void raise_open_files_max();
 std::size_t open_files_max();
 
-// Puts it into the environment, for the programs that this process starts or becomes. No other
+// Sets an environment variable for the programs that this process starts or executes. No other
 // thread may read the environment meanwhile.
 void pass_on_variable(const char* name, const std::string& value);
 

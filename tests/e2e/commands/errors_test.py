@@ -321,7 +321,7 @@ class Errors(harness.Case):
                 (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak", True),
                 (b"SSH-2.0-OpenSSH_9.2\r\n", "does not speak|at this port", True),
                 (newer, f"version {VERSION + 1}|version {VERSION}", True),
-                (b"", "did not greet|at this port", False),
+                (b"", "sent no handshake|at this port", False),
                 (greeting() + b"\xff" * 1000, "not a message", False)):
             with socket.socket() as ear:
                 ear.bind(("127.0.0.1", 0))
