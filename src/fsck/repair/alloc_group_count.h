@@ -1,7 +1,7 @@
-// Counts what is in use, and makes the allocation groups say so.
+// Counts what is in use, and computes the allocation groups that match.
 //
-// To be fed when all inodes are as they will be: each block of the inodes' region, the directory
-// blocks in use, and all blocks of their region.
+// Feed it once all inodes are final: every block of the inode region, the directory blocks in use,
+// and the free blocks of the directory region.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
@@ -26,16 +26,17 @@ class AllocGroupCount {
     return directory_blocks_.contains(number);
   }
   void see_free_directory_block(format::BlockId id, std::uint64_t version);
-  // That holds something, or is to be discarded.
+  // Notes a data segment that holds data, or is to be discarded.
   void see_segment(std::uint64_t segment);
   bool is_owned(std::uint64_t segment) const { return owned_segments_.contains(segment); }
 
-  // What an allocation group must say, with the version of `before`, which is whole, or 0 without one.
-  // Nothing if that is so already, or if nothing is known about it.
+  // The new content of an allocation group. It has the version of the intact block in `before`;
+  // with `is_new` there was none, and the version is a fresh one. A group that is already correct,
+  // or of which nothing is known, gets no correction.
   struct Correction {
     std::uint64_t number = 0;
     Bytes block;
-    std::string what;  // has changed
+    std::string what;  // describes the change
     bool is_new = false;
   };
   std::vector<Correction> corrections(const std::map<std::uint64_t, Bytes>& before,

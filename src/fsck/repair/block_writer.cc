@@ -51,7 +51,7 @@ Task<Status> BlockWriter::discard(std::uint64_t segment) {
 
 Task<Status> BlockWriter::commit() {
   CO_TRY_STATUS(go_on());
-  // What was written directly must not be less durable than a record that builds on it.
+  // Direct writes must be durable before a record that builds on them.
   if (unflushed_) CO_TRY_STATUS(co_await disk_.flush());
   format::RecordBuilder record;
   for (const auto& [id, block] : changes_) record.add_image(id, block);
@@ -65,7 +65,7 @@ Task<Status> BlockWriter::commit() {
   co_return co_await log_.trim(position);
 }
 
-Task<Status> BlockWriter::settle() {
+Task<Status> BlockWriter::sync() {
   if (!changes_.empty()) CO_TRY_STATUS(co_await commit());
   if (unflushed_) CO_TRY_STATUS(co_await disk_.flush());
   unflushed_ = false;

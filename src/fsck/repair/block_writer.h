@@ -1,13 +1,12 @@
-// Writes metadata blocks for a repair, so that an interruption at any point loses no block that was
-// whole before.
+// Writes metadata blocks for a repair, such that an interruption never loses an intact block.
 //
-// A block that is whole goes through the log of the repair first, as every change of a mount does:
-// if it is torn in place, the log has its image. What lies in a place that is damaged or counts for
-// nothing is written there directly.
+// A change to an intact block goes through the repair's log first, like any change by a mount. If a
+// power cut tears the block in place, the log has its image. A block that is damaged or unused is
+// overwritten directly.
 //
-// Ownership   Borrows disk, log and observer.
-// Errors      Errc::interrupted when the observer wants the end; else those of the disk. After any
-//             of them nothing else may be called.
+// Ownership   Borrows the disk, the log and the observer.
+// Errors      Errc::interrupted if the observer asks to stop, and those of the disk. After an error
+//             no further call is allowed.
 #pragma once
 
 #include <cstdint>
@@ -30,15 +29,16 @@ class BlockWriter {
               lock::LeaseNumber lease, Observer* observer)
       : disk_(disk), geometry_(geometry), log_(log), lease_(lease), observer_(observer) {}
 
-  // The block's next content, with the version that it has on the disk; it gets the next one. At
-  // most one change of a block between two settle().
+  // Changes an intact block through the log. `block` carries the version that is on the disk, and
+  // gets the next one. Requires: at most one change of a block between two calls of sync().
   Task<Status> change(format::BlockId id, Bytes block);
-  // With a version that is above what was there, as far as anybody can tell.
+  // Overwrites a damaged or unused block directly. The caller gives it a version above any that the
+  // block is known to have had.
   Task<Status> replace(format::BlockId id, Bytes block);
   // Frees the space of a whole segment.
   Task<Status> discard(std::uint64_t segment);
-  // All of it is in place and durable.
-  Task<Status> settle();
+  // Makes everything written so far durable in place.
+  Task<Status> sync();
 
   std::uint64_t written() const { return written_; }  // blocks
 

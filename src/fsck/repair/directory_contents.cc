@@ -48,7 +48,7 @@ class Collector final : public DirectoryVisitor {
   std::set<std::uint64_t> used_, listed_;
 };
 
-// A repair that was ended while it made the index anew has left each entry in two leaves.
+// A repair that was interrupted while it rebuilt the index leaves each entry in two leaves.
 void drop_copies(DirectoryContents& contents) {
   std::set<std::pair<std::uint64_t, std::string>> seen;
   for (DirectoryContents::List& list : contents.lists) {
@@ -76,8 +76,8 @@ Task<Result<DirectoryContents>> read_directory(StoreReader& reader,
   if (directory.index_is_lost) {
     collector.fault(absl::StrCat("directory ", directory.number, " has lost its inode"));
   }
-  // Beside a whole index other leaves count only if names are missed: a repair that was ended
-  // leaves those of the former index.
+  // If the index is intact, leaves outside it count only if entries are missing. They may belong to
+  // the former index, left by an interrupted repair.
   const bool seems_whole = collector.contents.faults.empty();
   const std::uint64_t known = collector.contents.entries() + directory.entries_gone;
   if (seems_whole && known >= directory.directory_entries) co_return std::move(collector.contents);

@@ -18,15 +18,15 @@ struct DirectoryContents {
     std::vector<Entry> entries;
   };
   std::vector<List> lists;
-  std::vector<std::uint64_t> blocks;  // of the index, in use
-  // What is wrong with the index. Then it must be made anew, and `lists` also has the leaves that
-  // it does not lead to any more, and no name twice for one inode.
+  std::vector<std::uint64_t> blocks;  // the blocks that the index uses
+  // What is wrong with the index. If there are faults, the index must be rebuilt. `lists` then also
+  // has the leaves that the index no longer reaches, with duplicate entries removed.
   std::vector<std::string> faults;
 
   std::uint64_t entries() const;  // of all lists
 };
 
-// Requires: the directory's inode is whole. Errors: the disk's.
+// Requires: the directory's inode is intact. Errors: those of the disk.
 Task<Result<DirectoryContents>> read_directory(StoreReader& reader,
                                                const SalvageTable& salvage_table, Node directory);
 

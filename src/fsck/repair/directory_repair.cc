@@ -51,7 +51,7 @@ Task<Status> DirectoryRepair::plan() {
   co_return Status{};
 }
 
-// As it will be. Places form no circle.
+// Returns the path after the repair. The chosen parents form no cycle.
 std::string DirectoryRepair::path_of(const Node& directory, const std::string& name) const {
   std::vector<std::string> upwards{name};
   const Node* node = &directory;
@@ -93,7 +93,7 @@ Task<Status> DirectoryRepair::repair_all() {
     parts_.show_progress("directories", ++done);
     CO_TRY_STATUS(co_await repair(node));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 void DirectoryRepair::tell_of_index(const Node& node, const DirectoryContents& contents) {
@@ -165,7 +165,7 @@ void DirectoryRepair::count(Node& node, const std::vector<Entry>& entries) {
 }
 
 Task<Status> DirectoryRepair::repair(Node& node) {
-  // What is to be freed anyway is not looked at.
+  // Skip a directory that is going to be freed anyway.
   if (node.is_orphan && !parts_.salvage_table.orphan_inodes().contains(node.number))
     co_return Status{};
   CO_TRY(DirectoryContents contents,
@@ -179,14 +179,14 @@ Task<Status> DirectoryRepair::repair(Node& node) {
     parts_.reporter.repaired(absl::StrCat("directory ", node.number, " is made anew"));
   }
   if (sorted.has_changed || !contents.faults.empty()) {
-    contents.lists.clear();  // The new blocks take their room.
+    contents.lists.clear();  // Frees memory for the new blocks.
     co_return co_await make_anew(node, std::move(sorted.entries));
   }
   blocks_.insert(contents.blocks.begin(), contents.blocks.end());
   co_return co_await edit_lists(node, std::move(contents), std::move(verdict));
 }
 
-// Requires: a whole index, in which no cookie is there twice.
+// Requires: an intact index without duplicate cookies.
 Task<Status> DirectoryRepair::edit_lists(Node& node, DirectoryContents before, Verdict verdict) {
   for (const DirectoryContents::List& list : before.lists) {
     const std::set<std::uint64_t>& gone = verdict.dropped[list.block];
@@ -214,8 +214,8 @@ Task<Status> DirectoryRepair::edit_lists(Node& node, DirectoryContents before, V
   co_return Status{};
 }
 
-// The new blocks are in place before the inode leads to them; the old ones are free when the
-// allocation groups say so.
+// Rebuilds the index. The new blocks are in place before the inode refers to them. The old ones are
+// freed when the allocation groups are repaired.
 Task<Status> DirectoryRepair::make_anew(Node& node, std::vector<Entry> entries) {
   const std::size_t inline_capacity = parts_.reader.geometry().inode_size - format::inline_at;
   const DirectoryTree tree(std::move(entries), inline_capacity);
@@ -268,13 +268,13 @@ Task<Status> DirectoryRepair::add_entries(std::uint64_t directory, std::vector<E
     all.push_back(std::move(entry));
   }
   SortedEntries sorted = sort_entries(std::move(all), parts_.hash_seed);
-  if (!sorted.dropped.empty()) {  // Nine names of one hash: it takes a seed that somebody chose.
+  if (!sorted.dropped.empty()) {  // Nine names with one hash need a deliberately chosen seed.
     co_return fail(Errc::no_space, "too many names of one hash in a directory");
   }
   for (const std::uint64_t block : contents.blocks) blocks_.erase(block);
   node.entries = sorted.entries.size();
   CO_TRY_STATUS(co_await make_anew(node, std::move(sorted.entries)));
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 }  // namespace plumeria::fsck

@@ -1,7 +1,7 @@
-// The step of a repair that deals with directories: takes entries away that lead nowhere, makes
-// damaged indexes anew, and counts for each inode what names it.
+// The step of a repair that handles directories. It removes dangling entries, rebuilds damaged
+// indexes, and counts the entries that refer to each inode.
 //
-// Requires: everything is settled when a function is called; it is settled again afterwards.
+// Invariant   The BlockWriter is synced before each call, and again when the call returns.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -25,16 +25,16 @@ class DirectoryRepair {
  public:
   explicit DirectoryRepair(RepairParts& parts) : parts_(parts) {}
 
-  // Reads all of them, and decides where each hangs: `place` of the salvage table's nodes.
+  // Reads all directories and chooses the parent of each (Node::place).
   Task<Status> plan();
   // Afterwards `references`, `subdirectories` and `entries` of the nodes are right.
   Task<Status> repair_all();
-  // A name that is taken gets a number behind it.
+  // Adds entries to a directory. A name that is already taken gets a numeric suffix.
   Task<Status> add_entries(std::uint64_t directory, std::vector<Entry> entries);
 
-  // Of all indexes, as they are now.
+  // The blocks that all the indexes now use.
   const absl::flat_hash_set<std::uint64_t>& blocks() const { return blocks_; }
-  // The names in the root, and which directories they name; 0: something else.
+  // Maps each name in the root to the directory that it refers to; 0 if that is not a directory.
   const std::map<std::string, std::uint64_t>& root_names() const { return root_names_; }
 
  private:
@@ -59,7 +59,7 @@ class DirectoryRepair {
   RepairParts& parts_;
   absl::flat_hash_set<std::uint64_t> blocks_;
   std::map<std::string, std::uint64_t> root_names_;
-  // Of directories, by the one in which the name stands and by their own number.
+  // The names of directories, by parent and inode number.
   absl::flat_hash_map<std::pair<std::uint64_t, std::uint64_t>, std::string> names_;
 };
 

@@ -22,9 +22,9 @@ format::EntryView view_of(const Entry& entry) {
   return {entry.cookie, entry.inode, entry.type, entry.name};
 }
 
-// Entries of one hash, in the order in which they came. Returns those that stay, by cookie.
-std::vector<Entry> settle_group(std::vector<Entry> group, std::uint64_t base,
-                                SortedEntries& sorted) {
+// Takes the entries of one hash in their original order. Returns those that stay, sorted by cookie.
+std::vector<Entry> assign_cookies(std::vector<Entry> group, std::uint64_t base,
+                                  SortedEntries& sorted) {
   std::set<std::string> names;
   std::uint32_t taken = 0;
   std::vector<Entry> kept, without_cookie;
@@ -62,17 +62,18 @@ SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed) 
   const auto base_of = [hash_seed](const Entry& entry) {
     return format::cookie_base(entry.name, hash_seed);
   };
-  // Those of a whole index are in order, and sorting takes memory.
+  // The entries of an intact index are already sorted, and sorting takes memory.
   if (!std::ranges::is_sorted(entries, {}, base_of)) std::ranges::stable_sort(entries, {}, base_of);
   SortedEntries sorted;
-  auto settled = entries.begin();
+  auto kept_end = entries.begin();
   for (auto at = entries.begin(); at != entries.end();) {
     const std::uint64_t base = base_of(*at);
     std::vector<Entry> group;
     for (; at != entries.end() && base_of(*at) == base; ++at) group.push_back(std::move(*at));
-    for (Entry& entry : settle_group(std::move(group), base, sorted)) *settled++ = std::move(entry);
+    for (Entry& entry : assign_cookies(std::move(group), base, sorted))
+      *kept_end++ = std::move(entry);
   }
-  entries.erase(settled, entries.end());
+  entries.erase(kept_end, entries.end());
   sorted.entries = std::move(entries);
   return sorted;
 }

@@ -1,4 +1,4 @@
-// Makes a directory anew from its entries: pure functions from entries to blocks.
+// Rebuilds a directory from its entries: pure functions from entries to blocks.
 #pragma once
 
 #include <cstdint>
@@ -22,16 +22,17 @@ struct Entry {
 struct SortedEntries {
   std::vector<Entry> entries;  // by cookie
   bool has_changed = false;    // beyond their order
-  std::vector<Entry> dropped;  // a name that is there twice, or has no cookie left
+  std::vector<Entry> dropped;  // duplicate names, and names for which no cookie is left
 };
-// Gives each entry a cookie of its own that fits its name; keeps those that do. Of two entries of
-// one name the first stays.
+// Gives each entry a unique cookie that matches its name, keeping the cookies that already do. Of
+// two entries with the same name, the first stays.
 SortedEntries sort_entries(std::vector<Entry> entries, std::uint64_t hash_seed);
 
 // The blocks of a directory with these entries.
 class DirectoryTree {
  public:
-  // Requires: sorted, as by sort_entries(). `inline_capacity`: bytes that its inode has for them.
+  // Requires: `entries` come from sort_entries(). `inline_capacity` is the number of bytes that the
+  // inode has for entries.
   DirectoryTree(std::vector<Entry> entries, std::size_t inline_capacity);
 
   // 0: all fit into the inode, and no block is needed.
@@ -43,7 +44,8 @@ class DirectoryTree {
     std::uint64_t number = 0;
     std::uint64_t version = 0;
   };
-  // The blocks at these places, not sealed; the last one is the root. Requires: blocks() places.
+  // Encodes the blocks for `places`, without checksums. The last block is the root.
+  // Requires: places.size() == blocks().
   std::vector<std::pair<format::BlockId, Bytes>> encode(std::uint64_t directory,
                                                         const std::vector<Place>& places) const;
 

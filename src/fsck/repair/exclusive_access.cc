@@ -57,7 +57,7 @@ Task<Status> ExclusiveAccess::claim() {
     }
     if (record.state == LeaseState::live) record.state = LeaseState::expired;
   }
-  // Without a slot yet: as a lock server's, which the next one forgets.
+  // The lease has no log slot yet. It looks like a lock server's, which the next server drops.
   LeaseRecord self;
   self.is_server = true;
   self.label = "fsck --repair";
@@ -103,7 +103,7 @@ Task<Result<bool>> ExclusiveAccess::put_flipped_bit_right(BlockId id) {
   co_return true;
 }
 
-// As far as that is possible.
+// Corrects flipped bits in the log's header blocks, where that is possible.
 Task<Status> ExclusiveAccess::put_headers_right(std::uint32_t slot, std::uint64_t log_size) {
   for (std::uint64_t i = 0; i < format::log_header_blocks; ++i) {
     const BlockId header = format::log_header_block(slot, i);
@@ -122,7 +122,7 @@ Task<Status> ExclusiveAccess::put_headers_right(std::uint32_t slot, std::uint64_
   co_return co_await disk_.flush();
 }
 
-// Without those in which, damaged as they are, nothing counts.
+// Returns `slots` without the damaged logs that hold nothing to replay.
 Task<Result<std::vector<std::uint32_t>>> ExclusiveAccess::logs_that_count(
     const std::vector<std::uint32_t>& slots, std::uint64_t log_size) {
   std::vector<std::uint32_t> counting;
@@ -153,7 +153,8 @@ Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint
   options.log_size = log_size;
   options.geometry = geometry_;
   options.lease = lease_;
-  // No image replaces a block yet: with one bit put right it may be newer.
+  // The first pass does not replace damaged blocks with images from the logs, because such a block
+  // may turn out to be newer once its flipped bit is corrected.
   options.all_logs = false;
   options.salvage = true;
   CO_TRY(const recovery::ReplayReport first,
@@ -173,14 +174,14 @@ Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint
     if (id.segment == format::inode_segment || id.segment == format::directory_segment) {
       reporter_.lost(absl::StrCat("the last changes of ", to_string(id),
                                   ": it was damaged, and is as a log had it before them"));
-    } else {  // It follows from those.
+    } else {  // Other blocks are derived from inodes and directories.
       reporter_.repaired(absl::StrCat(to_string(id), ": it was damaged, and is as a log had it"));
     }
   }
   co_return Status{};
 }
 
-// Nothing in them counts any more. A log of which nothing was ever written is a good one.
+// Discards the damaged logs, which hold nothing of use any more. An unwritten log is a valid one.
 Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& slots) {
   for (const std::uint32_t slot : slots) {
     const auto log = co_await wal::read_log_header(disk_, slot);
@@ -205,7 +206,8 @@ Task<Status> ExclusiveAccess::take_over_logs(std::uint64_t log_size) {
   CO_TRY(std::vector<std::uint32_t> counting, co_await logs_that_count(slots, log_size));
   CO_TRY_STATUS(co_await replay(std::move(counting), log_size));
   CO_TRY_STATUS(co_await discard_damaged(slots));
-  // All is in place: the leases are over, and ours gets a slot that a crash makes others replay.
+  // Everything is in place, so the other leases can go. The repair's lease gets a slot, so that its
+  // log is replayed after a crash.
   std::erase_if(view_.leases, [this](const LeaseRecord& r) { return r.lease != lease_; });
   LeaseRecord* self = view_.find(lease_);
   CHECK(self != nullptr);

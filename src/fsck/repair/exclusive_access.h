@@ -1,12 +1,12 @@
-// Makes this program the only one that may change a store: takes a lease, ends all others, replays
-// their logs and empties them, and gets a log of its own.
+// Makes a repair the only writer of a store. It takes a lease, ends all other leases, replays and
+// empties their logs, and opens a log of its own.
 //
-// Order       claim() before anything is changed, then take_over_logs(); leave() at the end.
-// Crash       The view names our lease with its slot, and the register of the server's end says
-//             that it was not a clean one: so the next server, or the next repair, replays our log
-//             with all others.
-// Ownership   Borrows the disk, which nobody else has open.
-// Threads     The executor's.
+// Order       claim() comes before any change, then take_over_logs(), and leave() at the end.
+// Crash       The view lists the repair's lease and log slot, and the store is marked as not shut
+//             down cleanly. So the next server, or the next repair, replays this log with all the
+//             others.
+// Ownership   Borrows the disk, which no other process has open.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <cstdint>
@@ -32,22 +32,23 @@ class ExclusiveAccess {
                   ReportWriter& reporter)
       : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter) {}
 
-  // Mounts that wait for their server to come back lose what they have not written.
+  // Takes a lease and fences all others. Mounts that are waiting for their server to come back lose
+  // what they have not yet written.
   Task<Status> claim();
-  // What is damaged in the logs is given up, and told. Blocks in which one bit is wrong are put
-  // right on the way if a log has changes of them.
+  // Replays all logs. Damaged parts are skipped and reported. A block with one flipped bit is
+  // corrected on the way if a log has changes for it.
   Task<Status> take_over_logs(std::uint64_t log_size);
-  // Everything is in place and trimmed: the store is as after a clean end.
+  // Leaves the store as a clean shutdown would: everything is in place and the log is trimmed.
   Task<Status> leave();
-  // To be awaited before it is destroyed, in case leave() did not come to its end.
+  // Await this before destruction, in case leave() did not complete.
   Task<void> settled();
 
   lock::LeaseNumber lease() const { return lease_; }
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().
   std::uint64_t replayed_blocks() const { return replayed_blocks_; }
-  // Small blocks whose data were given up with a damaged log.
+  // Small blocks whose data may have been lost with a damaged log.
   const std::set<std::uint64_t>& doubtful_data() const { return doubtful_data_; }
-  // A block in place that does not decode gets its flipped bit back, if that is all.
+  // Corrects the block in place if exactly one bit of it is wrong. Returns whether it did.
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
  private:

@@ -36,7 +36,7 @@ std::string name_of(const Node& node) {
   return absl::StrCat(node.is_directory() ? "directory " : "inode ", node.number);
 }
 
-// What follows the logs: everything from the inodes on.
+// The steps that follow log replay, from the inodes on.
 class TreeRepair {
  public:
   explicit TreeRepair(RepairParts& parts) : parts_(parts), directories_(parts), space_(parts) {}
@@ -114,15 +114,16 @@ Task<Status> TreeRepair::make_sure_of_root() {
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(root_inode)));
   Bytes block = new_inode(root_inode, version, root->mode);
-  // An index that is not there: if we end here, the next repair looks for its leaves, too.
+  // Give it a missing index, so that after an interruption the next repair also looks for its
+  // leaves.
   InodeEditor(block).directory_levels(1);
   CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(root_inode), std::move(block)));
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 // ---- lost+found ----
 
-// The directory's entry in the root. A new one is made if there is none.
+// Returns the root's entry for lost+found. Creates the directory if there is none.
 Task<Result<Entry>> TreeRepair::lost_and_found() {
   std::string name = lost_and_found_name;
   const auto& taken = directories_.root_names();
@@ -138,12 +139,12 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(node.number)));
   CO_TRY_STATUS(co_await parts_.salvage_table.write_marks(parts_.writer));
-  // For the administrator alone: the directories above may have hidden what comes in. Without links
-  // until an entry leads to it, so that it is free again if we do not get there.
+  // Only root may enter it, because the former parents of what is put here may have been private.
+  // It has no links until an entry refers to it, so that it is freed again after an interruption.
   Bytes block = new_inode(node.number, version, directory_type | 0700);
   InodeEditor(block).links(0);
   CO_TRY_STATUS(co_await parts_.writer.replace(format::inode_block(node.number), std::move(block)));
-  CO_TRY_STATUS(co_await parts_.writer.settle());
+  CO_TRY_STATUS(co_await parts_.writer.sync());
   node.mode = directory_type | 0700;
   node.is_new = true;
   node.parent = node.place = root_inode;
@@ -155,7 +156,7 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   co_return entry;
 }
 
-// Where no inode is lost, a segment that nobody has is what a crash has left.
+// If no inode was lost, a segment without an owner is merely left over from a crash.
 Task<Status> TreeRepair::keep_data_of_lost_files() {
   const SalvageTable& salvage_table = parts_.salvage_table;
   if (!salvage_table.is_any_lost()) co_return Status{};
@@ -169,10 +170,11 @@ Task<Status> TreeRepair::keep_data_of_lost_files() {
     CO_TRY_STATUS(parts_.go_on());
     CO_TRY_STATUS(co_await make_file_of(segment));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
-// No entry leads to it, so it comes into lost+found, also by the next repair if we end here.
+// Creates a file for the segment. No entry refers to it, so it goes into lost+found, by the next
+// repair if this one is interrupted.
 Task<Status> TreeRepair::make_file_of(std::uint64_t segment) {
   CO_TRY(const StoreReader::Span data, co_await parts_.reader.span_of(segment));
   if (data.end == 0) co_return Status{};
@@ -268,7 +270,7 @@ Task<Status> TreeRepair::repair_inodes() {
     CO_TRY_STATUS(
         co_await parts_.writer.change(format::inode_block(node.number), std::move(block)));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 Task<Status> TreeRepair::free_inodes() {
@@ -291,12 +293,12 @@ Task<Status> TreeRepair::free_inodes() {
     CO_TRY_STATUS(
         co_await parts_.writer.change(format::inode_block(node.number), std::move(block)));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
-// ---- All of it ----
+// ---- The whole repair ----
 
-// One after the other, and only what is damaged: so there is a whole one at any moment.
+// Rewrites only the damaged copies, one at a time, so that an intact one exists at every moment.
 Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblock& superblock,
                                  ReportWriter& reporter, ExclusiveAccess& owner) {
   CO_TRY(const auto damaged, co_await damaged_superblocks(disk, superblock));

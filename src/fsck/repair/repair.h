@@ -1,32 +1,36 @@
-// Makes a damaged store one that can be mounted again: `plumeria fsck --repair`.
+// Makes a damaged store mountable again: `plumeria fsck --repair`.
 //
-// What can be read stays, what cannot be read is given up, and each of that is told. In this order:
+// A repair keeps everything that can be read, and reports each change and each loss. It trusts the
+// blocks themselves, not the allocation bitmaps: an intact inode is in use, and a directory has the
+// entries that its leaves hold. Allocation groups, link counts and parents are derived from those,
+// so damage to them loses nothing. A lost directory loses its names even if its leaves survive: its
+// owner and mode are unknown, and exposing a private directory would be worse.
 //
-//   1. ends all leases, replays all logs and empties them (sole_owner.h);
-//   2. reads all metadata (salvage table.h). A block in which one bit is wrong is put right; any other
-//      damaged inode is lost. Of two that use one block the one that was changed last keeps it;
-//   3. decides where each directory hangs (tree_plan.h), takes away entries that lead nowhere, and
-//      makes damaged indexes anew from the leaves that are left;
-//   4. what no entry leads to any more goes into /lost+found, as #NUMBER; so do data segments
-//      that nobody has, as new files, if an inode is lost;
-//   5. link counts, parents and counts of entries follow from the entries; lost inodes become free;
-//   6. orphan lists, then allocation groups, follow from what is in use;
-//   7. other data segments that nobody has are discarded.
+//   1. End all leases, then replay and empty all logs (exclusive_access.h).
+//   2. Read all metadata (salvage_table.h). Correct blocks with one flipped bit; any other damaged
+//      inode is lost. If two inodes claim a block, the one that was changed last keeps it.
+//   3. Choose each directory's parent (tree_plan.h), remove dangling entries, and rebuild damaged
+//      indexes from the surviving leaves.
+//   4. Link unreachable inodes into /lost+found as #NUMBER. If an inode was lost, also put data
+//      segments without an owner there, as new files.
+//   5. Derive link counts, parents and entry counts from the entries. Free the lost inodes.
+//   6. Derive the orphan lists, then the allocation groups, from what is in use.
+//   7. Discard the remaining data segments that have no owner.
 //
-// Whatever interrupts it, a repair that is begun again ends as well: each step makes its changes
-// durable before the next one begins, frees what has no use any more only when nothing leads to it,
-// and relies on nothing but the disk. A block that was whole is never lost by a write that a power
-// cut tears (block_writer.h).
-//
-// Cannot repair  A superblock whose spare is damaged too, or that has none (but for a single bit);
-//                the registers; a block that the disk refuses to read; and data of files, which
-//                have no checksums.
-// Requires       Nobody else has the disk.
-// Memory         See salvage table.h, and the entries of the largest directory twice; about three
-//                times if it is made anew.
-// Errors         Errc::interrupted when the observer wants the end; Errc::corrupt, not_a_store and
-//                version when it cannot be repaired; those of the disk. To be begun again after all
-//                but these three.
+// Crash       An interrupted repair can be run again. Each step makes its changes durable before
+//             the next begins, and reads the disk instead of relying on memory. Blocks are marked
+//             as used before anything refers to them, and freed only when nothing does, because a
+//             half-repaired store may get mounted. A torn write never loses an intact block
+//             (block_writer.h).
+// Limits      It cannot repair the registers, a block that the disk refuses to read, or file data,
+//             which have no checksums. A superblock with more than one flipped bit needs an intact
+//             spare.
+// Ownership   Borrows the disk, which no other process has open.
+// Memory      That of salvage_table.h, plus twice the entries of the largest directory, or about
+//             three times if it is rebuilt.
+// Errors      Errc::corrupt, not_a_store and version mean that the store cannot be repaired. After
+//             Errc::interrupted (the observer asked to stop) or an error of the disk, run the
+//             repair again.
 #pragma once
 
 #include <cstdint>
@@ -46,7 +50,7 @@ struct RepairOptions {
 };
 
 struct RepairReport {
-  std::uint64_t repairs = 0, losses = 0;  // lines told
+  std::uint64_t repairs = 0, losses = 0;  // lines reported
   std::uint64_t replayed_blocks = 0;      // that the logs brought up to date
   std::uint64_t found = 0;                // inodes that are in lost+found now
   bool has_changed() const { return repairs + losses > 0; }

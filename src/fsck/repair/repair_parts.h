@@ -20,7 +20,7 @@ namespace plumeria::fsck {
 
 struct RepairParts {
   World world;
-  StoreReader& reader;  // of what is in place: what was written must be settled before
+  StoreReader& reader;  // reads blocks in place, so sync the writer first
   BlockWriter& writer;
   SalvageTable& salvage_table;
   ReportWriter& reporter;
@@ -32,7 +32,7 @@ struct RepairParts {
     CO_TRY(std::vector<Bytes> blocks, co_await reader.blocks(std::move(ids)));
     co_return std::move(blocks.front());
   }
-  // Above what was ever there, as far as anybody can tell.
+  // Returns a version above any that the block is known to have had.
   Task<Result<std::uint64_t>> next_version(format::Unit unit, format::BlockId id) {
     CO_TRY(const Bytes block, co_await read(id));
     co_return std::max(claimed_version(block), salvage_table.floor_of(unit, id.number)) + 1;

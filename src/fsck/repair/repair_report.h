@@ -1,4 +1,4 @@
-// What a repair tells: one line for each thing that it has changed or that is lost.
+// Writes the repair report: one line for each thing that was changed or lost.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -16,12 +16,12 @@ class ReportWriter {
   using Tell = absl::AnyInvocable<void(std::string_view)>;
   explicit ReportWriter(Tell tell) : tell_(std::move(tell)) {}
 
-  // Put right; nothing of a user's is missing because of it.
+  // Reports a correction by which no user loses anything.
   void repaired(const std::string& what) {
     ++repairs_;
     if (tell_) tell_(absl::StrCat("repaired: ", what));
   }
-  // A user misses a file, a name, or bytes.
+  // Reports that a user has lost a file, a name or data.
   void lost(const std::string& what) {
     ++losses_;
     if (tell_) tell_(absl::StrCat("lost: ", what));

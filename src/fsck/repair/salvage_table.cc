@@ -18,7 +18,8 @@ using format::OrphanKind;
 using format::Unit;
 
 constexpr std::uint64_t version_max = 1ull << 56;  // no store lives so long
-constexpr std::uint64_t attempts_max = 10'000;     // to find one wrong bit: some minutes
+// Searches for a flipped bit; they take some minutes.
+constexpr std::uint64_t attempts_max = 10'000;
 
 }  // namespace
 
@@ -35,7 +36,7 @@ void SalvageTable::show_progress(std::string_view phase, std::uint64_t done) {
 Result<ByteView> SalvageTable::whole(BlockId id, ByteView block) {
   const Status status = format::verify(block, id);
   if (status) return block;
-  if (load<std::uint32_t>(block.data()) == format::block_magic) {  // Else it takes no time.
+  if (load<std::uint32_t>(block.data()) == format::block_magic) {  // Else the search is short.
     if (attempts_ == attempts_max) return fail(status.error());
     ++attempts_;
   }
@@ -135,8 +136,8 @@ void SalvageTable::see_inode(BlockId id, ByteView block) {
   }
 }
 
-// Of two users of one place the one stays that was changed last: when the end of a log is lost, the
-// other may be a file that has let the place go.
+// If two inodes claim a block or segment, the one that was changed last keeps it. When the end of a
+// log is lost, the other may be a file that had already freed it.
 void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
   const auto [entry, is_new] = places.emplace(place, user);
   if (is_new) return;
@@ -155,7 +156,7 @@ void SalvageTable::take_place(Places& places, std::uint64_t place, User user) {
   }
 }
 
-// Bit i: small block i is gone with its region.
+// Returns a mask in which bit i says that small block i was lost with its region.
 std::uint32_t SalvageTable::pages_gone(const InodeView& inode) const {
   std::uint32_t gone = 0;
   for (std::uint32_t page = 0; small_blocks_left_ && page < format::small_count; ++page) {
@@ -168,7 +169,7 @@ std::uint32_t SalvageTable::pages_gone(const InodeView& inode) const {
   return gone;
 }
 
-// What the inode says about its data, and what of it belongs to another one.
+// Checks what the inode says about its data, and finds the parts that belong to another inode.
 void SalvageTable::look_at_data(const InodeView& inode) {
   InodeChange change;
   const std::string name = absl::StrCat("inode ", inode.number());
@@ -220,7 +221,7 @@ void SalvageTable::tell_of_doubt(std::uint64_t small_block) {
                               " was in a damaged log, and may show bytes of a former file"));
 }
 
-// In use, says the allocation group, but nothing is written there.
+// Finds inodes that their allocation group marks as used, but whose block is empty.
 void SalvageTable::find_empty_inodes() {
   for (const auto& [alloc_group, block] : alloc_groups_) {
     const format::AllocGroupView view(block);
@@ -239,9 +240,10 @@ void SalvageTable::see_directory_block(BlockId id, ByteView block) {
   show_progress("directory blocks", id.number);
   const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, id.number);
   untouched_alloc_group_ = std::max(untouched_alloc_group_, alloc_group + 1);
-  // What is free, or of an allocation group that does not tell, may be of an earlier life of the directory.
+  // Skip a block that is marked as free: it may be left over from an earlier life of the directory.
   if (!is_marked(Unit::directory_block, id.number) && alloc_groups_.contains(alloc_group)) {
-    // take() marks a block before it is written: if we end there, its old names would count again.
+    // Never reuse an old leaf. take() marks a block before it is written, so after an interruption
+    // its old entries would count again.
     if (format::type_of(block) == format::BlockType::directory_leaf) use_directory_block(id.number);
     return;
   }
@@ -283,7 +285,7 @@ void SalvageTable::see_orphan_list(BlockId id, ByteView block, std::uint32_t slo
   }
 }
 
-// Requires: what was put right is in place.
+// Requires: the corrected blocks have been written in place.
 Task<Status> SalvageTable::look_at_xattrs() {
   for (const auto& [inode, number] : xattr_blocks_) {
     const BlockId id = format::directory_block(number);
@@ -333,7 +335,7 @@ Task<Status> SalvageTable::write_back(BlockWriter& writer) {
     CO_TRY_STATUS(co_await writer.replace(id, std::move(block)));
   }
   put_right_.clear();
-  CO_TRY_STATUS(co_await writer.settle());
+  CO_TRY_STATUS(co_await writer.sync());
   CO_TRY_STATUS(co_await look_at_xattrs());
   for (const auto& [number, change] : changes_) {
     std::vector<BlockId> ids{format::inode_block(number)};
@@ -348,7 +350,8 @@ Task<Status> SalvageTable::write_back(BlockWriter& writer) {
     if (change.xattrs_go) {
       editor.xattr_block(0);
       editor.more_xattr_blocks(0);
-      // With an access list these bits are its mask; without one they are the group's.
+      // With an access control list the group bits are its mask. Without the list they would become
+      // the permissions of the group.
       editor.mode(inode.mode() & ~0070u);
       find(number)->mode = inode.mode();
     }
@@ -357,10 +360,10 @@ Task<Status> SalvageTable::write_back(BlockWriter& writer) {
     CO_TRY_STATUS(co_await writer.change(format::inode_block(number), std::move(block)));
   }
   changes_.clear();
-  co_return co_await writer.settle();
+  co_return co_await writer.sync();
 }
 
-// ---- Nodes and room ----
+// ---- Nodes and free space ----
 
 Node* SalvageTable::find(std::uint64_t number) {
   const auto at =
@@ -383,7 +386,7 @@ Result<std::uint64_t> SalvageTable::take(Unit unit) {
   for (next = std::max<std::uint64_t>(next, 1); next < format::alloc_group_limit * count; ++next) {
     const std::uint64_t number = format::alloc_group_of(unit, next);
     if (!alloc_groups_.contains(number) && number < untouched_alloc_group_) {
-      next = (number + 1) * count - 1;  // It does not tell what is free in it.
+      next = (number + 1) * count - 1;  // It is unknown what is free in this allocation group.
       continue;
     }
     const bool used = unit == Unit::inode ? find(next) != nullptr || lost_.contains(next) ||
@@ -402,7 +405,8 @@ Result<std::uint64_t> SalvageTable::take(Unit unit) {
   return fail(Errc::no_space, "no allocation group has room");
 }
 
-// From an allocation group that is damaged, or was never written though it has a segment, no mount takes any.
+// No mark is needed in an allocation group that is damaged, or was never written although it has a
+// segment: mounts do not allocate from those.
 void SalvageTable::take_segment(std::uint64_t segment) {
   const auto alloc_group = alloc_groups_.find(format::alloc_group_of_segment(segment));
   if (alloc_group == alloc_groups_.end()) return;
@@ -412,7 +416,7 @@ void SalvageTable::take_segment(std::uint64_t segment) {
 }
 
 Task<Status> SalvageTable::write_marks(BlockWriter& writer) {
-  CO_TRY_STATUS(co_await writer.settle());
+  CO_TRY_STATUS(co_await writer.sync());
   for (const auto& [number, is_new] : marked_alloc_groups_) {
     Bytes& alloc_group = alloc_groups_[number];
     Bytes block = alloc_group;
@@ -424,7 +428,7 @@ Task<Status> SalvageTable::write_marks(BlockWriter& writer) {
     }
   }
   marked_alloc_groups_.clear();
-  co_return co_await writer.settle();
+  co_return co_await writer.sync();
 }
 
 }  // namespace plumeria::fsck

@@ -1,13 +1,12 @@
-// What a store still has, whatever else is damaged: all inodes that are whole, what is lost, which
-// blocks and segments belong to whom, and where there is room.
+// What survives in a damaged store: the intact inodes, the lost ones, the owner of each block and
+// segment, and the free space.
 //
-// scan() reads; what it finds wrong it tells, and it remembers the blocks that have to be written
-// for that. write_back() writes them. In between nothing else may be written.
-//
-// Memory      About 150 bytes for each inode, 40 for each small block, 16 for each leaf of a
-//             directory, 4 KiB an allocation group.
-// Ownership   Borrows reader and account.
-// Threads     The executor's.
+// Order       scan() reads the store, reports what is wrong, and remembers the corrections.
+//             write_back() writes them. Nothing else may be written in between.
+// Memory      About 150 bytes for each inode, 40 for each small block, 16 for each directory leaf,
+//             and 4 KiB for each allocation group.
+// Ownership   Borrows the reader, the report writer and the observer.
+// Threads     Every call comes from the executor's thread.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -33,8 +32,8 @@
 
 namespace plumeria::fsck {
 
-// The version that a block tells. 0 if it tells none, or one that can only come from damage: then
-// whatever is above it would leave no room for later ones.
+// Returns the version in a block that may be damaged. Returns 0 if it has none, or one so high that
+// it must come from damage: counting on from there could overflow.
 std::uint64_t claimed_version(ByteView block);
 
 // An inode in use.
@@ -45,16 +44,16 @@ struct Node {
   std::uint32_t directory_levels = 0;
   std::uint32_t mode = 0, links = 0;
   bool is_for_root_alone = false;
-  bool is_new = false;         // made by the repair: what it should be is not told
+  bool is_new = false;         // created by the repair, so corrections to it are not reported
   bool index_is_lost = false;  // a new inode of an old directory
 
-  // As they should be. `place`: the directory whose entry for this directory stays (tree_plan.h).
+  // As they should be. `place` is the directory chosen as this directory's parent (tree_plan.h).
   std::uint64_t place = 0;
   std::uint64_t entries = 0, entries_gone = 0;
-  std::uint32_t references = 0;      // entries that name it, and stay
-  std::uint32_t subdirectories = 0;  // entries in it that name directories, and stay
+  std::uint32_t references = 0;      // surviving entries that refer to it
+  std::uint32_t subdirectories = 0;  // its surviving entries that refer to directories
   bool is_orphan = false;            // deleted, to be freed
-  bool is_found = false;             // no entry led to it; it comes into lost+found
+  bool is_found = false;             // unreachable, so it goes into lost+found
 
   bool is_directory() const { return (mode & 0170000) == 0040000; }
 };
@@ -64,48 +63,50 @@ class SalvageTable {
   SalvageTable(StoreReader& reader, ReportWriter& reporter, Observer* observer)
       : reader_(reader), reporter_(reporter), observer_(observer) {}
 
-  // `had_small_blocks`: their region was there before the logs were replayed.
+  // `had_small_blocks`: whether the region of small blocks existed before the logs were replayed.
   Task<Status> scan(bool had_small_blocks);
-  // Names the file, if there is one, whose data may never have come to this block.
+  // Reports the file, if any, whose data may never have reached this block.
   void tell_of_doubt(std::uint64_t small_block);
-  // Blocks with one wrong bit as they were; inodes without what is not theirs or cannot be read.
+  // Writes the blocks whose flipped bit was corrected, and the inodes that must drop references to
+  // data that are unreadable or belong to another inode.
   Task<Status> write_back(BlockWriter& writer);
 
   std::vector<Node>& nodes() { return nodes_; }  // ascending
   Node* find(std::uint64_t number);
   bool is_lost(std::uint64_t number) const { return lost_.contains(number); }
   bool is_any_lost() const { return !lost_.empty(); }
-  // Inodes whose block is damaged, and the version that the block tells; ascending.
+  // Maps each inode whose block is damaged to its claimed_version().
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
   const std::map<std::uint64_t, Bytes>& alloc_groups() const {
     return alloc_groups_;
-  }  // that are whole
+  }  // only the intact ones
   const std::map<std::uint64_t, std::uint64_t>& damaged_alloc_groups() const {
     return damaged_alloc_groups_;
   }
   bool is_marked(format::Unit unit, std::uint64_t number) const;
   std::uint64_t floor_of(format::Unit unit, std::uint64_t number) const;
 
-  // Leaves that say they are a part of this directory and are marked as used.
+  // The leaves that name this directory as their owner and are marked as used.
   std::vector<std::uint64_t> leaves_of(std::uint64_t directory) const;
-  // All blocks of extended attributes that begin in `first`, if they are whole and more than one.
+  // The chain of extended-attribute blocks that begins at `first`, if it is intact and has more
+  // than one block.
   std::span<const std::uint64_t> xattr_chain(std::uint64_t first) const;
 
-  // What stands in the orphan lists that are whole.
+  // The entries of the intact orphan lists.
   const absl::flat_hash_set<std::uint64_t>& orphan_inodes() const { return orphan_inodes_; }
   const absl::flat_hash_set<std::uint64_t>& orphan_segments() const { return orphan_segments_; }
   bool is_owned_segment(std::uint64_t segment) const { return segments_.contains(segment); }
 
-  // Blocks in use, for take(): the trees of directories are added as they are read.
+  // Keeps take() from allocating this block. Directory indexes are added as they are read.
   void use_directory_block(std::uint64_t number) { used_directory_blocks_.insert(number); }
-  // A number that nothing uses and no allocation group has marked; it is marked then. Each only once, and no
-  // block that was a leaf in an earlier life.
+  // Allocates and marks a number that nothing uses and no allocation group has marked. It never
+  // returns a number twice, nor a block that still holds an old directory leaf.
   Result<std::uint64_t> take(format::Unit unit);
-  // The same of a data segment that nobody has: a crash may have taken its mark back.
+  // Marks a data segment without an owner as allocated. A crash may have undone its mark.
   void take_segment(std::uint64_t segment);
-  // Makes the marks of what was taken durable, and everything else. To be called before anything
-  // leads there: a mount of a store that is only half repaired must not take it once more.
+  // Makes the new marks durable, and syncs the writer. Call it before anything refers to what was
+  // taken, so that a mount of a half-repaired store cannot allocate it again.
   Task<Status> write_marks(BlockWriter& writer);
   void add_node(Node node);
 
@@ -119,13 +120,13 @@ class SalvageTable {
   static constexpr std::uint32_t no_page = ~std::uint32_t{0};
   using Places = absl::flat_hash_map<std::uint64_t, User>;
   struct InodeChange {
-    std::uint32_t pages = 0;  // bit i: small block i goes
+    std::uint32_t pages = 0;  // bit i: small block i is dropped
     bool segment_goes = false, inline_is_cut = false, xattrs_go = false;
     bool target_is_cut = false;  // of a symlink
   };
 
   void show_progress(std::string_view phase, std::uint64_t done);
-  // The block as it is or, if only a bit of it is wrong, as it was.
+  // Returns the block if it is intact, or its corrected content if one bit is flipped.
   Result<ByteView> whole(format::BlockId id, ByteView block);
   void see_alloc_group(format::BlockId id, ByteView block);
   void see_inode(format::BlockId id, ByteView block);
@@ -147,7 +148,7 @@ class SalvageTable {
   std::map<std::uint64_t, Bytes> alloc_groups_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> leaves_;  // directory, block; ascending
   Places small_blocks_, segments_;
-  // If their region was gone: those that logs have brought back.
+  // Set if the region of small blocks was missing: the blocks that log replay has restored.
   std::optional<std::vector<StoreReader::Range>> small_blocks_left_;
   std::vector<std::pair<std::uint64_t, std::uint64_t>> xattr_blocks_;  // inode, block
   std::map<std::uint64_t, std::vector<std::uint64_t>> xattr_chains_;   // by their first block
@@ -155,9 +156,9 @@ class SalvageTable {
   absl::flat_hash_set<std::uint64_t> used_directory_blocks_;
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
   std::map<format::BlockId, Bytes> put_right_;
-  std::uint64_t attempts_ = 0;                         // to put a block right
+  std::uint64_t attempts_ = 0;                         // searches for a flipped bit
   std::map<std::uint64_t, InodeChange> changes_;       // by inode
-  std::uint64_t untouched_alloc_group_ = 0;            // it and all after it have nothing
+  std::uint64_t untouched_alloc_group_ = 0;            // it and all later ones are empty
   std::map<format::Unit, std::uint64_t> next_;         // where take() looks first
   std::map<std::uint64_t, bool> marked_alloc_groups_;  // not written yet; whether they are new
 };

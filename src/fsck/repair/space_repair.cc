@@ -22,7 +22,7 @@ Task<Status> SpaceRepair::repair_orphan_lists() {
   for (const std::uint64_t segment : segments) {
     CO_TRY_STATUS(co_await repair_orphan_list(static_cast<std::uint32_t>(segment - base)));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 Task<Status> SpaceRepair::repair_orphan_list(std::uint32_t slot) {
@@ -56,7 +56,7 @@ Task<Status> SpaceRepair::repair_orphan_list(std::uint32_t slot) {
   co_return Status{};
 }
 
-// Whether there was any.
+// Returns whether it removed any.
 bool SpaceRepair::take_wrong_entries_away(BlockId id, MutableByteView block) {
   bool has_changed = false;
   for (std::size_t i = 0; i < format::orphans_per_block; ++i) {
@@ -73,7 +73,8 @@ bool SpaceRepair::take_wrong_entries_away(BlockId id, MutableByteView block) {
   return has_changed;
 }
 
-// Damaged ones are written anew: a mount takes them unread, and the replay of its log refuses them.
+// Rewrites damaged free blocks. A mount allocates a block without reading it, and the replay of its
+// log would then refuse the damaged block.
 Task<Status> SpaceRepair::see_free_directory_blocks() {
   std::vector<BlockId> damaged;
   auto see = [this, &damaged](BlockId id, ByteView block) {
@@ -89,10 +90,10 @@ Task<Status> SpaceRepair::see_free_directory_blocks() {
     const std::uint64_t alloc_group =
         format::alloc_group_of(format::Unit::directory_block, id.number);
     const SalvageTable& before = parts_.salvage_table;
-    const bool is_of_a_alloc_group = count_.has(alloc_group) ||
-                                     before.alloc_groups().contains(alloc_group) ||
-                                     before.damaged_alloc_groups().contains(alloc_group);
-    if (!is_of_a_alloc_group) continue;  // No mount takes anything from there.
+    const bool is_in_alloc_group = count_.has(alloc_group) ||
+                                   before.alloc_groups().contains(alloc_group) ||
+                                   before.damaged_alloc_groups().contains(alloc_group);
+    if (!is_in_alloc_group) continue;  // No mount takes anything from there.
     if (!before.is_marked(format::Unit::directory_block, id.number)) {
       parts_.reporter.repaired(absl::StrCat(to_string(id), " was damaged, and is free"));
     }
@@ -138,7 +139,7 @@ Task<Status> SpaceRepair::repair_alloc_groups(
       CO_TRY_STATUS(co_await parts_.writer.change(id, std::move(correction.block)));
     }
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 Task<Status> SpaceRepair::discard_segments() {
@@ -149,7 +150,7 @@ Task<Status> SpaceRepair::discard_segments() {
                                           " holds data that no file has: discarded"));
     CO_TRY_STATUS(co_await parts_.writer.discard(segment));
   }
-  co_return co_await parts_.writer.settle();
+  co_return co_await parts_.writer.sync();
 }
 
 }  // namespace plumeria::fsck

@@ -1,5 +1,5 @@
-// The last steps of a repair: orphan lists, allocation groups and data segments follow from what
-// the inodes and directories use.
+// The last steps of a repair: derives the orphan lists, the allocation groups and the set of data
+// segments from what the inodes and directories use.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
@@ -18,7 +18,7 @@ class SpaceRepair {
  public:
   explicit SpaceRepair(RepairParts& parts) : parts_(parts) {}
 
-  // In this order; each leaves everything settled.
+  // Call these in order. Each leaves the BlockWriter synced.
   Task<Status> repair_orphan_lists();
   Task<Status> repair_alloc_groups(const absl::flat_hash_set<std::uint64_t>& directory_blocks);
   Task<Status> discard_segments();

@@ -129,8 +129,8 @@ class LoggedRepairTest : public RepairTest {
     } else {
       record.add_delta(format::inode_block(file), before, after);
     }
-    auto room = wait_for(log.reserve(record.size()));
-    ASSERT_TRUE(log.append(record.view(), *room));
+    auto reservation = wait_for(log.reserve(record.size()));
+    ASSERT_TRUE(log.append(record.view(), *reservation));
     ASSERT_TRUE(wait_for(log.sync_all()));
     lock::View view;
     view.next_lease = lock::LeaseNumber{20};

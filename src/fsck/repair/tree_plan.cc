@@ -51,7 +51,7 @@ class Planner {
     if (node.place == 0 || node.parent == edge.directory) node.place = edge.directory;
   }
 
-  // Follows the places upwards to something that hangs already.
+  // Follows the parents upwards to a directory that is already attached.
   void hang(std::uint64_t number) {
     std::vector<State*> path;
     State* state = find(number);

@@ -1,5 +1,5 @@
-// Decides where each directory hangs in the tree, from what the directories say about each other.
-// Pure.
+// Chooses the parent of each directory, from what the directories say about each other. Does no
+// I/O.
 #pragma once
 
 #include <cstdint>
@@ -9,7 +9,7 @@
 
 namespace plumeria::fsck {
 
-// A place of directories that no entry leads to any more.
+// The `place` of a directory that no entry reaches any more.
 constexpr std::uint64_t in_lost_and_found = ~std::uint64_t{0};
 
 // An entry that names a directory.
@@ -17,10 +17,10 @@ struct DirectoryEdge {
   std::uint64_t directory = 0, child = 0;
 };
 
-// Sets `place` and `is_orphan` of all directories: where several entries name one, that counts of
-// which the directory itself says that it is its parent, else the first. What then does not hang
-// below the root goes into lost+found; of a circle, the directory of the lowest number. A directory
-// without links that nothing names is an orphan, and what stands in it does not count.
+// Sets `place` and `is_orphan` of all directories. If several entries refer to a directory, the one
+// in its recorded parent wins, or else the first. A subtree that is then not connected to the root
+// goes into lost+found; a cycle is broken at its lowest inode number. A directory with no links and
+// no entry that refers to it is an orphan, and its own entries are ignored.
 void plan_tree(std::vector<Node>& nodes, const std::vector<DirectoryEdge>& edges);
 
 }  // namespace plumeria::fsck

@@ -43,7 +43,7 @@ class Checker {
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
     CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
-    // A log may have their data (docs/format.md, "Data in the log").
+    // A log may hold the data of small blocks (docs/format.md, "Data in the log").
     if (!has_small_blocks && report_.small_blocks > 0 && report_.logs == 0) {
       findings_.problem(absl::StrCat("the region of small blocks is missing; files have ",
                                      report_.small_blocks, " of them"));
@@ -78,7 +78,7 @@ class Checker {
       auto log = co_await wal::read_log_header(disk_, slot);
       const bool damaged = !log || log->other_damaged;
       if (damaged && !is_owned(slot)) {
-        // Nothing in it counts, but no crash leaves it like that.
+        // The log holds nothing to replay, but no crash leaves it in this state.
         findings_.problem(log ? log->damage : log.error().message());
         continue;
       }
@@ -107,7 +107,7 @@ class Checker {
     co_return Status{};
   }
 
-  // Unless the slot of a log is that of a lease, all its records are in place.
+  // A log whose slot belongs to no lease has had all its records applied.
   bool is_owned(std::uint32_t slot) const {
     if (!view_) return true;
     return std::any_of(view_->leases.begin(), view_->leases.end(),

@@ -1,18 +1,18 @@
-// The consistency check of a whole store: `plumeria fsck`, and the simulator's verdict after
+// Checks the consistency of a whole store: `plumeria fsck`, and the simulator's verdict after
 // recovery.
 //
-// Looks at the store as it will be when all logs are replayed; changes nothing. So it needs no
-// recovery first, but nobody may change the store meanwhile (mounts must be gone or at rest).
+// It examines the store as it will be once all logs are replayed, and changes nothing. So it needs
+// no recovery first, but the store must not change meanwhile. It checks (see docs/format.md):
 //
-// What is checked (docs/format.md describes it): checksum, type, owner and content of every
-// metadata block; directory entries, their cookies and the order of the index; that every inode in
-// use is reached from the root or stands in an orphan list, with the right count of links; that the
-// bits of the allocation groups are set exactly for what is in use, and nothing is in use twice;
-// that versions do not fall when free blocks are used again; that data segments have an owner; that
-// every log with records belongs to a lease.
+//   - the checksum, type, owner and content of every metadata block;
+//   - directory entries, their cookies and the order of the index;
+//   - that every inode in use is reachable or on an orphan list, and has the right link count;
+//   - that the allocation groups mark exactly what is in use, and that nothing is used twice;
+//   - that versions do not fall when free blocks are reused;
+//   - that every data segment has an owner, and every log with records belongs to a lease.
 //
-// Memory: about 100 bytes for each inode, and the metadata of one directory path.
-// Threads: the executor's.
+// Memory      About 100 bytes for each inode, and the metadata of one directory path.
+// Threads     Runs on the executor's thread.
 #pragma once
 
 #include <cstdint>
@@ -35,7 +35,7 @@ struct Options {
 struct Report {
   // Each names the block or inode and what is wrong with it.
   std::vector<std::string> problems;
-  // Space that belongs to nobody: no harm but its loss. A crash may leave some.
+  // Space without an owner, which is wasted but harmless. A crash may leave some.
   std::vector<std::string> leaks;
   std::uint64_t problem_count = 0, leak_count = 0;
 
@@ -47,8 +47,9 @@ struct Report {
   bool is_clean() const { return problem_count == 0; }
 };
 
-// An Error only when the check itself is impossible: no store, another version, a log that is
-// damaged (its message says where), a disk that cannot be read. Damage elsewhere is in the report.
+// Returns an Error only if the check is impossible: there is no store, it has another version, a
+// log is damaged (the message says where), or the disk cannot be read. Other damage is in the
+// report.
 Task<Result<Report>> run(World world, disk::VirtualDisk& disk, Options options);
 
 }  // namespace plumeria::fsck

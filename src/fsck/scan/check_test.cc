@@ -54,8 +54,8 @@ TEST_F(CheckTest, SeesTheStoreAsItIsAfterReplay) {
   ASSERT_TRUE(wait_for(log.start()));
   format::RecordBuilder record;
   record.add_delta(id, before, after);
-  auto room = wait_for(log.reserve(record.size()));
-  ASSERT_TRUE(log.append(record.view(), *room));
+  auto reservation = wait_for(log.reserve(record.size()));
+  ASSERT_TRUE(log.append(record.view(), *reservation));
   ASSERT_TRUE(wait_for(log.sync_all()));
 
   const Report report = check();

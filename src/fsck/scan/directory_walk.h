@@ -1,4 +1,4 @@
-// Goes through all blocks of one directory and hands out its entry lists.
+// Walks all blocks of one directory, and passes its entry lists to a visitor.
 #pragma once
 
 #include <cstdint>
@@ -28,10 +28,10 @@ std::string to_string(ListPlace list, std::uint64_t directory);
 class DirectoryVisitor {
  public:
   virtual ~DirectoryVisitor() = default;
-  // The index uses this block. False: it is not to be looked at.
+  // Called for each block that the index uses. Returning false skips the block.
   virtual bool use_block(std::uint64_t block) = 0;
   virtual void fault(std::string what) = 0;
-  // Entries are only known to be readable.
+  // Called for each entry list. The entries can be decoded, but are otherwise unchecked.
   virtual void list(ListPlace place, ByteView area) = 0;
 };
 
@@ -40,7 +40,7 @@ class DirectoryWalk {
   DirectoryWalk(StoreReader& reader, DirectoryVisitor& visitor)
       : reader_(reader), visitor_(visitor) {}
 
-  // Requires: the inode is whole. What is below a damaged block is left out. Errors: the disk's.
+  // Skips the subtree below a damaged block. Requires: the inode is intact. Errors: the disk's.
   Task<Status> walk(DirectoryPlace directory);
 
  private:

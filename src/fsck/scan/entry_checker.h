@@ -1,4 +1,4 @@
-// Checks the entries of directories and the blocks of their indexes, and tells the inode scan of them.
+// Checks directory entries and index blocks, and reports their use to the inode scan.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@
 
 namespace plumeria::fsck {
 
-// A name that a directory can have.
+// Whether a directory entry may have this name.
 bool is_possible_name(std::string_view name);
 
 class EntryChecker final : public DirectoryVisitor {

@@ -5,7 +5,7 @@
 namespace plumeria::fsck {
 
 std::optional<Bytes> without_flipped_bit(ByteView block, format::BlockId id) {
-  // Unless it is in the magic, the magic is whole. This spares most of the work on noise.
+  // The magic number is intact unless it holds the flipped bit. Checking it rejects noise quickly.
   const auto magic = load<std::uint32_t>(block.data());
   const int wrong = std::popcount(magic ^ format::block_magic);
   if (wrong > 1) return std::nullopt;

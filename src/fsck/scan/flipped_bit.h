@@ -1,7 +1,8 @@
-// Puts a block right in which one bit is wrong.
+// Corrects a metadata block in which exactly one bit is wrong, by trying all 32768 bits.
 //
-// A checksum of 64 bits tells almost surely which of the 32768 bits it is: that another change fits
-// by chance has a probability of 2^-49. So what one flipped bit has damaged is not lost.
+// The 64-bit checksum identifies the bit almost surely: the probability that a wrong one matches is
+// 2^-49. This undoes the most common damage at no cost to writes, unlike an error-correcting code
+// or a second copy. Only the superblock, on which everything depends, has a spare.
 #pragma once
 
 #include <optional>
@@ -11,8 +12,7 @@
 
 namespace plumeria::fsck {
 
-// The block as it was before one of its bits changed; nothing if more than that is wrong with it.
-// Takes about 10 ms.
+// Returns the corrected block, or nothing if flipping one bit does not fix it. Takes about 10 ms.
 std::optional<Bytes> without_flipped_bit(ByteView block, format::BlockId id);
 
 }  // namespace plumeria::fsck

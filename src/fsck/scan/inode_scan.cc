@@ -125,8 +125,8 @@ void InodeScan::note_data(const format::InodeView& inode) {
   if (inode.data_segment() != 0) segments_.emplace_back(inode.data_segment(), inode.number());
 }
 
-// A free block must be whole, too: a mount takes it unread, and the replay of its log refuses it.
-// One that a crash has torn has its image in a log.
+// A free block must be intact too: a mount allocates it without reading it, and the replay of its
+// log would refuse a damaged one. A block that a crash has torn has its image in a log.
 void InodeScan::add_directory_block(BlockId id, ByteView block) {
   const std::uint64_t alloc_group = format::alloc_group_of(Unit::directory_block, id.number);
   if (is_marked(Unit::directory_block, id.number) || damaged_alloc_groups_.contains(alloc_group))

@@ -1,8 +1,7 @@
-// Who is there and who owns what: all inodes in use, and what they and the allocation groups say
-// about each other.
+// Collects all inodes in use and what they own, and compares that with the allocation groups.
 //
-// Fed in this order: allocation groups, inodes, directory blocks and entries, orphans, data segments; then
-// conclude() compares. Does no I/O. Problems go to the Findings.
+// Feed it in this order: allocation groups, inodes, directory blocks and entries, orphans, data
+// segments. Then call conclude(). It does no I/O, and reports problems to the Findings.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -43,7 +42,7 @@ class InodeScan {
  public:
   explicit InodeScan(Findings& findings) : findings_(findings) {}
 
-  // Blocks of their regions, whatever they hold. Ascending.
+  // These take the blocks of their regions in ascending order, whether intact or not.
   void add_alloc_group(format::BlockId id, ByteView block);
   void add_inode(format::BlockId id, ByteView block, format::Geometry geometry);
   void add_directory_block(format::BlockId id, ByteView block);  // in use or not
@@ -74,7 +73,7 @@ class InodeScan {
 
   Findings& findings_;
   std::map<std::uint64_t, Bytes> alloc_groups_;
-  // Reported once; what depends on them is not reported again.
+  // These are reported once. Problems that follow from them are not reported.
   absl::flat_hash_set<std::uint64_t> damaged_alloc_groups_, damaged_inodes_;
   std::vector<InodeInfo> inodes_;  // in use, ascending
   std::vector<Use> small_blocks_, segments_, directory_blocks_;
@@ -82,7 +81,7 @@ class InodeScan {
   std::vector<std::pair<std::uint64_t, std::uint64_t>> edges_;  // directory, directory in it
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
   std::vector<std::uint64_t> segments_seen_;
-  // Of the orphan list at hand: the block that is to come, and the entries so far.
+  // For the orphan list being read: the block expected next, and the entries seen.
   format::BlockId next_of_list_{};
   std::set<std::pair<format::OrphanKind, std::uint64_t>> listed_;
 };

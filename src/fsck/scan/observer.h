@@ -1,4 +1,4 @@
-// Who looks on while a store is checked or repaired: shows how far it is, and may end a repair.
+// Watches a check or a repair: it shows the progress, and may stop a repair.
 #pragma once
 
 #include <cstdint>
@@ -9,9 +9,9 @@ namespace plumeria::fsck {
 class Observer {
  public:
   virtual ~Observer() = default;
-  // Called often. `done`: how many of what the phase is named after.
+  // Called often. `done` counts the items after which the phase is named.
   virtual void progress(std::string_view phase, std::uint64_t done) = 0;
-  // Asked before each write of a repair.
+  // Called before each write of a repair. Returning true stops the repair.
   virtual bool wants_end() = 0;
 };
 

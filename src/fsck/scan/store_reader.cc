@@ -55,7 +55,7 @@ Task<Result<std::vector<Bytes>>> StoreReader::blocks(std::vector<BlockId> ids) {
   co_return blocks;
 }
 
-// What the disk knows as written, with what a replay would write there.
+// The ranges that the disk reports as written, plus those that a replay would write.
 Task<Result<std::vector<StoreReader::Range>>> StoreReader::written_ranges(std::uint64_t segment) {
   std::vector<Range> ranges;
   const std::uint64_t stride = geometry_.stride(segment);
@@ -98,7 +98,8 @@ Task<Status> StoreReader::each_block(std::uint64_t segment, Visitor visit) {
                                    : ByteView(bytes).subspan(i * block_size, block_size);
         if (!all_zero(block)) visit(id, block);
       }
-      // A disk that answers at once would keep everything else from running, such as a signal.
+      // Yield, or a disk that answers at once would starve everything else, such as signal
+      // handling.
       co_await yield_to(world_.executor);
     }
   }

@@ -1,7 +1,8 @@
-// Reads metadata blocks as they are after a replay of all logs, which nobody has done yet.
+// Reads metadata blocks as they would be after a replay of all logs, without changing the disk.
 //
-// Threads: the executor's. Ownership: borrows the disk. Errors: those of the disk; blocks are not
-// verified here, unless one leads to the next.
+// Ownership   Borrows the disk.
+// Threads     Every call comes from the executor's thread.
+// Errors      Those of the disk. A block is verified only if it is needed to find the next one.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -24,10 +25,11 @@
 namespace plumeria::fsck {
 
 constexpr std::uint64_t root_inode = 1;
-// Blocks of zeros within an orphan list. What lies behind more is taken for a stray write.
+// The longest gap of zero blocks within an orphan list. A block after a longer gap is taken for a
+// stray write.
 constexpr std::uint64_t orphan_gap_max = 4096;
 
-// As reports call it.
+// The name of a data segment in reports.
 inline std::string segment_name(std::uint64_t segment) {
   return absl::StrCat("data segment ", absl::Hex(segment));
 }
@@ -49,7 +51,8 @@ class StoreReader {
   // All segments in [first, end) that hold something, ascending.
   Task<Result<std::vector<std::uint64_t>>> segments(std::uint64_t first, std::uint64_t end);
 
-  // Whether the region of small blocks is there at all. A hole in it may be a copy's of zeros.
+  // Whether the region of small blocks exists at all. A hole in it proves nothing, because copying
+  // a store may turn zeros into holes.
   Task<Result<bool>> has_small_blocks();
 
   // What a data segment holds, in bytes.

@@ -1,7 +1,8 @@
-// The superblock of a disk, and its spare (docs/format.md, "Superblock"). A copy that cannot be
-// read (Errc::io) counts as damaged.
+// Reads the superblock of a disk and its spare (docs/format.md, "Superblock"). A copy that cannot
+// be read (Errc::io) counts as damaged.
 //
-// Errors: the disk's, and those of format::decode_superblock(). Threads: the executor's.
+// Threads     Every call comes from the executor's thread.
+// Errors      Those of the disk and of format::decode_superblock().
 #pragma once
 
 #include <vector>
@@ -12,10 +13,11 @@
 
 namespace plumeria::fsck {
 
-// If it is damaged: what it was before one bit went wrong, or else the spare; with a warning.
+// If the superblock is damaged, logs a warning and returns it with its flipped bit corrected, or
+// else the spare.
 Task<Result<format::Superblock>> read_superblock(disk::VirtualDisk& disk);
 
-// The copies that do not say what read_superblock() has returned.
+// Returns the copies that differ from `superblock`, the result of read_superblock().
 Task<Result<std::vector<format::BlockId>>> damaged_superblocks(disk::VirtualDisk& disk,
                                                                format::Superblock superblock);
 
