@@ -7,7 +7,8 @@
 namespace plumeria::lock {
 namespace {
 
-// Adjacent or overlapping, and of one mode. As on Linux, whichever process of the owner took them.
+// Whether two locks are adjacent or overlap, and have the same mode. As on Linux, it does not
+// matter which of the owner's processes took them.
 bool mergeable(const FileLock& left, const FileLock& right) {
   return left.mode == right.mode && (left.end == ~0ull || left.end + 1 >= right.start);
 }
@@ -23,7 +24,7 @@ void apply(std::vector<FileLock>& held, const FileLock& lock) {
   CHECK(lock.start <= lock.end);
   const std::span<const FileLock> old = overlapping(held, lock);
   auto first = held.begin() + (old.data() - held.data()), end = first + std::ssize(old);
-  std::vector<FileLock> next;  // in the place of these and their neighbours
+  std::vector<FileLock> next;  // replaces the overlapping locks and their neighbours
   const auto add = [&next](FileLock fragment, std::uint64_t start, std::uint64_t last) {
     fragment.start = start;
     if (next.empty() || !mergeable(next.back(), fragment)) next.push_back(fragment);

@@ -1,4 +1,8 @@
-// flock and fcntl locks as values, and the range arithmetic of one owner's locks on one file.
+// flock and fcntl locks as values, and the range arithmetic on one owner's locks on one file
+// (docs/protocol.md, "File locks").
+//
+// Invariant   A list of held locks belongs to one owner and one file. Its ranges are disjoint and
+//             sorted by start.
 #pragma once
 
 #include <cstdint>
@@ -26,11 +30,11 @@ inline bool overlap(const FileLock& a, const FileLock& b) {
   return a.start <= b.end && b.start <= a.end;
 }
 
-// Those of `held` (the locks of one owner on one file: disjoint, by start) in the range of `lock`.
+// The locks in `held` that overlap the range of `lock`.
 std::span<const FileLock> overlapping(const std::vector<FileLock>& held, const FileLock& lock);
 
-// Replaces what `held` has in the range of `lock` by `lock`, or by nothing if its mode is none.
-// Splits what sticks out, merges neighbours of the same mode.
+// Replaces what `held` has in the range of `lock` with `lock`, or with nothing if its mode is none.
+// Splits locks that extend beyond the range, and merges neighbours of the same mode.
 void apply(std::vector<FileLock>& held, const FileLock& lock);
 
 }  // namespace plumeria::lock

@@ -31,7 +31,7 @@ void Layout::change(Epoch epoch, const std::vector<ServerPlace>& others,
   const std::size_t sharing = next.size();
   next.insert(next.end(), newcomers.begin(), newcomers.end());
 
-  // Who has a group, in `next`; `sharing` if nobody is to keep it.
+  // Each group's server as an index into `next`, or `sharing` if the group needs a new server.
   std::vector<std::size_t> owners(group_count), owned(sharing + 1);
   for (std::size_t group = 0; group < group_count; ++group) {
     const std::uint64_t instance = servers[groups[group].server].instance;
@@ -39,28 +39,28 @@ void Layout::change(Epoch epoch, const std::vector<ServerPlace>& others,
     while (owner < sharing && next[owner].instance != instance) ++owner;
     ++owned[owner];
   }
-  // A fair share each; where that does not come out even, who has most keeps one more.
-  std::vector<std::size_t> by_size(sharing), room(next.size());
+  // Each server gets an equal share. The remainder goes to those that have the most groups already.
+  std::vector<std::size_t> by_size(sharing), quota(next.size());
   std::iota(by_size.begin(), by_size.end(), std::size_t{0});
   std::stable_sort(by_size.begin(), by_size.end(),
                    [&owned](std::size_t a, std::size_t b) { return owned[a] > owned[b]; });
   for (std::size_t i = 0; i < sharing; ++i) {
-    room[by_size[i]] = group_count / sharing + (i < group_count % sharing ? 1 : 0);
+    quota[by_size[i]] = group_count / sharing + (i < group_count % sharing ? 1 : 0);
   }
   std::vector<std::size_t> homeless;
   for (std::size_t group = 0; group < group_count; ++group) {
     const std::size_t owner = owners[group];
-    if (owner == sharing || room[owner] == 0) {
+    if (owner == sharing || quota[owner] == 0) {
       homeless.push_back(group);
       continue;
     }
-    --room[owner];
+    --quota[owner];
     groups[group].server = static_cast<std::uint8_t>(owner);
   }
   std::size_t server = 0;
   for (const std::size_t group : homeless) {
-    while (room[server] == 0) ++server;
-    --room[server];
+    while (quota[server] == 0) ++server;
+    --quota[server];
     groups[group] = {static_cast<std::uint8_t>(server), epoch};
   }
   servers = std::move(next);

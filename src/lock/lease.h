@@ -1,7 +1,7 @@
-// The lease of one client (a mount, a program, a server): its number is its identity everywhere.
+// The number of a lease, which identifies one client (a mount, a program or a server) everywhere
+// (docs/protocol.md, "Leases"; Gray & Cheriton, SOSP'89). The disk checks it on every write.
 //
-// Numbers grow and are never reused, within one store; they are the fencing numbers that the disk
-// checks and programs get. 0 is nobody. docs/protocol.md, "Leases"; Gray & Cheriton, SOSP'89.
+// Invariant   Within one store, numbers grow and are never reused. 0 is no lease.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,11 @@
-// Lease arithmetic (docs/protocol.md, "Leases"): pure functions of times of one clock each.
+// Lease arithmetic (docs/protocol.md, "Leases"). Each function is pure and uses only one machine's
+// clock.
 //
-// A clerk counts from before it sent a renewal, a server from when it received it; the ratio covers
-// clocks of different speed, the margin the time to stop.
+// A clerk counts from just before it sent a renewal, and a server from when it received it. The
+// clock ratio allows for clocks of different speed. The margin gives the clerk time to stop.
+//
+// Invariant   A clerk's deadline is never later than the expiry of its lease at the server, as long
+//             as the clocks stay within the ratio.
 #pragma once
 
 #include <cstdint>
@@ -19,25 +23,25 @@ struct LeaseTerms {
 constexpr Duration lease_duration_min = 100ms;
 constexpr Duration lease_duration_max = 24h;
 
-// From here on the server may give this clerk's locks to others. `sent`: the clerk's clock before
-// it sent the renewal that was answered.
+// The time from which the server may give this clerk's locks to others. `sent` is the clerk's clock
+// just before it sent the last renewal that was answered.
 constexpr TimePoint lease_deadline(TimePoint sent, LeaseTerms terms) {
   return sent + terms.duration * 1000 / terms.clock_ratio_milli;
 }
-// The time that a suspended clerk has to make its kernel forget.
+// The time that a suspended clerk has to invalidate the kernel's caches.
 constexpr Duration lease_margin(LeaseTerms terms) { return terms.duration / 5; }
-// From here on the clerk gives no more pins.
+// The time from which the clerk gives no more pins.
 constexpr TimePoint lease_usable_until(TimePoint sent, LeaseTerms terms) {
   return lease_deadline(sent, terms) - lease_margin(terms);
 }
 // When the next renewal is due, and how long to wait before an unanswered one is repeated.
 constexpr Duration renew_after(LeaseTerms terms) { return terms.duration / 4; }
 constexpr Duration renew_again_after(LeaseTerms terms) { return terms.duration / 20; }
-// How long renewals go unanswered before the clerk gives the connection up for a new one: the
-// server's machine may have restarted, and the network's own means may take longer than a lease.
+// How long renewals may go unanswered before the clerk reconnects. The server's machine may have
+// restarted, and the network may take longer than a lease to notice.
 constexpr Duration reconnect_after(LeaseTerms terms) { return terms.duration / 5; }
 
-// The server's side. `received`: the server's clock when the renewal came.
+// When the server expires a lease. `received` is the server's clock when the renewal arrived.
 constexpr TimePoint lease_expires_at(TimePoint received, Duration duration) {
   return received + duration;
 }

@@ -62,8 +62,8 @@ constexpr std::uint8_t number_of() {
 }
 constexpr std::uint8_t first_of_server = 64;
 
-// put() and get() of each field type, in the same order as the fields below. A reader that meets a
-// value that cannot be is made to fail.
+// put() and get() for each field type, in the same order as the fields below. An invalid value
+// makes the reader fail.
 class Encoder {
  public:
   explicit Encoder(Writer& writer) : writer_(writer) {}
@@ -307,7 +307,7 @@ void fields(Coder& coder, T& item) {
   if constexpr (requires { item.range; }) coder.field(item.range);
 }
 
-// What the layout allows but no sender means.
+// Checks for values that the encoding allows but that no correct sender produces.
 template <class T>
 bool meaningful(const T& item) {
   if constexpr (std::is_same_v<T, Request> || std::is_same_v<T, Grant>) {

@@ -1,9 +1,10 @@
-// The messages between clerks and lock servers (docs/protocol.md, "Messages"): values, their
-// encoding and decoding.
+// The messages between clerks and lock servers, with their encoding and decoding (docs/protocol.md,
+// "Messages"). A transport message is a header and any number of items.
 //
-// A transport message is a header and any number of items, at most lock_message_max bytes. The
-// decoder takes bytes of anybody: it returns Errc::corrupt (or version) and never reads beyond
-// them, and its result holds no more memory than a small multiple of the message.
+// Invariant   An encoded message has at most lock_message_max bytes.
+// Errors      The decoder accepts untrusted bytes and never reads beyond them. It returns
+//             Errc::corrupt or Errc::version for a bad message. Its result takes no more memory
+//             than a small multiple of the message.
 #pragma once
 
 #include <cstdint>
@@ -28,19 +29,19 @@ namespace plumeria::lock {
 
 constexpr std::size_t lock_message_max = 64u << 10;  // bytes
 
-// The number of a request, of the clerk's own counter: grows with every request.
+// The number of a request. It comes from the clerk's own counter and grows with every request.
 enum class Sequence : std::uint64_t { none = 0 };
-// The number of a file lock call, of the clerk's own counter.
+// The number of a file lock call, from the clerk's own counter.
 enum class CallNumber : std::uint64_t { none = 0 };
 
 enum class Direction : std::uint16_t { from_clerk = 1, from_server = 2 };
 
-// From the clerk.
+// Items that a clerk sends.
 struct Join {
   std::uint64_t instance = 0;
   TimePoint sent{};
   std::string label;
-  bool has_log = true;  // it needs a log slot: a mount
+  bool has_log = true;  // true for a mount, which needs a log slot
   friend bool operator==(const Join&, const Join&) = default;
 };
 struct Renew {
@@ -50,14 +51,14 @@ struct Renew {
 struct Leave {
   friend bool operator==(const Leave&, const Leave&) = default;
 };
-// The lease is of no use to its mount any more, though not everything is written back: it is to be
-// ended at once. Sent beside the clerk, in epoch 0.
+// Asks the coordinator to end the lease at once, although the mount has not written everything
+// back. It is sent in epoch 0, and not through the clerk.
 struct Abandon {
   std::string why;
   friend bool operator==(const Abandon&, const Abandon&) = default;
 };
-// This and the other items about one lock have a range if the request of their sequence number had
-// one. Requests with and without a range are counted apart.
+// Every item about one lock has a range if the request with its sequence number had one. Requests
+// with and without a range are numbered separately.
 struct Request {
   LockName name;
   Sequence sequence{};
@@ -94,24 +95,25 @@ struct Report {
   std::vector<FileLock> file_locks;
   friend bool operator==(const Report&, const Report&) = default;
 };
-// What a lock of a program is called: goes before each request for it, and with each report.
+// The text name of a program's lock. It is sent before each request for the lock, and with each
+// report.
 struct Named {
   LockName name;
   ProgramName called;
   friend bool operator==(const Named&, const Named&) = default;
 };
-// Answered by any lock server: it is there and knows this lease.
+// Asks a lock server whether it is up and knows this lease.
 struct Ping {
   friend bool operator==(const Ping&, const Ping&) = default;
 };
-// To the coordinator: another lock server does not answer us.
+// Tells the coordinator that another lock server does not answer this clerk.
 struct Unreachable {
   std::uint64_t instance = 0;  // of that server
   friend bool operator==(const Unreachable&, const Unreachable&) = default;
 };
 enum class FileLockKind : std::uint8_t { set = 1, test = 2, drop = 3, cancel = 4 };
 struct FileLockCall {
-  CallNumber call{};        // of a cancel: the call that it ends
+  CallNumber call{};        // for a cancel: the call that it ends
   CallNumber done_below{};  // all calls below have been answered, and the answers received
   FileLockKind kind = FileLockKind::set;
   bool wait = false;
@@ -119,27 +121,27 @@ struct FileLockCall {
   friend bool operator==(const FileLockCall&, const FileLockCall&) = default;
 };
 
-// From a lock server to the coordinator, as long as it takes part or wants to.
+// A member's heartbeat to the coordinator, sent as long as it takes part or wants to.
 struct Serve {
   std::uint64_t instance = 0;
   std::string address;  // where clerks reach it
   bool leaves = false;  // it wants to have no groups any more
   bool known = false;   // in this epoch every lease has reported to it: it can have groups
-  // Of the newest membership list that it has.
+  // Epoch and version of the newest membership list that it has.
   Epoch epoch{};
   std::uint64_t version = 0;
-  std::uint64_t locks = 0;  // that it knows, for those who ask
+  std::uint64_t locks = 0;  // how many locks it knows, for status reports
   friend bool operator==(const Serve&, const Serve&) = default;
 };
-// From a lock server to the coordinator: this lease should not be renewed any more.
+// A member asks the coordinator to stop renewing this lease.
 struct Evict {
-  Epoch epoch{};  // of the server's knowledge
+  Epoch epoch{};  // the epoch that the member knows
   LeaseNumber lease{};
   std::string why;
   friend bool operator==(const Evict&, const Evict&) = default;
 };
 
-// From the server.
+// Items that a server sends.
 struct Joined {
   std::uint64_t instance = 0;
   TimePoint sent{};  // of the Join
@@ -177,7 +179,7 @@ struct Grant {
   LockName name;
   Sequence sequence{};
   Mode mode = Mode::none;
-  std::uint64_t fence = 0;  // of all grants of this lock, a later one has a greater number
+  std::uint64_t fence = 0;  // greater than that of every earlier grant of this lock
   std::optional<Range> range;
   friend bool operator==(const Grant&, const Grant&) = default;
 };
@@ -192,7 +194,7 @@ struct Revoke {
   Sequence sequence{};
   Mode keep = Mode::none;
   bool is_try = false;
-  std::uint64_t round = 0;  // of a try: comes back in Keep
+  std::uint64_t round = 0;  // for a try: echoed in Keep
   std::optional<Range> range;
   friend bool operator==(const Revoke&, const Revoke&) = default;
 };
@@ -206,8 +208,8 @@ struct Ready {
 struct Pong {
   friend bool operator==(const Pong&, const Pong&) = default;
 };
-// From the coordinator to the other lock servers: who they are, and all leases that are not gone. Has as
-// many pages as the leases take.
+// The coordinator tells the members the layout and all leases that are not gone. The list has as
+// many pages as the leases need.
 struct MembershipList {
   std::uint64_t version = 0;  // grows within an epoch
   std::uint32_t page = 0;
@@ -219,16 +221,16 @@ struct MembershipList {
     friend bool operator==(const Lease&, const Lease&) = default;
   };
   std::vector<Lease> leases;
-  Duration program_deadline{};  // to obey a revoke of a lock of programs; zero: none
+  Duration program_deadline{};  // revoke deadline for locks of programs; zero: none
   friend bool operator==(const MembershipList&, const MembershipList&) = default;
 };
-// From the coordinator to a lock server that is not wanted (any more).
+// The coordinator tells a member that it does not, or no longer, take part.
 struct Removed {
   std::uint64_t instance = 0;
-  std::string why;  // empty: as it wished
+  std::string why;  // empty: the member asked to leave
   friend bool operator==(const Removed&, const Removed&) = default;
 };
-// From the coordinator, as its only answer to a message whose position its store does not contain.
+// The coordinator's only answer to a message whose position is not in the history of its store.
 struct RolledBack {
   std::uint64_t id = 0;  // of that position
   friend bool operator==(const RolledBack&, const RolledBack&) = default;
@@ -237,7 +239,8 @@ enum class FileLockResult : std::uint8_t { ok = 1, again = 2, deadlock = 3, inte
 struct FileLockAnswer {
   CallNumber call{};
   FileLockResult result = FileLockResult::ok;
-  // Of a test the first conflicting lock; if interrupted, the owner's first; or mode none.
+  // For a test, the first conflicting lock. For an interrupted call, the owner's first lock. If
+  // there is no such lock, the mode is none.
   FileLock lock;
   CallNumber after{};  // the call of this client that was answered just before; 0: none
   friend bool operator==(const FileLockAnswer&, const FileLockAnswer&) = default;
@@ -253,7 +256,8 @@ struct Header {
   Epoch epoch{};
   LeaseNumber lease{};
   std::uint64_t server = 0;  // the instance of the lock server, whoever sends; 0: the coordinator
-  StorePosition position{};  // from the coordinator: of its store; to it: the newest that was seen
+  // The coordinator sends the position of its store. Others send the newest that they have seen.
+  StorePosition position{};
   friend bool operator==(const Header&, const Header&) = default;
 };
 struct Message {
@@ -270,13 +274,13 @@ class Outbox {
   std::vector<Bytes> take(const Header& header);
 
  private:
-  std::vector<Writer> bodies_;  // each starts with room for the header
+  std::vector<Writer> bodies_;  // each starts with space for the header
 };
 
-// Items of the other direction count as garbage.
+// An item that belongs to the other direction makes the message corrupt.
 Result<Message> decode_message(ByteView bytes, Direction from);
 
-// How many entries fit into one report.
+// How many entries fit into one page of a report or of a membership list.
 constexpr std::size_t report_holds_max = 1800;
 constexpr std::size_t report_file_locks_max = 1000;
 constexpr std::size_t membership_leases_max = 4000;  // of one page

@@ -1,7 +1,7 @@
-// What a lock is called, and in which order several are taken.
+// The names and modes of locks, and the order in which several locks are taken.
 //
-// The order of the classes is the total order in which every operation waits for its locks
-// (docs/protocol.md, "Order"): never wait for a lock while holding one that compares greater.
+// Invariant   LockName's comparison is the lock order (docs/protocol.md, "Order"). To prevent
+//             deadlocks, no operation waits for a lock while it holds one that compares greater.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -14,17 +14,16 @@ namespace plumeria::lock {
 
 enum class LockClass : std::uint8_t {
   none = 0,
-  snapshot = 1,  // the store-wide barrier of snapshots
-  rename = 2,    // held exclusively to move a directory to another parent; number 0
-  inode = 3,     // an inode, its data, and the blocks of a directory; by inode number
-  open =
-      4,  // held shared while a file is open somewhere, exclusively to reclaim it; by inode number
+  snapshot = 1,     // the store-wide freeze lock and preparation lock of snapshots
+  rename = 2,       // held exclusively to move a directory to another parent; number 0
+  inode = 3,        // an inode, its data, and the blocks of a directory; by inode number
+  open = 4,         // shared while a file is open, exclusive to reclaim it; by inode number
   slot = 5,         // a mount's log slot and orphan list; by slot number
-  alloc_group = 6,  // an allocation group; by allocation group number
+  alloc_group = 6,  // an allocation group; by its number
   program = 7,      // of programs, not of the file system: lock/program_name.h
 };
 
-// 64-bit pair: class (and later: table) in `space`, number in `number`.
+// A lock is named by its class and a number within that class.
 struct LockName {
   LockClass lock_class = LockClass::none;
   std::uint64_t number = 0;
@@ -61,8 +60,8 @@ inline std::string to_string(LockName name) {
   return absl::StrCat(class_name(name.lock_class), ":", name.number);
 }
 
-// Whether operations of one client may hold a lock of this class exclusively side by side, because
-// it is exclusive against other clients only: changes under it are transactions that do not wait.
+// Whether several operations of one client may pin a lock of this class exclusively at once. Such a
+// lock only excludes other clients, because the changes under it are transactions that never wait.
 constexpr bool shared_within_client(LockClass lock_class) {
   return lock_class == LockClass::alloc_group;
 }

@@ -1,8 +1,9 @@
-// The locks of programs (`plumeria lock`): what people call them, and the lock that this is.
+// The text names of programs' locks (`plumeria lock`), and the locks that they map to.
 //
-// A name of up to 4 KiB in a named table becomes the number of a lock by its hash; the lock server
-// is told the name too, for those who ask it (lock::Named). Two names with one hash exclude each
-// other without need, no more; with a billion names the chance is below 3 %.
+// A name of up to 4 KiB in a named table is hashed into the number of a lock. The lock server also
+// gets the text (lock::Named), so that it can list who holds what. Two names with the same hash
+// exclude each other needlessly, which is the only harm. With a billion names the probability of
+// any collision is below 3 %.
 #pragma once
 
 #include <string>
@@ -20,7 +21,7 @@ struct ProgramName {
   friend auto operator<=>(const ProgramName&, const ProgramName&) = default;
 };
 
-// Neither part is empty or too long; no table has a zero byte.
+// Whether both parts are neither empty nor too long, and the table has no zero byte.
 bool is_valid(const ProgramName& name);
 // Requires: is_valid(name).
 LockName lock_of(const ProgramName& name);

@@ -1,8 +1,9 @@
-// What locks of programs are called, for those who ask who holds what: a clerk tells it to the lock
-// server with each request.
+// Maps the locks of programs back to their text names. A clerk needs them to send with each
+// request, and a lock server to list who holds what. Names of unused locks are dropped now and
+// then.
 //
-// Names of locks that nobody uses are dropped now and then.
-// Memory      At a million names 36 bytes and one allocation each, which has 4 bytes and the text.
+// Threads     Not thread-safe.
+// Memory      At a million names, each takes 36 bytes and one allocation of 4 bytes plus the text.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -19,8 +20,9 @@ namespace plumeria::lock {
 
 class ProgramNames {
  public:
-  // Requires: is_valid(called). Where there are too many names those that are not in use go first.
-  // As many as the caller has `locks` are never too many, which spares asking about each.
+  // Records the name of `lock`. If there are too many names, it drops those not in use. `locks` is
+  // how many locks the caller has: so many names are never too many, which saves calling
+  // `is_in_use` for each. Requires: is_valid(called).
   void learn(LockName lock, const ProgramName& called, absl::FunctionRef<bool(LockName)> is_in_use,
              std::size_t locks = 0);
   std::optional<ProgramName> find(LockName lock) const;
@@ -28,9 +30,9 @@ class ProgramNames {
  private:
   static constexpr std::size_t spare_max = 1000;  // names that are not in use
 
-  // By the lock's number. Two lengths of 16 bits, table, name.
+  // By the lock's number. Each value is two 16-bit lengths, the table and the name.
   absl::flat_hash_map<std::uint64_t, std::unique_ptr<std::byte[]>> names_;
-  std::size_t limit_ = spare_max;  // from which on those not in use are dropped
+  std::size_t limit_ = spare_max;  // the count at which unused names are dropped
 };
 
 }  // namespace plumeria::lock

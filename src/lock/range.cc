@@ -11,7 +11,7 @@ namespace {
 
 using Span = RangeModes::Span;
 
-// Shows every byte of `range` once, in order; the gaps between spans have Mode::none.
+// Visits every byte of `range` once, in order. The gaps between spans have Mode::none.
 template <class See>
 void walk(std::span<const Span> spans, Range range, See see) {
   auto span = std::partition_point(spans.begin(), spans.end(), [range](const Span& one) {
@@ -59,14 +59,14 @@ std::optional<Range> parse_range(std::string_view text) {
   return range;
 }
 
-Range room_beside(Range room, Range core, Range obstacle) {
+Range shrink_to_avoid(Range outer, Range core, Range obstacle) {
   if (obstacle.first < core.first) {
-    room.first = std::max(room.first, std::min(obstacle.last, core.first - 1) + 1);
+    outer.first = std::max(outer.first, std::min(obstacle.last, core.first - 1) + 1);
   }
   if (obstacle.last > core.last) {
-    room.last = std::min(room.last, std::max(obstacle.first, core.last + 1) - 1);
+    outer.last = std::min(outer.last, std::max(obstacle.first, core.last + 1) - 1);
   }
-  return room;
+  return outer;
 }
 
 // Replaces the spans that overlap `range`, and one on each side, with which they may merge.

@@ -1,4 +1,5 @@
-// Byte ranges of a lock, and which mode is held where (docs/protocol.md, "Byte ranges"). Values.
+// Value types for the byte ranges of a lock, and for the mode that is held on each byte
+// (docs/protocol.md, "Byte ranges").
 #pragma once
 
 #include <cstdint>
@@ -14,7 +15,7 @@ namespace plumeria::lock {
 
 constexpr std::uint64_t last_byte = std::numeric_limits<std::uint64_t>::max();
 
-// Both ends belong to it, so it is never empty. By default it has all bytes.
+// A range includes both ends, so it is never empty. The default range has all bytes.
 struct Range {
   std::uint64_t first = 0, last = last_byte;
 
@@ -24,13 +25,13 @@ struct Range {
 };
 constexpr Range all_bytes;
 
-// "0-99", "100-".
+// The text form is "0-99", or "100-" for all bytes from 100 on.
 std::string to_string(Range range);
 std::optional<Range> parse_range(std::string_view text);
 
-// What is left of `room` around `core` if it ends at `obstacle`; all of `core` in any case.
-// Requires: room.contains(core).
-Range room_beside(Range room, Range core, Range obstacle);
+// Shrinks `outer` so that it does not overlap `obstacle`, but never cuts into `core`. Requires:
+// outer.contains(core).
+Range shrink_to_avoid(Range outer, Range core, Range obstacle);
 
 // A mode for each byte.
 //
@@ -46,14 +47,15 @@ class RangeModes {
   RangeModes() = default;
   RangeModes(Range range, Mode mode) { raise(range, mode); }
 
-  // Afterwards these bytes have at most, or at least, this mode.
+  // lower() limits these bytes to at most `to`, and raise() lifts them to at least `to`.
   void lower(Range range, Mode to) { clamp(range, Mode::none, to); }
   void raise(Range range, Mode to) { clamp(range, to, Mode::exclusive); }
 
   RangeModes within(Range range) const;  // All other bytes have Mode::none.
   Mode strongest(Range range) const;
   Mode weakest(Range range) const;
-  // Where this has more than `limit`, with the mode that `limit` has there (which may be none).
+  // The spans in which this has a stronger mode than `limit`. Each carries the mode that `limit`
+  // has there, which may be none.
   std::vector<Span> beyond(const RangeModes& limit) const;
 
   bool empty() const { return spans_.empty(); }

@@ -1,5 +1,7 @@
-// How the last server of a store ended: the register `server_end_register`. After anything but a
-// clean end the logs of all slots are replayed (serve/server.h).
+// The register `server_end_register` records how the last server of a store ended. After anything
+// but a clean end, the logs of all slots are replayed (serve/server.h).
+//
+// Errors      Errc::corrupt for a register with any other content.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -24,7 +26,7 @@ inline Bytes encode_server_end(ServerEnd end) {
   return writer.take();
 }
 
-// `bytes` of a register that exists.
+// Requires: the register exists.
 inline Result<ServerEnd> decode_server_end(ByteView bytes) {
   Reader reader(bytes);
   const auto end = reader.get<ServerEnd>();

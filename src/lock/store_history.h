@@ -6,7 +6,7 @@
 // newest one and sends it back, and a server refuses a client whose position is not in the history
 // of its store.
 //
-// Threads  The executor's.
+// Threads     Every call comes from the executor.
 #pragma once
 
 #include <cstdint>

@@ -28,7 +28,7 @@ bool known(LeaseState state) {
          state == LeaseState::recovering;
 }
 
-// The invariants of the header.
+// Checks the invariants that view.h states.
 Status check(const View& view) {
   std::set<std::uint32_t> slots;
   LeaseNumber before = LeaseNumber::none;

@@ -1,8 +1,9 @@
-// The view: what the lock service keeps in the store, in the register `view_register`, changed by
-// compare-and-swap only (docs/protocol.md, "The view").
+// The view is the durable state of the lock service. It lives in the store's register
+// `view_register`, and is changed only by compare-and-swap (docs/protocol.md, "The view").
 //
-// Invariant  leases are sorted by number, all below next_lease; no two have the same slot.
-// Errors     Errc::corrupt for bytes that make no sense, Errc::version for a newer layout.
+// Invariant   The leases are sorted by number, and all are below next_lease. No two have the same
+//             slot.
+// Errors      Errc::corrupt for bytes that do not decode, Errc::version for a newer encoding.
 #pragma once
 
 #include <cstdint>
@@ -19,12 +20,13 @@ namespace plumeria::lock {
 
 constexpr std::string_view view_register = "view";
 
-// Raised by every start of a lock server; in every message.
+// The epoch is raised by every start of a coordinator and every change of the layout. Every message
+// carries one.
 enum class Epoch : std::uint64_t { none = 0 };
 
 enum class LeaseState : std::uint8_t {
   live = 1,
-  expired = 2,     // over; not yet fenced and replayed for certain
+  expired = 2,     // over, but perhaps not yet fenced and replayed
   recovering = 3,  // fenced; `recoverer` replays its log
 };
 const char* state_name(LeaseState state);
