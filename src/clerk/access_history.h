@@ -1,7 +1,8 @@
-// What a clerk remembers of locks that others have taken from it: who uses a lock as it did before
-// is served better when it comes back.
+// What a clerk remembers about its use of locks that were revoked. When such a lock returns, the
+// clerk uses this to choose its mode and how long it lingers.
 //
-// A guess and no more: nothing depends on it but time. Bounded; the oldest are forgotten.
+// The history is only a heuristic: it affects speed, never correctness. Its size is bounded, and
+// the oldest entries are dropped first.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -15,15 +16,15 @@
 
 namespace plumeria::clerk {
 
-// How sure it is that a lock which others want is wanted here again in a moment: one who was wrong
-// about it is believed a few times more, one who was never right is not.
+// The confidence that a revoked lock will be used here again in a moment. A lock that has come back
+// may fail to do so a few times before it stops lingering. One that never came back stops at once.
 constexpr std::uint8_t comes_back_never = 0, comes_back_maybe = 1, comes_back_surely = 3;
 
 struct AccessPattern {
   Duration usual_gap{};  // between uses, while it was held
-  // It was written under, then taken by somebody who wants to write: it migrates (adaptive
-  // detection of migratory sharing: Stenström, Brorsson, Sandberg, ISCA'93). Whoever reads first
-  // will write next, so asking for shared would only make the lock change hands twice.
+  // The lock was written under and then taken by another writer (adaptive detection of migratory
+  // sharing: Stenström, Brorsson, Sandberg, ISCA'93). A read will probably be followed by a write,
+  // so a request for shared would only make the lock change hands twice.
   bool migrates = false;
   std::uint8_t comes_back = comes_back_maybe;
 };
@@ -48,7 +49,7 @@ class AccessHistory {
  private:
   const std::size_t limit_;
   absl::flat_hash_map<lock::LockName, AccessPattern> access_history_;
-  std::deque<lock::LockName> order_;  // of their first remembering
+  std::deque<lock::LockName> order_;  // in order of first insertion
 };
 
 }  // namespace plumeria::clerk

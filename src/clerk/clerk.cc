@@ -17,7 +17,7 @@
 
 namespace plumeria::clerk {
 
-// What a clerk is made of. Here messages and time are handed to the part that they are about.
+// The parts of a clerk. State passes each message and each tick to the part that it concerns.
 struct Clerk::State {
   State(World w, net::Transport& t, net::PeerId coordinator, ClerkOptions o)
       : world(w),
@@ -36,9 +36,9 @@ struct Clerk::State {
   bool usable() const { return !lease_client.is_over() && lease_client.lease().usable(now()); }
 
   bool pin_now(LockName name, Mode mode);
-  Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
+  Task<Result<Pin>> pin(Clerk& clerk, LockName name, Mode mode, WaitPolicy policy,
                         std::source_location by, std::uint64_t request = 0);
-  Task<Result<Pin>> wait_for_pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
+  Task<Result<Pin>> wait_for_pin(Clerk& clerk, LockName name, Mode mode, WaitPolicy policy,
                                  std::source_location by, std::uint64_t request);
 
   void receive(net::PeerId from, ByteView bytes);
@@ -92,7 +92,8 @@ void Clerk::State::receive(net::PeerId from, ByteView bytes) {
   rearm();
 }
 
-// Notes the position of the coordinator's store, or ends the session if that store has gone back in time.
+// Notes the position of the coordinator's store, or loses the lease if that store has gone back in
+// time.
 bool Clerk::State::is_refused(const lock::Message& from_coordinator) {
   for (const lock::Item& item : from_coordinator.items) {
     if (std::holds_alternative<lock::RolledBack>(item)) seen.set_rolled_back();
@@ -105,7 +106,8 @@ bool Clerk::State::is_refused(const lock::Message& from_coordinator) {
   return false;
 }
 
-// What is said of a lock counts in any epoch in which that server has it, all else in the newest.
+// An item about a lock is accepted from any epoch in which the sender has had that lock. All other
+// items must be of the newest epoch.
 void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& header,
                                     const lock::Item& item) {
   if (const auto* grant = std::get_if<lock::Grant>(&item)) {
@@ -133,7 +135,7 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
   } else if (std::get_if<lock::Pong>(&item) != nullptr) {
     servers.answered(server);
   } else if (server != LockServers::coordinator) {
-    return;  // The rest is the coordinator's.
+    return;  // Only the coordinator may send the other items.
   } else if (const auto* answer = std::get_if<lock::Renewed>(&item)) {
     lease_client.renewed(answer->sent, answer->terms, answer->wall);
   } else if (const auto* file_lock = std::get_if<lock::FileLockAnswer>(&item)) {
@@ -182,19 +184,21 @@ bool Clerk::State::pin_now(LockName name, Mode mode) {
   return lease_client.lease().usable(time) && locks.try_pin(time, name, mode);
 }
 
-Task<Result<Pin>> Clerk::State::pin(Clerk& clerk, LockName name, Mode mode, Timeout timeout,
+Task<Result<Pin>> Clerk::State::pin(Clerk& clerk, LockName name, Mode mode, WaitPolicy policy,
                                     std::source_location by, std::uint64_t request) {
-  if (options.observer != nullptr && timeout != Timeout::none) options.observer->asked(name, by);
+  if (options.observer != nullptr && policy != WaitPolicy::try_only) {
+    options.observer->asked(name, by);
+  }
   if (pin_now(name, mode)) return Task<Result<Pin>>::ready(clerk.give(name, mode, by));
-  return wait_for_pin(clerk, name, mode, timeout, by, request);
+  return wait_for_pin(clerk, name, mode, policy, by, request);
 }
 
 Task<Result<Pin>> Clerk::State::wait_for_pin(Clerk& clerk, LockName name, Mode mode,
-                                             Timeout timeout, std::source_location by,
+                                             WaitPolicy policy, std::source_location by,
                                              std::uint64_t request) {
   lease_client.look_at_lease();
   if (lease_client.is_over()) co_return fail(lease_client.why_over());
-  CO_TRY_STATUS(co_await locks.wait_for_pin(name, mode, timeout, request));
+  CO_TRY_STATUS(co_await locks.wait_for_pin(name, mode, policy, request));
   co_return clerk.give(name, mode, by);
 }
 
@@ -204,21 +208,21 @@ Pin Clerk::give(LockName name, Mode mode, std::source_location by) {
 }
 
 Task<Result<Pin>> Clerk::acquire(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Timeout::wait, by);
+  return state_->pin(*this, name, mode, WaitPolicy::always, by);
 }
 
 Task<Result<Pin>> Clerk::acquire_unless_revoked(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Timeout::unless_revoked, by);
+  return state_->pin(*this, name, mode, WaitPolicy::unless_revoked, by);
 }
 
 Task<Result<Pin>> Clerk::try_acquire(LockName name, Mode mode, std::source_location by) {
-  return state_->pin(*this, name, mode, Timeout::none, by);
+  return state_->pin(*this, name, mode, WaitPolicy::try_only, by);
 }
 
 Task<Result<Pin>> Clerk::acquire_until_cancelled(LockName name, Mode mode, bool is_try,
                                                  std::uint64_t request) {
   CHECK(request != 0);
-  return state_->pin(*this, name, mode, is_try ? Timeout::none : Timeout::wait,
+  return state_->pin(*this, name, mode, is_try ? WaitPolicy::try_only : WaitPolicy::always,
                      std::source_location::current(), request);
 }
 
@@ -263,7 +267,7 @@ void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
 void Clerk::give_back(LockName name) { state_->locks.give_back(name); }
 void Clerk::will_be_missed(LockName name) { state_->locks.will_be_missed(name); }
 
-// ---- The session ----
+// ---- Construction, joining and leaving ----
 
 Clerk::Clerk(World world, net::Transport& transport, net::PeerId server, ClerkOptions options)
     : state_(std::make_unique<State>(world, transport, server, std::move(options))) {}
@@ -271,7 +275,7 @@ Clerk::Clerk(World world, net::Transport& transport, net::PeerId server, ClerkOp
 Clerk::~Clerk() {
   state_->transport.on_message(net::Channel::lock, {});
   state_->transport.on_connection(net::Channel::lock, {});
-  abandon_calls();  // They may have pins, which come back to us.
+  abandon_calls();  // They may hold pins, and dropping those calls this clerk.
 }
 
 void Clerk::set_handler(RevokeHandler* handler) { state_->locks.set_handler(handler); }
@@ -318,7 +322,7 @@ Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uin
   co_return status;
 }
 
-// ---- What is known ----
+// ---- Queries ----
 
 LockName Clerk::program_lock(const lock::ProgramName& name) {
   State& s = *state_;

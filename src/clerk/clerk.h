@@ -1,37 +1,39 @@
-// The clerk: a mount's side of the lock service. It keeps granted locks until somebody else wants
-// them or they have been unused for an hour, hands them to the local operations that ask, and keeps
-// the lease (docs/protocol.md, "The lock service"; Calypso, Frangipani §6).
+// The clerk is a client's side of the lock service (docs/protocol.md, "The lock service"; Calypso,
+// Frangipani §6). It renews the lease and hands locks to local operations. It keeps a granted lock
+// until another client wants it, or it has been unused for an hour.
 //
-// Two levels. Globally this client holds each lock in some Mode, granted by the lock server and
-// kept ("sticky"). Locally any number of operations hold Pins: many shared, or one exclusive, first
-// come first served. An operation pins every lock it needs, in the order of LockName, works, and
-// drops the pins (two-phase). It pins a lock once, and waits only while every pin it holds compares
-// smaller than the one it asks for.
+// Locks are held on two levels. Globally, this client holds each lock in a Mode that the lock
+// server has granted. Locally, operations hold Pins: many shared or one exclusive, in order of
+// arrival. An operation pins every lock that it needs, works, and drops the pins (two-phase
+// locking). It pins a lock only once, and waits only for a lock that compares greater than all that
+// it has pinned.
 //
-// Revoke, in this order, for one lock:
-//   1. The server's revoke arrives. Local operations may go on to pin for as long as the lock is
-//      busy, up to `linger_max`; operations that waited for a grant which the revoke overtook are
-//      served first.
-//   2. handler.revoke_begins(name, keep), synchronously; from now on new pins that conflict with
-//      `keep` wait until the lock is granted anew.
-//   3. Existing conflicting pins drain.
-//   4. co_await handler.prepare_release(name, keep): kernel invalidation and write-back. No pin conflicts
-//      now; the lock still counts as held globally, and the handler may serve requests under it.
-//   5. The release or downgrade is sent, handler.revoke_ended(name, keep) is called, waiting local
-//      requests ask the server again.
-// The clerk gives up its own shared hold the same way before it asks for exclusive. A revoke to
-// none that comes during 2 to 4 of a downgrade follows after it as a second one.
+// A revoke of one lock takes these steps:
+//   1. The revoke arrives. Local operations may go on pinning while the lock is busy, for up to
+//      `linger_max`. If the revoke overtook its grant, the operations that waited for that grant
+//      are served first.
+//   2. handler.revoke_begins(name, keep) is called synchronously. From now on, new pins that
+//      conflict with `keep` wait until the lock is granted again.
+//   3. The existing conflicting pins drain.
+//   4. handler.prepare_release(name, keep) invalidates the kernel's caches and writes back. No pin
+//      conflicts now. The lock is still held globally, so the handler may serve requests under it.
+//   5. The release or downgrade is sent, and handler.revoke_ended(name, keep) is called. Waiting
+//      local operations ask the server again.
+// To upgrade, the clerk releases its shared lock by the same steps and then asks for exclusive. A
+// revoke to none that arrives during steps 2 to 4 of a downgrade runs after it, as a second revoke.
 //
-// The lease is counted from before the renewal was sent. When it cannot be renewed in time the
-// clerk is *suspended*: pins are not given, handler.suspended() runs before the deadline,
-// everything is kept; on success handler.resumed(), maybe while suspended() still runs. It is
-// *lost* only when the server says so, or the disk does (declare_lost): handler.lost(); from then
-// on every call returns Errc::lost. Pins that were given before stay with their owners until
-// dropped.
+// If the lease cannot be renewed in time, the clerk is *suspended*. It gives no pins but keeps
+// everything, and calls handler.suspended() before the deadline. After a renewal it calls
+// handler.resumed(), possibly while suspended() still runs. The lease is *lost* only when the
+// server or the disk (declare_lost) says so. The clerk then calls handler.lost(), and every later
+// call fails. Pins that were given earlier stay with their owners until they are dropped.
 //
-// Threads: the executor's. Ownership: the clerk outlives its pins and tasks, unless the executor
-// was stopped; one transport end serves one clerk at a time. Errors: Errc::lost, unavailable (never
-// for a wait: waits last as long as the outage), again (a refused try), shut_down (after leave()).
+// Ownership   The clerk outlives its tasks, unless the executor was stopped. A pin that outlives it
+//             holds nothing. One transport end serves one clerk at a time.
+// Threads     Every call comes from the executor.
+// Errors      Errc::lost after the loss of the lease, Errc::shut_down after leave(), Errc::again
+//             for a refused try, and Errc::unavailable if the server does not answer. A wait for a
+//             lock never returns unavailable: it lasts as long as the outage.
 #pragma once
 
 #include <cstdint>
@@ -63,25 +65,25 @@ using lock::Mode;
 class Clerk;
 class Ranges;
 
-// What the mount does when locks go. All calls come from the executor's thread.
+// The mount's reaction to revokes and to changes of the lease. All calls come from the executor.
 class RevokeHandler {
  public:
   virtual ~RevokeHandler() = default;
   // Step 2 above; must not wait.
   virtual void revoke_begins(LockName name, Mode keep) = 0;
-  // Step 4. `keep` is shared (a downgrade) or none. After it nothing that the lock covered may be
-  // cached beyond `keep`, and everything dirty under it is durable. It cannot fail:
-  // a mount that cannot write back waits until the lease is lost.
+  // Step 4. `keep` is shared (a downgrade) or none. When it returns, everything dirty under the
+  // lock is durable, and nothing is cached that needs more than `keep`. It cannot fail: a mount
+  // that cannot write back waits until the lease is lost.
   virtual Task<void> prepare_release(LockName name, Mode keep) = 0;
   // Step 5. The global mode is `keep` now.
   virtual void revoke_ended(LockName name, Mode keep) = 0;
-  // A try of another client asks for this lock. False: refuse it (an open file; the duty to reclaim
-  // is then this mount's). Asked only for LockClass::open; other classes refuse a try
-  // while they hold a conflicting mode.
+  // Another client tries to get this lock. Returning false refuses the try: the file is open here,
+  // and this mount then has the duty to reclaim it. Called only for the classes open and program.
+  // For other classes the server refuses a try whenever a conflicting mode is held.
   virtual bool may_take(LockName name) = 0;
 
-  // The lease could not be renewed and `deadline` comes: drop what the kernel caches before it
-  // (a process that was stopped may come too late).
+  // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
+  // that was stopped, the deadline may have passed already.
   virtual Task<void> suspended(TimePoint deadline) = 0;
   virtual void resumed() = 0;
   virtual void lost(std::string_view reason) = 0;
@@ -89,20 +91,20 @@ class RevokeHandler {
 
 using lock::FileLock;  // State lives at the lock server.
 
-// Told what happens to locks: for tests and checkers. Whose locks these are
-// base/task_context.h tells.
+// Lets tests and checkers watch what happens to locks. base/task_context.h tells which operation a
+// call belongs to.
 class LockObserver {
  public:
-  // By the server; no operation uses it yet.
+  // The server has granted the lock. No operation uses it yet.
   virtual void granted(LockName name, Mode mode) = 0;
-  // An operation asks for this lock, and waits for as long as it takes if it cannot be had at once.
+  // An operation asks for this lock, and is prepared to wait as long as it takes.
   virtual void asked(LockName name, std::source_location by) = 0;
-  // It gets its pin, whether it asked or only tried. Returns who takes the pin back: `clerk`, or
-  // somebody who lets it know.
+  // An operation gets its pin, after a wait or a try. Returns the owner that takes the pin back:
+  // `clerk`, or a proxy that forwards to it.
   virtual PinOwner& pinned(PinOwner& clerk, LockName name, Mode mode, std::source_location by) = 0;
-  // What this lock covers was changed, by a record of the log.
+  // A log record has changed something that this lock covers.
   virtual void changed(LockName name) = 0;
-  // The handler is about to give this lock up, and has done so.
+  // Called before and after the handler prepares the release of this lock.
   virtual void releasing(LockName name) = 0;
   virtual void released(LockName name) = 0;
 
@@ -115,19 +117,20 @@ struct ClerkOptions {
   bool has_log = true;           // a mount; else a program, which takes only locks of programs
   Duration linger_idle = 200us;  // see docs/protocol.md, "Linger"
   Duration linger_max = 25ms;
-  std::uint64_t locks_max = 1'000'000;  // beyond it unused locks are given back, oldest first
-  Duration unused_max = 1h;             // longer unused ones are given back
-  // Whether a lock is needed although nobody pins it; its age does not count then. Empty: none is.
+  std::uint64_t locks_max = 1'000'000;  // beyond it, unused locks are released, oldest first
+  Duration unused_max = 1h;             // a lock that is unused for longer is released
+  // Whether a lock is needed although it is not pinned. A needed lock is not released for its age.
+  // If the function is empty, no lock is needed.
   std::function<bool(LockName)> is_needed;
-  // A lock that all who use its class hold. While it is held exclusively there is nobody to share
-  // with, so all of that class are asked for exclusively: docs/protocol.md, "Alone".
+  // A lock that every user of its class holds. While this clerk holds it exclusively there is no
+  // other user, so it requests all locks of that class exclusively: docs/protocol.md, "Alone".
   std::optional<LockName> presence;
   LockObserver* observer = nullptr;  // outlives the clerk
   // Shared with the disk of the same server; outlives the clerk. Null: the clerk has its own.
   lock::SeenPosition* seen_position = nullptr;
 };
 
-// What joining tells.
+// The result of a join.
 struct Membership {
   LeaseNumber lease{};
   std::uint32_t slot = 0;  // the log slot of this lease
@@ -139,7 +142,7 @@ struct ClerkStatus {
   Membership membership;
   bool suspended = false, lost = false;
   std::uint64_t locks_shared = 0, locks_exclusive = 0;
-  // Locks given up wholly, and to shared, at whoever's wish.
+  // `revokes` and `downgrades` count releases to none and to shared, whichever side wanted them.
   std::uint64_t revokes = 0, downgrades = 0, requests = 0, local_hits = 0, messages_sent = 0,
                 messages_received = 0;
   Duration lease_left{};
@@ -156,103 +159,104 @@ class Clerk final : public PinOwner {
 
   void set_handler(RevokeHandler* handler);
 
-  // Gets a lease; retried until it answers or `timeout` has passed (Errc::unavailable, with
-  // the last error).
+  // Gets a lease. Retries until the server answers, or returns Errc::unavailable with the last
+  // error when `timeout` has passed.
   Task<Result<Membership>> join(Duration timeout);
-  // Gives everything back without calling the handler (the mount has written back and stopped) and
-  // ends the lease in peace.
+  // Releases all locks without calling the handler, and ends the lease cleanly. Requires: the mount
+  // has written everything back and has stopped.
   Task<Status> leave();
-  // The disk has refused a write of this lease: it is over, as if the server had said so.
+  // Marks the lease as lost, as if the server had said so. Call it when the disk refuses a write.
   void declare_lost(std::string reason);
 
-  // Returns when no call of the handler is running. Once the lease is lost none begins any more, so
-  // the clerk may be destroyed then, and another one take its place, while the executor goes on.
+  // Returns when no call of the handler is running. No new call begins once the lease is lost, so
+  // the clerk may then be destroyed and replaced while the executor keeps running.
   Task<void> settled();
-  // Destroys the calls of the handler that are running, before what they use is destroyed. Only
-  // when nothing can resume them any more (TaskScope in base/task.h): the end of a process. Pins
-  // that come back afterwards set nothing going.
+  // Destroys the running calls of the handler, before the things that they use are destroyed. Pins
+  // that are dropped afterwards trigger nothing. Requires: nothing can resume these calls any more
+  // (TaskScope in base/task.h), as at the end of a process.
   void abandon_calls();
 
-  // Waits for the lock as long as it takes. The fast path (already held, no conflict) pins
-  // at the call (Task::ready) and sends nothing.
+  // Waits for the lock as long as it takes. If it is already held and free of conflict, the pin is
+  // taken during the call (Task::ready) and no message is sent.
   Task<Result<Pin>> acquire(LockName name, Mode mode,
                             std::source_location by = std::source_location::current());
-  // The same for a caller that giving the lock up may have to wait for (a request that holds pages
-  // in the kernel): Errc::again as soon as a revoke has begun, or this clerk gives up its shared
-  // hold to ask for exclusive, before the pin could be given. To be repeated after revoke_ended.
+  // Like acquire(), for a caller that the release of the lock may have to wait for, such as a
+  // request that holds pages in the kernel. Returns Errc::again if a revoke or an upgrade begins
+  // before the pin can be given. Retry after revoke_ended.
   Task<Result<Pin>> acquire_unless_revoked(
       LockName name, Mode mode, std::source_location by = std::source_location::current());
-  // Held already and free of local conflict and of a revoke in progress: a pin, else nothing. Never
-  // waits or sends: the way to take a lock out of order.
+  // Returns a pin if the lock is already held, has no local conflict and is not being revoked.
+  // Never waits or sends, so it may take a lock out of order.
   std::optional<Pin> try_local(LockName name, Mode mode,
                                std::source_location by = std::source_location::current());
-  // The same for a mount that makes its kernel forget because the lease runs out: a suspended clerk
-  // gives such pins until the deadline, and before those who wait.
+  // Like try_local(), for a mount that invalidates the kernel's caches because its lease is running
+  // out. A suspended clerk gives such pins until the deadline, and ahead of waiting operations.
   std::optional<Pin> try_local_to_forget(LockName name, Mode mode,
                                          std::source_location by = std::source_location::current());
-  // Asks the server if need be, but never makes another client give up a lock (except class open,
-  // see may_take). Errc::again if refused.
+  // Asks the server if necessary, but never revokes another client's lock, except as may_take()
+  // allows. Returns Errc::again if the try is refused.
   Task<Result<Pin>> try_acquire(LockName name, Mode mode,
                                 std::source_location by = std::source_location::current());
-  // acquire() or try_acquire() that cancel(request) ends: Errc::interrupted. `request` is unique
-  // among those waiting, and not 0.
+  // Like acquire() or try_acquire(), but cancel(request) ends the wait with Errc::interrupted.
+  // Requires: `request` is not 0, and is unique among the waiting calls.
   Task<Result<Pin>> acquire_until_cancelled(LockName name, Mode mode, bool is_try,
                                             std::uint64_t request);
-  // No effect on what is answered already.
+  // Has no effect on a call that is already answered.
   void cancel(std::uint64_t request);
-  // Turns an exclusive pin into a shared one: others here, and elsewhere, may share the lock.
+  // Turns an exclusive pin into a shared one, so that other operations and clients may share it.
   void weaken(Pin& pin);
-  // Asks for all of these without waiting for one after the other, in as few messages as possible;
-  // returns the number granted when all are answered. Later try_local() finds them. As tries (for
-  // the locks of free inodes), or else others give them up for it.
+  // Requests all these locks at once, in as few messages as possible, so that try_local() finds
+  // them later. Returns how many were granted, when all are answered. With `is_try`, which is meant
+  // for the locks of free inodes, no other client is revoked.
   Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, bool is_try,
                              std::source_location by = std::source_location::current());
-  // All that are under way return now.
+  // Makes all running prefetches return now.
   void end_prefetches();
-  // Gives an idle lock back (in the background, with the handler called as for a revoke to none).
+  // Releases an idle lock in the background. The handler is called as for a revoke to none.
   void give_back(LockName name);
-  // From the handler's prepare_release(): it keeps somebody back who will ask for this lock at once, to
-  // write. The next time the lock lingers for him.
+  // Called from the handler's prepare_release() if it is holding back a writer that will ask for
+  // this lock at once. The lock will then linger at its next revoke.
   void will_be_missed(LockName name);
 
-  // The lock that this name is. The server is told the name with each request, for those who ask.
-  // Forgotten some time after the lock was given up.
+  // The lock for a program's name. The clerk remembers the name and sends it with each request,
+  // until some time after the lock is released.
   LockName program_lock(const lock::ProgramName& name);
   // Byte ranges of such locks: clerk/ranges.h.
   Ranges& ranges();
-  // The number of the grant that is held: above those of all grants of this lock before it, to
-  // whatever client. 0: nothing is held.
+  // The fence number of the grant that is held, or 0 if nothing is held. It is greater than that of
+  // every earlier grant of this lock to any client.
   std::uint64_t fence(LockName name) const;
-  // The global mode held now (whatever a revoke is about to do to it).
+  // The mode that is held globally now, even if a revoke is about to lower it.
   Mode held(LockName name) const;
   // True from revoke_begins to revoke_ended.
   bool revoking(LockName name) const;
-  // True while the handler gives the lock up: no pin conflicts with what will be kept.
+  // True during prepare_release(), when no pin conflicts with the mode that will be kept.
   bool releasing(LockName name) const;
-  // Whether one more operation may work under a pin that was given: nobody waits for the lock, here
-  // or elsewhere, and the clerk is usable.
+  // Whether one more operation may work under an existing pin: the clerk is usable, and no
+  // operation or other client waits for the lock.
   bool is_undisputed(LockName name) const;
 
-  // File locks. set_file_lock waits when `wait`, until granted or cancelled: Errc::again (no wait),
-  // deadlock, interrupted. `request` names a waiting call for cancel_file_lock; it is unique among
-  // those waiting.
+  // Sets or removes a file lock. With `wait` it waits until the lock is granted or the call is
+  // cancelled. `request` names the call for cancel_file_lock(), and is unique among the waiting
+  // calls. Errors: Errc::again (without `wait`), deadlock and interrupted.
   Task<Status> set_file_lock(FileLock lock, bool wait, std::uint64_t request);
   void cancel_file_lock(std::uint64_t request);
-  // The first conflicting lock, or mode none.
+  // Returns the first conflicting lock, or a lock with mode none.
   Task<Result<FileLock>> test_file_lock(FileLock lock);
-  // All locks of this owner on this inode (close of a descriptor).
+  // Removes all locks of this owner on this inode, as when a descriptor is closed.
   Task<Status> drop_file_locks(std::uint64_t inode, bool is_flock, std::uint64_t owner);
   // Whether any owner has, or waits for, a lock on this file.
   bool has_file_locks(std::uint64_t inode) const;
 
-  // For the observer.
+  // Tells the observer that something under this lock was changed.
   void note_change(LockName name) const;
 
   const Membership& membership() const;
   bool usable() const;  // neither suspended nor lost
-  // The deadline has not come: what is held is surely still ours.
+  // Whether the lease's deadline is still ahead, so that no other client can have our locks.
   bool lasts() const;
-  // For who works without a pin, and so is not held up by a suspension. Errc::lost, shut_down.
+  // For callers that work without a pin, which a suspension therefore does not stop. Errors:
+  // Errc::lost and shut_down.
   Task<Status> wait_until_lease_lasts();
   ClerkStatus status() const;
 

@@ -165,8 +165,8 @@ WaiterId ClerkCore::acquire_unless_revoked(TimePoint now, LockName name, Mode mo
   return id;
 }
 
-// Of those who wait for more than what is kept, or behind one who does: they are not served before
-// the lock has gone, which may wait for them.
+// Refuses the acquire_unless_revoked() waiters that need more than is kept, or queue behind one
+// that does. They cannot be served before the release, and the release may be waiting for them.
 void ClerkCore::refuse_those_who_leave(Entry& entry, Effects& out) {
   std::vector<Entry::Waiter> stay;
   bool is_blocked = false;
@@ -262,7 +262,7 @@ void ClerkCore::count_prefetched(PrefetchId id, bool granted, Effects& out) {
   prefetches_.erase(id);
 }
 
-bool ClerkCore::is_alone_with(LockName name) const {
+bool ClerkCore::is_only_user_of_class(LockName name) const {
   const std::optional<LockName>& presence = options_.presence;
   if (!presence || presence->lock_class != name.lock_class) return false;
   const Entry* entry = awake(*presence);
@@ -271,7 +271,7 @@ bool ClerkCore::is_alone_with(LockName name) const {
 
 void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, bool is_try, Effects& out) {
   CHECK(entry.held == Mode::none && entry.asked == Mode::none && entry.stage == Entry::Stage::none);
-  if (is_alone_with(entry.name)) mode = Mode::exclusive;
+  if (is_only_user_of_class(entry.name)) mode = Mode::exclusive;
   entry.sequence = Sequence{++last_sequence_};
   entry.asked = mode;
   entry.asked_try = is_try;
@@ -307,7 +307,7 @@ void ClerkCore::serve_waiters(TimePoint now, Entry& entry, Effects& out) {
                       entry.waiters.begin() + static_cast<std::ptrdiff_t>(served));
 }
 
-// Does what has become possible; the entry may be gone afterwards.
+// Takes every step that has become possible for this lock. May erase the entry.
 void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
   serve_waiters(now, entry, out);
   release_if_drained(now, entry, out);
@@ -324,8 +324,8 @@ void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
       if (will_write && head.mode == Mode::shared) rarely<"clerk: a reader asks for exclusive">();
       request(now, entry, will_write ? Mode::exclusive : head.mode, head.is_try, out);
     } else if (!lock::covers(entry.held, head.mode)) {
-      rarely<"clerk: shared is given up to ask for exclusive">();
-      begin_release(now, entry, Mode::none, out);  // Upgrade: give up, then queue.
+      rarely<"clerk: shared is released to ask for exclusive">();
+      begin_release(now, entry, Mode::none, out);  // Upgrade: release, then queue.
     }
   } else if (entry.held == Mode::none && !lost_) {
     erase(entry);
@@ -432,7 +432,8 @@ void ClerkCore::revoke(TimePoint now, const lock::Revoke& revoke, Effects& out) 
     return;
   }
   if (entry->asked != Mode::none) {
-    // It overtakes its grant. A try is not worth remembering: we are about to use the lock.
+    // The revoke has overtaken its grant. A try is not remembered, because the lock is about to be
+    // used.
     if (revoke.is_try) {
       out.push_back(keep_of(revoke.name, revoke.sequence, revoke.round));
     } else {
@@ -441,18 +442,18 @@ void ClerkCore::revoke(TimePoint now, const lock::Revoke& revoke, Effects& out) 
     }
     return;
   }
-  if (entry->held <= revoke.keep) {  // We have answered that already: the answer was lost.
+  if (entry->held <= revoke.keep) {  // Already obeyed, so the release was lost.
     rarely<"clerk: a revoke that was obeyed comes again">();
     out.push_back(release_of(revoke.name, revoke.sequence, entry->held));
     return;
   }
   const bool of_program = revoke.name.lock_class == lock::LockClass::program;
-  // A program may use its lock for long, also one that it was asked to give up.
+  // A program may go on using a revoked lock for long, so a try must not wait for it to drain.
   if (revoke.is_try && of_program && entry->stage == Entry::Stage::draining) {
     out.push_back(keep_of(revoke.name, revoke.sequence, revoke.round));
     return;
   }
-  // What it only reads under its lock it can share with a try.
+  // A program that has pinned the lock only shared can share it with a try.
   const bool can_share = of_program && revoke.keep == Mode::shared && entry->exclusive_pins == 0 &&
                          entry->waiters.empty();
   if (revoke.is_try && !can_share) {
@@ -469,7 +470,7 @@ void ClerkCore::may_take(TimePoint now, LockName name, Sequence sequence, std::u
                          bool may, Effects& out) {
   Entry* entry = find(name);
   if (lost_ || entry == nullptr || entry->sequence != sequence || entry->held == Mode::none) return;
-  // Whoever pins the lock or waits for it here needs it.
+  // The lock is still needed if a local operation pins it or waits for it.
   const bool going =
       entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::releasing;
   if (!may || (!entry->idle() && !going)) {
@@ -510,7 +511,7 @@ void ClerkCore::set_linger(Entry& entry, TimePoint due) {
   if (due != TimePoint::max()) linger_timers_.insert({due, entry.name});
 }
 
-// Begins the give-up of a lingering lock when it is idle or has lingered long enough.
+// Begins the release of a lingering lock when it is idle or has lingered long enough.
 void ClerkCore::linger_tick(TimePoint now, Entry& entry, Effects& out) {
   CHECK(entry.stage == Entry::Stage::lingering);
   const auto next = linger_.look(now, entry.use, entry.held, entry.idle(), entry.linger_due);
@@ -543,7 +544,7 @@ void ClerkCore::release_if_drained(TimePoint now, Entry& entry, Effects& out) {
 void ClerkCore::will_be_missed(LockName name) {
   Entry* entry = find(name);
   CHECK(entry != nullptr && entry->stage == Entry::Stage::releasing);
-  // It should have lingered for those who came meanwhile.
+  // Operations arrived during the release, so the lock should linger next time.
   if (entry->held == Mode::exclusive && entry->taken) entry->use.comes_back = comes_back_surely;
 }
 
@@ -588,8 +589,8 @@ void ClerkCore::lose(Effects& out) {
     if (entry->asked != Mode::none) answered(*entry, false, out);
     set_linger(*entry, TimePoint::max());
     if (entry->stage == Entry::Stage::lingering) entry->stage = Entry::Stage::none;
-    // A give-up that runs is finished; one that still drains never runs, but its end is told: who
-    // was told of its beginning holds requests back until then.
+    // A running release is finished. One that is still draining never runs, but the handler gets
+    // revoke_ended all the same, because it holds requests back from revoke_begins until then.
     if (entry->stage == Entry::Stage::draining) {
       rarely<"clerk: the lease is lost while pins drain">();
       entry->stage = Entry::Stage::none;

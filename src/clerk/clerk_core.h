@@ -1,12 +1,15 @@
 // Decides what a clerk does with its locks (docs/protocol.md, "States of a lock at the clerk").
 //
-// A pure state machine: local calls, messages and the time go in, effects come out, to be carried
-// out in order before anything else is done with the clerk. It does no I/O and never reads a clock.
+// A pure state machine: local calls, messages and the time go in, and effects come out. The caller
+// carries them out in order before it does anything else with the clerk. The core does no I/O and
+// never reads a clock.
 //
-// Invariant   Pins of one lock do not conflict, and are covered by the mode held. While a lock is
-//             given up no pin conflicts with what is kept. At most one request of a lock is
-//             outstanding, and only while nothing is held.
-// Memory      About 30 bytes a lock that is held and has not been used of late, 250 any other.
+// A held lock that has not been used recently may be *asleep*: it is stored in a compact form.
+//
+// Invariant   The pins of one lock do not conflict, and the held mode covers them. While a lock is
+//             being released, no pin conflicts with the mode that is kept. A lock has at most one
+//             outstanding request, and only while nothing of it is held.
+// Memory      About 30 bytes for a lock that is asleep, and 250 for any other.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -46,7 +49,7 @@ struct Effect {
     granted,          // waiter: it has its pin
     refused,          // waiter: its try was refused
     lost,             // waiter: the lease is gone
-    prefetched,       // prefetch, count: all answered, so many granted
+    prefetched,       // prefetch, count: all are answered, `count` were granted
   };
   Kind kind = Kind::send_request;
   LockName name;
@@ -62,12 +65,14 @@ using Effects = std::vector<Effect>;
 struct ClerkCoreOptions {
   LingerOptions linger;
   std::uint64_t locks_max = 1'000'000;
-  std::size_t awake_max = 20'000;         // beyond it those not used of late are kept in short
-  Duration unused_max = Duration::max();  // then a lock is given back, half of it before at most
-  // Whether a lock is needed although nobody pins it; such a one stays. Empty: none is.
+  // Beyond this many entries, those not used recently are put to sleep.
+  std::size_t awake_max = 20'000;
+  // An unused lock is released after this time at the latest, and after half of it at the earliest.
+  Duration unused_max = Duration::max();
+  // Whether a lock must be kept although it is not pinned. If the function is empty, none must.
   std::function<bool(LockName)> is_needed;
   std::optional<LockName> presence;  // see ClerkOptions
-  Duration request_again = 250ms;    // then 500 ms, …
+  Duration request_again = 250ms;    // first retry; doubles up to the next value
   Duration request_again_most = 2s;
 };
 
@@ -78,33 +83,34 @@ class ClerkCore {
 
   // Whether pins may be given: false before joining, while suspended, and after lose().
   void set_usable(TimePoint now, bool usable, Effects& out);
-  // The lease is over: everybody who waits is told, and everything later fails.
+  // The lease is over. All waiters get a `lost` effect, and all later calls fail.
   void lose(Effects& out);
   bool is_lost() const { return lost_; }
 
-  // Pins if the lock is held, free of conflict and not on its way out, and nobody waits before us.
+  // Pins the lock if it is held, free of conflict, not being released, and has no waiters.
   // Requires: the lease is usable.
   bool try_pin(TimePoint now, LockName name, Mode mode);
-  // The same, also while suspended, and before those who wait. Requires: the lease lasts.
+  // Like try_pin(), but also while suspended, and ahead of waiters. Requires: the lease lasts.
   bool try_pin_first(TimePoint now, LockName name, Mode mode);
-  // Queues behind those who wait. Requires: !is_lost(). Answered by an effect, maybe at once.
+  // Joins the lock's queue. An effect answers, possibly at once. Requires: !is_lost().
   WaiterId acquire(TimePoint now, LockName name, Mode mode, Effects& out);
-  // The same, but refused as soon as what is held is being given up before the pin could be given:
-  // the give-up may be waiting for the caller.
+  // Like acquire(), but refused if a release of the lock begins before the pin can be given,
+  // because that release may be waiting for the caller.
   WaiterId acquire_unless_revoked(TimePoint now, LockName name, Mode mode, Effects& out);
-  // The same, but refused rather than waiting for somebody else.
+  // Like acquire(), but refused instead of waiting for another holder.
   WaiterId try_acquire(TimePoint now, LockName name, Mode mode, Effects& out);
-  // Refuses this one if it still waits; a request that nobody needs any more is withdrawn.
+  // Refuses `waiter` if it still waits, and withdraws the request if no other waiter needs it.
   void cancel(TimePoint now, LockName name, WaiterId waiter, Effects& out);
-  // Asks for all that are not held; one `prefetched` tells when the last answer has come.
+  // Requests all locks that are not held. One `prefetched` effect follows the last answer.
   PrefetchId prefetch(TimePoint now, const std::vector<LockName>& names, Mode mode, bool is_try,
                       Effects& out);
-  // Nobody waits for prefetches any more: they end now, and what only they asked for is withdrawn.
+  // Ends all prefetches now, and withdraws the requests that only they needed.
   void end_prefetches(TimePoint now, Effects& out);
   // The only exclusive pin of this lock becomes a shared one.
   void weaken(TimePoint now, LockName name, Effects& out);
   void unpin(TimePoint now, LockName name, Mode mode, Effects& out);
-  // The same if that needs no time and has no effects, as nearly always; else false.
+  // The fast path of unpin(), for the usual case that needs no time and has no effects. Returns
+  // false if unpin() must be called instead.
   bool unpin_quietly(LockName name, Mode mode);
   void give_back(TimePoint now, LockName name, Effects& out);
 
@@ -115,22 +121,23 @@ class ClerkCore {
   // Answers of the shell.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
                 Effects& out);
-  void will_be_missed(LockName name);  // before released(): as if somebody waited for it
+  // Call before released(). The lock is then treated as if an operation had waited for it.
+  void will_be_missed(LockName name);
   void released(TimePoint now, LockName name, Effects& out);
 
   std::vector<lock::Hold> holds() const;
-  // The server was replaced: what is held, for the report; remembered revokes are void.
+  // The server was replaced. Forgets remembered revokes, and returns the held locks for the report.
   std::vector<lock::Hold> rejoin();
-  // Everything that waits for the server asks again (a connection was made, a rebuild is over).
+  // Resends all outstanding requests, after a reconnect or the end of a rebuild.
   void ask_again(TimePoint now, Effects& out);
 
   void tick(TimePoint now, Effects& out);
   TimePoint next_tick() const;
 
-  // Held or waited for.
+  // Whether the lock is held or waited for.
   bool knows(LockName name) const { return entries_.contains(name) || asleep_.contains(name); }
   Mode held(LockName name) const;
-  // Of the grant of a program's lock that is held; 0: none.
+  // The fence number of the grant under which a program's lock is held, or 0.
   std::uint64_t fence(LockName name) const;
   bool revoking(LockName name) const;
   bool releasing(LockName name) const;  // the handler runs; no pin conflicts with what is kept
@@ -161,15 +168,15 @@ class ClerkCore {
     Stage stage = Stage::none;
     Mode keep = Mode::none;                  // what the revoke under way leaves
     Mode remembered_keep = Mode::exclusive;  // below exclusive: a revoke that runs later
-    bool touched = false;                    // pinned since it was last looked at for giving back
+    bool touched = false;                    // pinned since the last scan for unused locks
     std::uint32_t shared_pins = 0;
     std::uint32_t exclusive_pins = 0;  // above 1 only if lock::shared_within_client()
     Sequence sequence{};               // of the grant that is held, or of the outstanding request
     std::uint64_t fence = 0;           // of the grant that is held
     LockUse use;
-    TimePoint listed_at{};  // at the end of the list of all
+    TimePoint listed_at{};  // when it was moved to the end of the LRU list
     bool written_since_grant = false;
-    bool taken = false;  // somebody else has revoked it since the grant
+    bool taken = false;  // another client has revoked it since the grant
     TimePoint asked_at{};
     TimePoint release_began{};
     TimePoint linger_due = TimePoint::max();
@@ -184,7 +191,7 @@ class ClerkCore {
     void unpin(Mode mode);
   };
 
-  // What there is to know of a lock that is held, while nobody uses it or asks for it.
+  // The compact form of a lock that is held but neither used nor wanted.
   struct Asleep {
     std::uint64_t number = 0;
     Sequence sequence{};
@@ -205,7 +212,7 @@ class ClerkCore {
     }
   };
 
-  Entry* awake(LockName name) const;  // null: it sleeps, or there is none
+  Entry* awake(LockName name) const;  // null if it is asleep or unknown
   Entry* find(LockName name);         // wakes it
   Entry* wake(LockName name);
   Entry& make(TimePoint now, LockName name);
@@ -223,7 +230,7 @@ class ClerkCore {
   void pin(TimePoint now, Entry& entry, Mode mode);
   void serve_waiters(TimePoint now, Entry& entry, Effects& out);
   void advance(TimePoint now, Entry& entry, Effects& out);
-  bool is_alone_with(LockName name) const;
+  bool is_only_user_of_class(LockName name) const;
   void request(TimePoint now, Entry& entry, Mode mode, bool is_try, Effects& out);
   void answered(Entry& entry, bool granted, Effects& out);
   void start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& out);
@@ -244,16 +251,16 @@ class ClerkCore {
   ClerkCoreOptions options_;
   bool usable_ = false, lost_ = false;
   absl::flat_hash_map<LockName, std::unique_ptr<Entry>> entries_;
-  // All entries, roughly from the least recently used on; their order is that of calls, so it is
-  // the same in every run.
+  // The LRU list of all entries, roughly from the least recently used on. Its order follows from
+  // the calls, so it is the same in every run.
   Entry* oldest_ = nullptr;
   Entry* newest_ = nullptr;
   absl::btree_set<Asleep, ByName> asleep_;  // none of them is in entries_
-  LockName last_evicted_;                   // of these
-  LockName last_looked_at_;  // of these, in the look for unused ones that is under way
+  LockName last_evicted_;                   // cursor of evict() in asleep_
+  LockName last_looked_at_;  // cursor of the running scan for unused locks in asleep_
   TimePoint next_look_asleep_{};
   absl::btree_set<LockName> outstanding_;                           // with a request outstanding
-  absl::btree_set<std::pair<TimePoint, LockName>> request_timers_;  // of these
+  absl::btree_set<std::pair<TimePoint, LockName>> request_timers_;  // their retries
   absl::btree_set<std::pair<TimePoint, LockName>> linger_timers_;
   struct Prefetch {
     std::size_t left = 0, granted = 0;

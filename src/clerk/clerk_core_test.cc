@@ -74,7 +74,7 @@ TEST_F(ClerkCoreTest, ABusyLockLingersUntilItIsIdleButNotForEver) {
   core_.released(now_, name, out_);
 }
 
-TEST_F(ClerkCoreTest, AReaderWhoHasWaitedLongHasATurnOfHisOwn) {
+TEST_F(ClerkCoreTest, AReaderThatHasWaitedLongGetsATurn) {
   core_.acquire(now_, name, Mode::shared, out_);
   now_ += 25ms;
   core_.grant(now_, {name, Sequence{1}, Mode::shared}, out_);
@@ -89,7 +89,7 @@ TEST_F(ClerkCoreTest, AReaderWhoHasWaitedLongHasATurnOfHisOwn) {
   EXPECT_EQ(looks, 50);
 }
 
-TEST_F(ClerkCoreTest, AReadersTurnEndsWhenHeIsIdle) {
+TEST_F(ClerkCoreTest, AReadersTurnEndsWhenItIsIdle) {
   core_.acquire(now_, name, Mode::shared, out_);
   now_ += 25ms;
   core_.grant(now_, {name, Sequence{1}, Mode::shared}, out_);
@@ -100,7 +100,7 @@ TEST_F(ClerkCoreTest, AReadersTurnEndsWhenHeIsIdle) {
   EXPECT_TRUE(has(Effect::Kind::revoke_begins));
 }
 
-TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
+TEST_F(ClerkCoreTest, ALockDoesNotLingerForAPollingReader) {
   hold(name, Mode::exclusive);
   revoke(Mode::none);
   for (int i = 0; i < 20 && core_.try_pin(now_, name, Mode::shared); ++i) {
@@ -110,7 +110,7 @@ TEST_F(ClerkCoreTest, ALockDoesNotLingerForWhoOnlyReads) {
   EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
-TEST_F(ClerkCoreTest, AReaderAsksForWhatAWriterBehindHimNeeds) {
+TEST_F(ClerkCoreTest, AReaderAsksForWhatAWriterBehindItNeeds) {
   hold(name, Mode::shared);
   revoke(Mode::none);
   core_.acquire(now_, name, Mode::shared, out_);
@@ -136,10 +136,10 @@ TEST_F(ClerkCoreTest, LocalOperationsShareAnAllocGroupAndARevokeWaitsForAllOfThe
   core_.released(now_, alloc_group, out_);
 }
 
-TEST_F(ClerkCoreTest, WhoCannotWaitForARevokeIsRefusedWhenOneBegins) {
+TEST_F(ClerkCoreTest, ACallerThatCannotWaitForARevokeIsRefusedWhenOneBegins) {
   hold(name, Mode::shared);
   EXPECT_TRUE(core_.try_pin(now_, name, Mode::shared));
-  // The shared hold must be given up first, and that may have to wait for the caller.
+  // The shared lock must be released first, and the release may have to wait for the caller.
   const WaiterId waiter = core_.acquire_unless_revoked(now_, name, Mode::exclusive, out_);
   EXPECT_TRUE(has(Effect::Kind::revoke_begins));
   ASSERT_TRUE(has(Effect::Kind::refused));
@@ -152,9 +152,9 @@ TEST_F(ClerkCoreTest, WhoCannotWaitForARevokeIsRefusedWhenOneBegins) {
   EXPECT_FALSE(has(Effect::Kind::send_request));
 }
 
-// The downgrade may wait for a READ that the kernel has sent, and that is not served before one who
-// waits for the exclusive lock.
-TEST_F(ClerkCoreTest, WhoMayBlockADowngradeDoesNotWaitBehindOneWhoWantsMore) {
+// The downgrade may wait for a READ from the kernel, which is queued behind an operation that waits
+// for the exclusive lock.
+TEST_F(ClerkCoreTest, ACallerThatMayBlockADowngradeDoesNotWaitBehindAWriter) {
   hold(name, Mode::exclusive);
   EXPECT_TRUE(core_.try_pin(now_, name, Mode::exclusive));
   core_.acquire(now_, name, Mode::exclusive, out_);
@@ -280,7 +280,7 @@ TEST_F(ClerkCoreTest, PausesUnderASharedLockAreNoUsualGap) {
   EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
-// Of locks that are used, revoked, and wanted again or not.
+// For tests of locks that are used, revoked, and then wanted again or not.
 class LingerTest : public ClerkCoreTest {
  protected:
   // Takes the lock, uses it, and has it revoked at once.
@@ -288,7 +288,7 @@ class LingerTest : public ClerkCoreTest {
     core_.acquire(now_, name, Mode::exclusive, out_);
     grant_and_revoke();
   }
-  // The same for one who waits already.
+  // Grants and revokes the lock for an operation that is already waiting.
   void grant_and_revoke() {
     const Sequence sequence = last(Effect::Kind::send_request).sequence;
     core_.grant(now_, {name, sequence, Mode::exclusive}, out_);
@@ -296,7 +296,7 @@ class LingerTest : public ClerkCoreTest {
     out_.clear();
     revoke(Mode::none, static_cast<std::uint64_t>(sequence));
   }
-  // With an executor that looks at the clock in time; until the lock is given up.
+  // Lets `time` pass with punctual ticks, and stops early when the lock is released.
   void pass(Duration time) {
     const TimePoint end = now_ + time;
     while (!has(Effect::Kind::prepare_release) && core_.next_tick() <= end) {
@@ -317,7 +317,7 @@ class LingerTest : public ClerkCoreTest {
   }
 };
 
-TEST_F(LingerTest, ABatchMayPauseForAsLongAsGivingUpCosts) {
+TEST_F(LingerTest, ABatchMayPauseForAsLongAsAReleaseCosts) {
   for (int i = 0; i < 30; ++i) {  // until that is known
     use_and_revoke();
     EXPECT_TRUE(use());
@@ -333,7 +333,7 @@ TEST_F(LingerTest, ABatchMayPauseForAsLongAsGivingUpCosts) {
   prepare_release(2ms);
 }
 
-TEST_F(LingerTest, WhoDoesNotComeBackIsNotWaitedForUntilHeComesTooLate) {
+TEST_F(LingerTest, ALockThatIsNotReusedStopsLingeringUntilItIsMissed) {
   use_and_revoke();
   EXPECT_FALSE(has(Effect::Kind::prepare_release));
   pass(200us);
@@ -353,7 +353,7 @@ TEST_F(LingerTest, WhoDoesNotComeBackIsNotWaitedForUntilHeComesTooLate) {
   prepare_release(1ms);
 }
 
-TEST_F(LingerTest, NorUntilTheHandlerKeepsHimBack) {
+TEST_F(LingerTest, ALockLingersAgainAfterTheHandlerHeldAWriterBack) {
   use_and_revoke();
   pass(200us);
   prepare_release(1ms);
@@ -365,7 +365,7 @@ TEST_F(LingerTest, NorUntilTheHandlerKeepsHimBack) {
   EXPECT_FALSE(has(Effect::Kind::prepare_release));
 }
 
-// It is given up when the last operation ends, not at the next look.
+// It is released when the last operation ends, not at the next tick.
 TEST_F(LingerTest, AnOperationUnderWayIsAllThatIsWaitedFor) {
   use_and_revoke();
   pass(200us);
@@ -380,7 +380,7 @@ TEST_F(LingerTest, AnOperationUnderWayIsAllThatIsWaitedFor) {
   prepare_release(1ms);
 }
 
-// The executor had no time, so those who want the lock had no answer.
+// The executor was busy, so the local users of the lock could not run.
 TEST_F(LingerTest, ALookThatComesLateIsFollowedByAnother) {
   use_and_revoke();
   now_ += 1ms;
@@ -391,7 +391,7 @@ TEST_F(LingerTest, ALookThatComesLateIsFollowedByAnother) {
   prepare_release(1ms);
 }
 
-TEST_F(ClerkCoreTest, AnIdleLockIsGivenUpAfterTheIdleTime) {
+TEST_F(ClerkCoreTest, AnIdleLockIsReleasedAfterTheIdleTime) {
   hold(name, Mode::exclusive);
   revoke(Mode::none);
   EXPECT_EQ(core_.next_tick(), now_ + 200us);
@@ -400,7 +400,7 @@ TEST_F(ClerkCoreTest, AnIdleLockIsGivenUpAfterTheIdleTime) {
   EXPECT_TRUE(has(Effect::Kind::prepare_release));
 }
 
-TEST_F(ClerkCoreTest, ALockThatWasNotUsedLatelyIsGivenUpAtOnce) {
+TEST_F(ClerkCoreTest, ALockThatWasNotUsedLatelyIsReleasedAtOnce) {
   hold(name, Mode::exclusive);
   now_ += 1ms;
   revoke(Mode::none);

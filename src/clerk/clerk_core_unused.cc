@@ -1,5 +1,5 @@
-// What ClerkCore does with locks that nobody uses: it keeps them in short, and gives them back when
-// they are too many or too old.
+// How ClerkCore treats unused locks. It stores them compactly (asleep), and releases them when they
+// are too many or too old.
 #include <chrono>
 #include <utility>
 
@@ -8,10 +8,10 @@
 namespace plumeria::clerk {
 namespace {
 
-// How many entries an eviction looks at before it gives up for this time.
+// How many entries one call of evict() examines at most.
 constexpr int evict_looks = 16;
-constexpr int unused_looks = 1000;       // a tick
-constexpr Duration unused_pause = 20ms;  // between two such ticks for those that sleep
+constexpr int unused_looks = 1000;       // entries examined in one tick
+constexpr Duration unused_pause = 20ms;  // between two such ticks, for sleeping locks
 
 }  // namespace
 
@@ -29,7 +29,7 @@ ClerkCore::Entry* ClerkCore::wake(LockName name) {
   return &entry;
 }
 
-// Those of programs stay awake, because their fence numbers are asked for.
+// Locks of programs stay awake, because the compact form has no fence number.
 void ClerkCore::let_sleep() {
   for (int looks = 0; looks < evict_looks && entries_.size() > options_.awake_max; ++looks) {
     Entry& entry = *oldest_;
@@ -45,15 +45,15 @@ void ClerkCore::let_sleep() {
   }
 }
 
-// Second chance: whether it was not pinned since the last look, and is held for nobody.
+// The test of the CLOCK algorithm: whether the lock is idle and was not pinned since the last scan.
 bool ClerkCore::found_unused(Entry& entry) {
   return !std::exchange(entry.touched, false) && entry.idle() && entry.held != Mode::none &&
          entry.stage == Entry::Stage::none;
 }
 
-// First those that sleep, one after the other; then what was pinned since the last look goes to the
-// back, and the first that was not is given back. At most two a grant, so that a lowered limit is
-// reached in time.
+// Releases sleeping locks first, in turn. Among the others, a lock that was pinned since the last
+// scan moves to the end of the list, and the first that was not is released. Up to two are released
+// for each grant, so that a lowered limit is eventually reached.
 void ClerkCore::evict(TimePoint now, Effects& out) {
   int given = 0;
   for (int looks = 0; looks < evict_looks && given < 2; ++looks) {
@@ -80,14 +80,15 @@ TimePoint ClerkCore::next_look_for_unused() const {
   return oldest_->listed_at + options_.unused_max / 2;
 }
 
-// Each lock is looked at once in half the time, and goes if it was not used since the last look.
+// Examines each awake lock once in half of `unused_max`, and releases it if it was not used since
+// the last time.
 void ClerkCore::give_back_unused(TimePoint now, Effects& out) {
   for (int looks = 0; looks < unused_looks && next_look_for_unused() <= now; ++looks) {
     Entry& entry = *oldest_;
     const bool was_used = entry.use.last > entry.listed_at;
     unlink(entry);
     append(now, entry);
-    if (!entry.idle()) entry.use.last = now + Duration(1);  // until now, so after this look
+    if (!entry.idle()) entry.use.last = now + Duration(1);  // in use now, so after this scan
     if (was_used || !entry.idle() || entry.held == Mode::none) continue;
     if (entry.stage != Entry::Stage::none || is_needed(entry.name)) continue;
     begin_release(now, entry, Mode::none, out);
@@ -99,8 +100,8 @@ TimePoint ClerkCore::next_look_at_sleepers() const {
   return next_look_asleep_;
 }
 
-// The same for those that sleep, in the order of their names, and with pauses: they may be a
-// million.
+// Releases the sleeping locks that have been unused for too long. It goes by name and makes pauses,
+// because there may be a million of them.
 void ClerkCore::give_back_long_asleep(TimePoint now, Effects& out) {
   if (next_look_at_sleepers() > now) return;
   next_look_asleep_ = now + unused_pause;

@@ -1,9 +1,10 @@
-// The calls for file locks that a clerk has under way: FileLockClient numbers and repeats them,
-// this part has their callers wait for the answers.
+// A clerk's outstanding calls for file locks. FileLockClient numbers and retries them, and this
+// class makes their callers wait for the answers.
 //
-// Threads     The executor's.
 // Ownership   Borrows the servers.
-// Errors      Errc::again, deadlock, interrupted as in clerk/clerk.h, or what lose() says.
+// Threads     Every call comes from the executor.
+// Errors      Errc::again, deadlock and interrupted as in clerk/clerk.h, or the error that was
+//             given to lose().
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -21,7 +22,7 @@ namespace plumeria::clerk {
 
 class FileLockCalls {
  public:
-  // `rearm` is called when next_tick() may be another.
+  // `rearm` is called when next_tick() may have changed.
   FileLockCalls(World world, LockServers& servers, Callback rearm);
 
   // As in Clerk. Requires: the lease is not over.
@@ -31,13 +32,13 @@ class FileLockCalls {
   Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
 
   void answered(const lock::FileLockAnswer& answer);
-  // Whatever has no answer is sent again.
+  // Resends every unanswered call.
   void ask_again();
   // What was granted, for the report.
   std::vector<FileLock> held() const { return client_.held(); }
-  // Whether any is held of the file, or asked for.
+  // Whether a lock on this file is held or requested.
   bool concerns(std::uint64_t inode) const { return client_.concerns(inode); }
-  // The lease is lost, and the locks with it: everybody who waits is told why.
+  // The lease is lost, and the locks with it. All waiting calls fail with `why`.
   void lose(const Error& why);
 
   void tick();

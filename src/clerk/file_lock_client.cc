@@ -13,7 +13,8 @@ using lock::FileLockResult;
 namespace {
 
 constexpr Duration again_after = 500ms;
-// The server keeps the answers of all calls behind the oldest one, which may wait for days.
+// A waiting call is reissued after so many later calls. The server keeps the answers of all calls
+// after the oldest outstanding one, which may wait for days.
 constexpr std::uint64_t calls_behind_max = 4096;
 
 }  // namespace
@@ -83,7 +84,7 @@ std::optional<CallNumber> FileLockClient::answered(const lock::FileLockAnswer& a
     }
   }
   const bool ok = answer.result == FileLockResult::ok;
-  // A flock conversion has given the old lock up even if it was refused.
+  // A flock conversion has released the old lock even if it was refused.
   const bool converts = call.kind == FileLockKind::set && call.lock.is_flock;
   if (converts || call.kind == FileLockKind::drop) held_.erase(key_of(call.lock));
   if (call.kind == FileLockKind::set && ok) {
@@ -91,7 +92,8 @@ std::optional<CallNumber> FileLockClient::answered(const lock::FileLockAnswer& a
     lock::apply(held, call.lock);
     if (held.empty()) held_.erase(key_of(call.lock));
   }
-  // But it may not have arrived; or the owner was given another lock while this call waited.
+  // An interrupted call may never have arrived, or the owner may have got another lock while it
+  // waited.
   const bool interrupted = answer.result == FileLockResult::interrupted;
   if (converts && interrupted && answer.lock.mode != lock::Mode::none) {
     held_[key_of(call.lock)] = {answer.lock};

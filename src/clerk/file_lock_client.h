@@ -1,6 +1,6 @@
-// The clerk's side of file locks (docs/protocol.md, "File locks"): numbers calls, repeats them
-// until answered, and remembers what was granted, for the report of a rebuild. A pure state
-// machine.
+// The clerk's side of file locks (docs/protocol.md, "File locks"), as a pure state machine. It
+// numbers the calls, retries them until they are answered, and remembers the granted locks for the
+// report in a rebuild.
 #pragma once
 
 #include <cstdint>
@@ -23,28 +23,28 @@ class FileLockClient {
  public:
   using Messages = std::vector<lock::FileLockCall>;
 
-  // Begins a call; its answer comes through answered(). `request` names it for cancel(); 0 if it
-  // cannot be cancelled. It is not sent while an earlier drop of its owner has no answer: that may
-  // be repeated, and the kernel gives the number of an owner who is gone to the next one.
+  // Begins a call, whose answer comes through answered(). `request` names it for cancel(), or is 0.
+  // The call is held back while an earlier drop by the same owner is unanswered. That drop may be
+  // retried, and the kernel reuses the numbers of owners, so it could remove the new lock.
   CallNumber begin(TimePoint now, lock::FileLockKind kind, const FileLock& lock, bool wait,
                    std::uint64_t request, Messages& out);
   void cancel(TimePoint now, std::uint64_t request, Messages& out);
-  // The number that begin() gave, if this ends a call that is under way. Calls end in the server's
-  // order: an answer that comes early is asked for again when its turn has come.
+  // If the answer ends an outstanding call, returns the number that begin() gave it. Calls end in
+  // the server's order: an answer that comes early is ignored, and asked for again in its turn.
   std::optional<CallNumber> answered(const lock::FileLockAnswer& answer, Messages& out);
-  // Whether this owner holds nothing here and asks for nothing: then there is nothing to drop.
+  // Whether this owner neither holds nor requests a lock on this file.
   bool nothing_to_drop(const FileLock& lock) const;
-  // Whether anybody here holds a lock on this file, or asks for something about one.
+  // Whether any local owner holds a lock on this file, or has a call about it outstanding.
   bool concerns(std::uint64_t inode) const;
 
-  // All calls without an answer, again.
+  // Resends every unanswered call.
   void ask_again(TimePoint now, Messages& out);
   void tick(TimePoint now, Messages& out);
   TimePoint next_tick() const;
 
   // What was granted.
   std::vector<FileLock> held() const;
-  // The calls under way; none of them is answered any more.
+  // The lease is lost. Returns the outstanding calls, which will never be answered.
   std::vector<CallNumber> lose();
 
  private:
@@ -54,7 +54,7 @@ class FileLockClient {
     std::uint64_t request = 0;
     bool cancelled = false;
     bool is_renewed = false;     // it is cancelled only to be made again, with a new number
-    CallNumber answered_next{};  // if that answer has come before this one's
+    CallNumber answered_next{};  // the next call, if its answer came before this one's
   };
   struct Key {
     std::uint64_t inode = 0;
@@ -68,7 +68,7 @@ class FileLockClient {
   void start(Call call, Messages& out);
 
   std::map<CallNumber, Call> calls_;
-  std::set<std::pair<Key, CallNumber>> drops_;  // among them
+  std::set<std::pair<Key, CallNumber>> drops_;  // the drops among calls_
   std::map<Key, std::vector<FileLock>> held_;   // disjoint ranges, by start
   std::uint64_t last_call_ = 0;
   TimePoint again_at_ = TimePoint::max();

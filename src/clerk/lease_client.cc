@@ -69,7 +69,7 @@ void LeaseClient::joined(const lock::Header& header, const lock::Joined& answer)
     membership_.lease = answer.lease;
     membership_.slot = answer.slot;
     servers_.follow(answer.lease, header.epoch, answer.layout);
-    // Every other server waits for this, and so does a coordinator that was restarted while we joined.
+    // The members wait for this report, and so does a coordinator that restarted during the join.
     servers_.report({}, {});
     changed_.notify_all();
   }
@@ -99,7 +99,7 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
     return true;
   }
   if (const auto* over = std::get_if<lock::Lost>(&item)) {
-    // After an earlier leave() whose answer was lost, nothing is lost with the lease.
+    // If an earlier leave succeeded and only its answer was lost, this is a clean end.
     if (ours && leaving_) left_ = true;
     if (ours && !leaving_) lose(over->why);
     changed_.notify_all();
@@ -116,16 +116,17 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
   const bool resumed = keeper_.renewed(now(), sent, terms);
   ranges_.renewed();
   changed_.notify_all();
-  // Also without a suspension: the first answer may have been too old, and this one just behind it.
+  // This can happen without a suspension: the first answer may have been too old to use, with this
+  // one just behind it.
   const bool becomes_usable = !was_usable && keeper_.usable(now());
   if (!first && !resumed && !becomes_usable) return;
   if (resumed) log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " goes on"));
   locks_.set_usable(keeper_.usable(now()));
 }
 
-// The server read its clock between our sending and the answer, which bounds the offset from both
-// sides. What may be right already stays (none at first, and on the server's own machine), so that
-// files are not stamped with a future that comes from the length of a round trip.
+// The server read its clock between our sending and the answer, which bounds the offset on both
+// sides. An offset within these bounds stays as it is; it starts at zero, which is right on the
+// server's own machine. That way the length of a round trip never puts time stamps in the future.
 void LeaseClient::learn_offset(TimePoint sent, WallTime wall) {
   const std::int64_t trip = (now() - sent).count();
   const std::int64_t least = raw(wall) - raw(world_.clock.wall());
@@ -133,7 +134,8 @@ void LeaseClient::learn_offset(TimePoint sent, WallTime wall) {
 }
 
 void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
-  servers_.flush();  // To whom it was meant for. What they do not heed is repeated.
+  // Queued items go to the servers of the old layout. Whatever those ignore is retried.
+  servers_.flush();
   servers_.follow(membership_.lease, epoch, layout);
   log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " joins epoch ", raw(epoch),
                         " of ", servers_.count(), " lock servers"));
@@ -170,7 +172,7 @@ void LeaseClient::repeat() {
   }
 }
 
-// ---- Its end ----
+// ---- The end of the lease ----
 
 Error LeaseClient::why_over() const {
   if (left_) return Error{Errc::shut_down, "the clerk has left the lock service"};
@@ -214,7 +216,7 @@ Task<Status> LeaseClient::leave() {
   servers_.drop_reports();
   send_leave();
   rearm_();
-  // Whoever cannot be told finds out when the lease has run out.
+  // A server that cannot be reached finds out when the lease expires.
   std::weak_ptr<bool> guard = alive_;
   bool expired = false;
   bool* over = &expired;

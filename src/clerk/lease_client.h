@@ -1,10 +1,11 @@
-// A clerk's membership of the lock service: it joins, renews its lease, and leaves or loses it
-// (docs/protocol.md, "Leases"). The locks are told when they may be used and when they are gone.
+// The part of a clerk that joins the lock service, renews the lease, and leaves or loses it
+// (docs/protocol.md, "Leases"). It tells the other parts when locks may be used and when they are
+// gone.
 //
-// Invariant   Over once, over for ever. The locks are usable at most while the lease is.
-// Threads     The executor's.
-// Ownership   Borrows everything that it is made of; outlives its tasks, unless the executor was
+// Invariant   A lease that is over stays over. Locks are usable only while the lease is.
+// Ownership   Borrows the options and the other parts. Outlives its tasks, unless the executor was
 //             stopped.
+// Threads     Every call comes from the executor.
 // Errors      Errc::unavailable if the coordinator does not answer in time.
 #pragma once
 
@@ -27,7 +28,7 @@ namespace plumeria::clerk {
 
 class LeaseClient {
  public:
-  // `rearm` is called when next_tick() may be another.
+  // `rearm` is called when next_tick() may have changed.
   LeaseClient(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
               Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
@@ -39,7 +40,7 @@ class LeaseClient {
   // The store has gone back in time: the lease is lost, or the attempt to join fails.
   void rolled_back();
 
-  // Lost or left; then no call is begun any more, and each fails with this.
+  // Whether the lease was lost or left. From then on every call fails with why_over().
   bool is_over() const { return left_ || locks_.core().is_lost(); }
   bool has_left() const { return left_; }
   Error why_over() const;
@@ -49,16 +50,16 @@ class LeaseClient {
   const Membership& membership() const { return membership_; }
   const LeaseKeeper& lease() const { return keeper_; }
 
-  // An item of the coordinator that may be of another epoch, or come before there is a lease. False: it is
-  // not about the session.
+  // Handles an item from the coordinator, which may be of another epoch or precede the lease.
+  // Returns false if the item is not about the lease.
   bool receive(const lock::Header& header, const lock::Item& item);
   void renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall);
   // There is a new connection to the coordinator.
   void connected();
 
-  // Finds out that the lease has run out, and renews it when it is time.
+  // Suspends the clerk if the lease is running out, and sends a renewal if one is due.
   void look_at_lease();
-  // Says again that it wants to join or leave, when it is time.
+  // Resends the join or leave if a retry is due.
   void repeat();
   TimePoint next_tick() const { return std::min(keeper_.next_tick(), again_at_); }
 

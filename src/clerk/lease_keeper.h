@@ -1,5 +1,5 @@
-// The clerk's side of its lease: when to renew, when it may not use its locks any more
-// (docs/protocol.md, "Leases"). A pure state machine.
+// A pure state machine that decides when a clerk renews its lease, and when it must stop using its
+// locks (docs/protocol.md, "Leases").
 #pragma once
 
 #include <algorithm>
@@ -15,7 +15,7 @@ class LeaseKeeper {
  public:
   // The server answered a join or renewal that was sent at `sent`. True if this ends a suspension.
   bool renewed(TimePoint now, TimePoint sent, lock::LeaseTerms terms) {
-    if (sent > now) return false;  // No message of ours.
+    if (sent > now) return false;  // This clerk cannot have sent it.
     if (planted(Fault::renewal_counted_from_reply)) sent = now;
     if (begun_ && sent <= counted_from_) return false;
     begun_ = true;
@@ -28,20 +28,20 @@ class LeaseKeeper {
     return true;
   }
 
-  // Looked at before every pin: a process that was stopped finds its lease over although no timer
-  // has run.
+  // Checked before every pin, so that a process that was stopped notices that its lease has run out
+  // even before a timer fires.
   bool usable(TimePoint now) const { return begun_ && !suspended_ && now < usable_until(); }
   bool suspended() const { return suspended_; }
-  // Others cannot have the locks yet.
+  // Whether the deadline is still ahead, so that no other client can have the locks.
   bool lasts(TimePoint now) const { return begun_ && now < deadline(); }
-  // From here on others may have the locks.
+  // The time from which other clients may have the locks.
   TimePoint deadline() const { return lock::lease_deadline(counted_from_, terms_); }
   const lock::LeaseTerms& terms() const { return terms_; }
 
   struct Due {
     bool renew = false;      // send a renewal
     bool suspend = false;    // the suspension begins now
-    bool reconnect = false;  // the connection seems to lead nowhere: make a new one
+    bool reconnect = false;  // the connection seems dead: make a new one
   };
   Due tick(TimePoint now) {
     Due due;

@@ -8,12 +8,12 @@ using lock::Mode;
 namespace {
 
 constexpr int linger_per_release = 8;
-constexpr int linger_reads_max = 12;  // Making a file looks at its directory two or three times.
+constexpr int linger_reads_max = 12;  // Creating a file reads its directory two or three times.
 
 }  // namespace
 
-// What was only read costs no write-back. But who has waited out another's linger would wait as
-// long for each next look.
+// Releasing a shared lock costs no write-back. But a reader that has waited out another mount's
+// linger would wait as long again for each further read, so it gets a short turn.
 void Linger::granted(TimePoint now, LockUse& use, Mode held, Duration waited) const {
   use.turn_ends = use.last = now;
   use.since_grant = false;
@@ -22,7 +22,7 @@ void Linger::granted(TimePoint now, LockUse& use, Mode held, Duration waited) co
 }
 
 void Linger::pinned(TimePoint now, LockUse& use, Mode held) const {
-  // After a downgrade a gap is the time that others took.
+  // After a downgrade, a gap measures the time that other clients took, so it does not count.
   if (use.since_grant && held == Mode::exclusive) {
     const Duration gap = std::min(now - use.last, options_.max);
     use.usual_gap = (3 * use.usual_gap + gap) / 4;
@@ -31,7 +31,8 @@ void Linger::pinned(TimePoint now, LockUse& use, Mode held) const {
   use.last = now;
 }
 
-// Long enough that most of the time goes into work and not into handing over, where that is dear.
+// The limit grows with the cost of a release, so that most time goes into work and not into handing
+// the lock over.
 void Linger::begin(TimePoint now, LockUse& use, Mode held) const {
   const Duration longest =
       std::min(std::max(linger_per_release * release_cost_, options_.least), options_.max);
@@ -45,7 +46,7 @@ void Linger::came_back(TimePoint now, LockUse& use, Mode pin) {
   if (pin == Mode::exclusive) {
     use.reads_in_a_row = 0;
   } else if (++use.reads_in_a_row == linger_reads_max) {
-    // Who only looks again and again may be waiting for what the other wants to write.
+    // A caller that only keeps reading may be polling for what the other mount wants to write.
     use.lingers_until = now;
   }
 }
@@ -54,8 +55,8 @@ bool Linger::may_end_with_pin(TimePoint now, const LockUse& use) {
   return use.comes_back == comes_back_never || now >= use.lingers_until;
 }
 
-// Who uses a lock again and again is likely to come once more within a few times its usual gap. To
-// wait for him as long as giving up takes costs at most as much again, and spares it often.
+// The idle time that ends a linger. A repeated user will probably return within a few times its
+// usual gap. Waiting as long as a release takes at most doubles that cost, and often saves it.
 Duration Linger::pause(const LockUse& use, Mode held) const {
   if (options_.max == Duration::zero()) return {};
   if (held == Mode::shared) return options_.idle;
@@ -67,7 +68,7 @@ std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bo
                                       TimePoint due) const {
   const Duration enough = pause(use, held);
   const TimePoint idle_at = use.last + enough;
-  // Who looks late had no time for those who wanted the lock meanwhile, either.
+  // If the timer is late, the executor was busy, and local users of the lock could not run either.
   const bool is_late =
       due != TimePoint::max() && enough > Duration::zero() && now >= due + options_.idle;
   const bool will_be_idle = is_idle && !is_late;

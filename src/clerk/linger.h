@@ -1,7 +1,11 @@
-// How long a lock that somebody else wants stays, for those who are using it here
+// Decides how long a revoked lock stays with the local operations that are using it
 // (docs/protocol.md, "Linger").
 //
-// Guesses and no more: nothing depends on them but time. Reads no clock.
+// These are heuristics: they affect speed, never correctness. The class reads no clock.
+//
+// The defaults were tuned with two mounts that create files in one directory (`bench`, workload
+// `samedir`), where a release costs 2 to 3 ms. A fixed pause of 200 µs and a limit of 5 ms gave 580
+// files/s. Adapting the pause to the usual gap gave 1,600, and the longer limit 2,700.
 #pragma once
 
 #include <cstdint>
@@ -14,9 +18,9 @@
 namespace plumeria::clerk {
 
 struct LingerOptions {
-  Duration idle = 200us;  // the pause that ends it, at least
+  Duration idle = 200us;  // shortest idle time that ends the linger
   Duration idle_max = 5ms;
-  Duration least = 5ms;  // if the lock stays busy
+  Duration least = 5ms;  // lower bound of the time for which a busy lock may stay
   Duration max = 25ms;   // zero: no lock lingers
 };
 
@@ -24,7 +28,7 @@ struct LingerOptions {
 struct LockUse {
   TimePoint last{};
   Duration usual_gap{};   // between uses, while it is held exclusively
-  TimePoint turn_ends{};  // of a shared lock that was long in coming: it may linger until then
+  TimePoint turn_ends{};  // a shared lock whose grant was slow may linger until then
   TimePoint lingers_until{};
   bool since_grant = false;
   std::uint8_t comes_back = comes_back_maybe;
@@ -32,7 +36,7 @@ struct LockUse {
   bool came_back = false;           // it was pinned while it lingered
 };
 
-// One for all locks of a clerk, of which it learns what giving up costs.
+// One Linger serves all locks of a clerk, and learns from them what a release costs.
 class Linger {
  public:
   explicit Linger(LingerOptions options) : options_(options) {}
@@ -41,21 +45,22 @@ class Linger {
   void pinned(TimePoint now, LockUse& use, lock::Mode held) const;
   // A revoke has come.
   void begin(TimePoint now, LockUse& use, lock::Mode held) const;
-  // Beside pinned(), of an exclusive lock after begin().
+  // Called in addition to pinned() when an exclusive lock is pinned after begin().
   static void came_back(TimePoint now, LockUse& use, lock::Mode pin);
-  // Whether the end of the last pin is worth a look().
+  // Whether look() should be called when the last pin is dropped.
   static bool may_end_with_pin(TimePoint now, const LockUse& use);
-  // When to look again, after `now`; nothing: the lock goes. `due`: what the look before has said,
-  // TimePoint::max() for the first. `is_idle`: nobody pins the lock or waits for it.
+  // Returns when to look again, or nothing if the lock is to be released now. `due` is the result
+  // of the previous look, or TimePoint::max() for the first. `is_idle` says that the lock has
+  // neither pins nor waiters.
   std::optional<TimePoint> look(TimePoint now, LockUse& use, lock::Mode held, bool is_idle,
                                 TimePoint due) const;
-  void released(Duration took);  // an exclusive lock
+  void released(Duration took);  // Records the cost of releasing an exclusive lock.
 
  private:
   Duration pause(const LockUse& use, lock::Mode held) const;
 
   const LingerOptions options_;
-  Duration release_cost_{};  // of late
+  Duration release_cost_{};  // of recent releases
 };
 
 }  // namespace plumeria::clerk

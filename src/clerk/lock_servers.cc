@@ -14,17 +14,18 @@ using lock::LockName;
 
 namespace {
 
-// A page that is not answered is repeated ever more seldom: the server may be busy with thousands.
+// An unanswered page is retried with backoff, because the server may be busy with thousands of
+// clerks.
 constexpr Duration report_again_first = 250ms, report_again_most = 2s;
-// How a lock server beside the coordinator is found to be out of reach. The coordinator notices earlier if it is
-// dead, so what is left is a network that is broken for us.
+// Pings detect a member that this clerk cannot reach. The coordinator notices a dead member sooner,
+// so these only catch a network that is broken for this clerk.
 constexpr Duration ping_after = 2500ms, ping_again_after = 500ms;
 constexpr int pings_to_reconnect = 4, pings_to_complain = 10;  // without an answer
 
-// Of the names that follow one page of a report, about.
+// Roughly the most that the names after one page of a report may take.
 constexpr std::size_t report_names_max = 256u << 10;  // bytes
 
-// The ranges of one lock stand side by side.
+// The ranges of one lock are adjacent in `holds`.
 bool is_first_of_its_lock(std::span<const lock::Hold> holds, std::size_t i) {
   return i == 0 || holds[i].name != holds[i - 1].name;
 }
@@ -40,7 +41,8 @@ std::size_t holds_for_a_page(std::span<const lock::Hold> holds, const lock::Prog
   return count;
 }
 
-// At least one page, or the server would not know that it has been told everything.
+// Returns at least one page, because the server needs a last page to know that the report is
+// complete.
 std::vector<lock::Report> pages_of(const std::vector<lock::Hold>& holds,
                                    const std::vector<FileLock>& file_locks,
                                    const lock::ProgramNames& names) {
@@ -93,7 +95,7 @@ void LockServers::send_name(LockName name) {
 
 void LockServers::send_to(std::size_t place, const lock::Item& item) {
   servers_[place].outbox.add(item);
-  // Of a program with many requests, the server works on the first while the rest are made.
+  // Flushing early lets the server work on a program's first requests while it makes the rest.
   constexpr std::size_t program_requests_max = 64;
   const auto* request = std::get_if<lock::Request>(&item);
   if (request != nullptr && request->name.lock_class == lock::LockClass::program &&
@@ -128,9 +130,9 @@ void LockServers::stop() {
   drop_reports();
 }
 
-// ---- Who they are ----
+// ---- The layout ----
 
-// Connects to those that are new, and forgets those that are not in it.
+// Connects to the servers that are new in the layout, and forgets those that are no longer in it.
 void LockServers::follow(lock::LeaseNumber lease, lock::Epoch epoch, const lock::Layout& layout) {
   lease_ = lease;
   epoch_ = epoch;
@@ -190,7 +192,8 @@ std::string LockServers::coordinator_error() const {
 
 // ---- Reports ----
 
-// What is held of the locks that a server has got since it was told. File locks are the coordinator's.
+// Each server gets the held locks of the groups that it has gained since the last report to it.
+// File locks go to the coordinator.
 void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileLock> file_locks) {
   std::vector<std::vector<lock::Hold>> of_server(servers_.size());
   for (const lock::Hold& hold : holds) {
@@ -205,8 +208,8 @@ void LockServers::report(const std::vector<lock::Hold>& holds, std::vector<FileL
   }
 }
 
-// The page that is due, again and again. Names follow it: the server keeps only those of locks that
-// it knows.
+// Sends or resends the next page. The names follow the page, because the server keeps names only
+// for locks that it knows.
 void LockServers::send_report(std::size_t place, bool is_repetition) {
   const lock::Report& page = servers_[place].report.front();
   send_to(place, page);

@@ -1,14 +1,14 @@
-// The lock servers as one clerk reaches them (docs/protocol.md, "Several lock servers"): which of
-// them has which lock, what each has yet to be told, and whether it answers.
+// A clerk's connections to the lock servers (docs/protocol.md, "Several lock servers"). This class
+// knows which server has which lock, what must still be reported to each, and whether each answers.
 //
-// A server has a place, as in the layout. The first is the coordinator, which minds the lease and is there
-// from the beginning; the others come and go with the layout. Items are gathered until the executor
-// turns to its next callback, and reach one server in the order in which they were sent.
+// A server's *place* is its index in the layout. The first is the coordinator, which manages the
+// lease and is always there. The others come and go with the layout. Items are batched until the
+// executor runs its next callback, and go to each server in the order in which they were sent.
 //
-// Threads     The executor's.
-// Ownership   Borrows the transport; connects it with the other servers, and has it forget them.
-// Errors      None. What gets lost is sent again: reports by this class, all else by who wants an
-//             answer.
+// Ownership   Borrows the transport, in which it adds and removes the other servers as peers.
+// Threads     Every call comes from the executor.
+// Errors      None. This class retries lost reports. Any other item is retried by the part that
+//             waits for its answer.
 #pragma once
 
 #include <cstddef>
@@ -40,7 +40,7 @@ class LockServers {
   LockServers& operator=(const LockServers&) = delete;
 
   void send(const lock::Item& item) { send_to(coordinator, item); }
-  // To the server that has this lock; with a request it is told what the lock is called.
+  // Sends to the server that has this lock. request() also sends the name of a program's lock.
   void send(lock::LockName about, const lock::Item& item);
   void request(const lock::Request& request);
   void flush();
@@ -52,23 +52,27 @@ class LockServers {
   void follow(lock::LeaseNumber lease, lock::Epoch epoch, const lock::Layout& layout);
   lock::Epoch epoch() const { return epoch_; }
   std::size_t count() const { return servers_.size(); }
-  // Tells each server what it cannot know of these, which are all that is held.
+  // Reports to each server the locks that it does not know of yet. The arguments are everything
+  // that this clerk holds.
   void report(const std::vector<lock::Hold>& holds, std::vector<lock::FileLock> file_locks);
   void drop_reports();
 
-  // Who speaks: the place of this peer (count(): none), and whether that process still has it.
+  // find() returns the place of a peer, or count() if it has none. is_at() tells whether the
+  // process with this instance number still has the place.
   std::size_t find(net::PeerId peer) const;
   bool is_at(std::size_t place, std::uint64_t instance) const;
-  // Whether what this server says of the lock in `epoch` counts. A grant of one that had the lock
-  // before, and does not know better, is never believed.
+  // Whether a message about this lock, from this server and of this epoch, is to be believed. A
+  // grant from a server that no longer has the lock never is.
   bool has(std::size_t place, lock::LockName name, lock::Epoch epoch) const;
-  // True if it has now been told everything.
+  // Returns true if the server has now received the whole report.
   bool report_received(std::size_t place, std::uint32_t page);
   void answered(std::size_t place) { servers_[place].pings = 0; }  // a ping
-  // Its connection was made anew: it finds us by what we say, and may have a revoke for us.
+  // Called after a reconnect. Resends a pending report, and pings a member: the member finds this
+  // clerk only by what the clerk sends, and may have a revoke for it.
   void connected(std::size_t place);
 
-  // The coordinator does not answer: another connection may lead to it. And why there is none.
+  // reconnect_coordinator() replaces the connection when the coordinator does not answer.
+  // coordinator_error() tells why there is no connection.
   void reconnect_coordinator(const std::string& why);
   std::string coordinator_error() const;
 
@@ -81,7 +85,7 @@ class LockServers {
     net::PeerId peer{};
     std::uint64_t instance = 0;
     lock::Outbox outbox;
-    lock::Epoch known{};               // it knows what we held of its locks in this epoch
+    lock::Epoch known{};               // epoch of the last complete report to it
     std::vector<lock::Report> report;  // pages not yet received, in order
     TimePoint report_again_at = TimePoint::max();
     Duration report_again_after{};

@@ -17,7 +17,7 @@ ClerkCoreOptions core_options(const ClerkOptions& options) {
   core.unused_max = options.unused_max;
   core.is_needed = options.is_needed;
   core.presence = options.presence;
-  // Locks of programs never sleep: to look for some that could would only cost time.
+  // Locks of programs never sleep, so searching for locks to put to sleep would only cost time.
   if (!options.has_log) core.awake_max = std::numeric_limits<std::size_t>::max();
   return core;
 }
@@ -44,20 +44,21 @@ bool Locks::try_pin_first(TimePoint now, LockName name, Mode mode) {
   return core_.try_pin_first(now, name, mode);
 }
 
-WaiterId Locks::queue(LockName name, Mode mode, Timeout timeout) {
-  switch (timeout) {
-    case Timeout::wait:
+WaiterId Locks::queue(LockName name, Mode mode, WaitPolicy policy) {
+  switch (policy) {
+    case WaitPolicy::always:
       return core_.acquire(now(), name, mode, effects_);
-    case Timeout::unless_revoked:
+    case WaitPolicy::unless_revoked:
       return core_.acquire_unless_revoked(now(), name, mode, effects_);
-    case Timeout::none:
+    case WaitPolicy::try_only:
       break;
   }
   return core_.try_acquire(now(), name, mode, effects_);
 }
 
-Task<Status> Locks::wait_for_pin(LockName name, Mode mode, Timeout timeout, std::uint64_t request) {
-  const WaiterId id = queue(name, mode, timeout);
+Task<Status> Locks::wait_for_pin(LockName name, Mode mode, WaitPolicy policy,
+                                 std::uint64_t request) {
+  const WaiterId id = queue(name, mode, policy);
   Promise<Waited> promise(world_.executor);
   waiters_.emplace(id, promise);
   if (request != 0) CHECK(cancellable_.emplace(request, Cancellable{name, id}).second);
@@ -184,7 +185,7 @@ void Locks::abandon_calls() {
 
 // ---- Carrying out ----
 
-// Effects that carrying out brings are included.
+// Carries out all pending effects, including those that arise meanwhile.
 void Locks::process() {
   if (processing_ || is_abandoned_) return;
   processing_ = true;
@@ -267,7 +268,7 @@ Task<void> Locks::tell_suspended(TimePoint deadline) {
   handler_returned_.notify_all();
 }
 
-// The event is told just before a task ends, and heard after that.
+// A task signals the event just before it ends, and the waiter resumes only after that.
 Task<void> Locks::settled() {
   while (calls_->running() > 0) co_await handler_returned_.next();
 }

@@ -1,12 +1,14 @@
-// The locks of one clerk, in motion: ClerkCore decides, this part carries out. It asks and answers
-// the lock servers, wakes who waits for a pin, and calls the handler when a lock goes or the lease
-// is in danger ("Revoke" in clerk/clerk.h has the order).
+// The shell around ClerkCore, which carries out its decisions. It exchanges messages with the lock
+// servers, wakes the operations that wait for pins, and calls the handler when a lock is revoked or
+// the lease is in danger. clerk/clerk.h lists the steps of a revoke.
 //
-// Invariant   What the core decides is carried out in that order, before the function returns that
-//             brought it about; or, if the handler calls from within, before the outermost returns.
-// Threads     The executor's.
-// Ownership   Borrows servers and options. Owns the calls of the handler that are running.
-// Errors      Of a wait: Errc::again (a refused try, or a revoke), interrupted, or what end() says.
+// Invariant   The core's effects are carried out in order, before the call that caused them
+//             returns. If the handler calls back in, they are done before the outermost call
+//             returns.
+// Ownership   Borrows the servers and the options. Owns the running calls of the handler.
+// Threads     Every call comes from the executor.
+// Errors      A wait fails with Errc::again (a refused try, or a revoke), Errc::interrupted, or the
+//             error that was given to end().
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -25,9 +27,9 @@
 
 namespace plumeria::clerk {
 
-// What a request for a pin puts up with: any wait; any but one for a lock that is being given up;
-// none for another client.
-enum class Timeout { wait, unless_revoked, none };
+// How a request for a pin may wait: as long as it takes; until a release of the lock begins; or not
+// for another client at all (a try).
+enum class WaitPolicy { always, unless_revoked, try_only };
 
 struct LockCounts {
   std::uint64_t revokes = 0, downgrades = 0, requests = 0, local_hits = 0;  // as in ClerkStatus
@@ -35,7 +37,7 @@ struct LockCounts {
 
 class Locks {
  public:
-  // `rearm` is called when next_tick() of the core may be another.
+  // `rearm` is called when the core's next_tick() may have changed.
   Locks(World world, const ClerkOptions& options, LockServers& servers, Callback rearm);
 
   void set_handler(RevokeHandler* handler) { handler_ = handler; }
@@ -43,11 +45,11 @@ class Locks {
   const ClerkCore& core() const { return core_; }
   const LockCounts& counts() const { return counts_; }
 
-  // Pins, as ClerkCore gives them. `request` names a wait for cancel(); 0 if it has no name.
-  // Requires for a wait and a prefetch: the lease is not over.
+  // These work as in ClerkCore. `request` names a wait for cancel(), or is 0. Waits and prefetches
+  // require that the lease is not over.
   bool try_pin(TimePoint now, LockName name, Mode mode);
   bool try_pin_first(TimePoint now, LockName name, Mode mode);
-  Task<Status> wait_for_pin(LockName name, Mode mode, Timeout timeout, std::uint64_t request);
+  Task<Status> wait_for_pin(LockName name, Mode mode, WaitPolicy policy, std::uint64_t request);
   void cancel(std::uint64_t request);
   void weaken(LockName name);
   void unpin(LockName name, Mode mode);
@@ -60,16 +62,16 @@ class Locks {
   void granted(const lock::Grant& grant);
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
-  // The servers have changed: what is held, for the report.
+  // The servers have changed. Returns the held locks for the report.
   std::vector<lock::Hold> rejoin() { return core_.rejoin(); }
-  // Whatever waits for a server is sent again.
+  // Resends all outstanding requests.
   void ask_again();
   void tick();
 
-  // The lease. No pins are given from suspend() to set_usable(), and none before the latter.
+  // No pins are given before the first set_usable(), nor between suspend() and the next one.
   void suspend(TimePoint deadline);
   void set_usable(bool usable);
-  // It is over: everybody who waits is told why, and, if it was lost, the handler.
+  // The lease is over, and all waits fail with `why`. lose() also tells the handler.
   void end(Error why);
   void lose(Error why, std::string_view reason);
 
@@ -86,7 +88,7 @@ class Locks {
   };
 
   TimePoint now() const { return world_.clock.now(); }
-  WaiterId queue(LockName name, Mode mode, Timeout timeout);
+  WaiterId queue(LockName name, Mode mode, WaitPolicy policy);
   void process();
   void carry_out(const Effect& effect);
   void finish_waiter(WaiterId id, Waited waited);

@@ -1,6 +1,8 @@
-// Local holds on locks: as long as there is one, the lock's mode stays.
+// A pin is one operation's local hold on a lock.
 //
-// Threads     The executor's. Ownership: a pin may outlive the owner of what it holds.
+// Invariant   While a pin exists and the lease lasts, the clerk keeps the mode that the pin needs.
+// Ownership   A pin may outlive its PinOwner, and then holds nothing.
+// Threads     Every call comes from the executor.
 #pragma once
 
 #include <memory>
@@ -10,7 +12,7 @@
 
 namespace plumeria::clerk {
 
-// Who gave a pin and takes it back: the clerk, or a test's stand-in for one.
+// The object that gives a pin and takes it back: the clerk, or a stand-in in a test.
 class PinOwner {
  public:
   PinOwner() : self_(std::make_shared<PinOwner*>(this)) {}
@@ -20,7 +22,7 @@ class PinOwner {
   virtual void unpin(lock::LockName name, lock::Mode mode) = 0;
   // Whether what is pinned may be relied on: the lease is neither lost nor about to be.
   virtual bool holds() const = 0;
-  // Points at null when it is gone, for the pins that outlive it.
+  // Pins reach their owner through this pointer, which becomes null when the owner is destroyed.
   const std::shared_ptr<PinOwner*>& self() const { return self_; }
 
  protected:

@@ -1,6 +1,6 @@
-// What a program holds of a lock: all of it, or a range of its bytes.
+// A program's hold on a lock, either on the whole lock or on a range of its bytes.
 //
-// Threads, ownership and errors are those of the two kinds of pins (clerk/clerk.h, clerk/ranges.h).
+// Ownership, threads and errors are as for Pin (clerk/clerk.h) and RangePin (clerk/ranges.h).
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ struct ProgramWish {
   std::optional<lock::Range> range;  // none: the lock as a whole
 };
 
-// Has one of the two pins, until it is dropped.
+// Exactly one of the two pins is set, until the ProgramPin is dropped.
 struct ProgramPin {
   Pin whole;
   RangePin part;
@@ -32,12 +32,12 @@ struct ProgramPin {
   }
 };
 
-// If it is here and free. Never waits or sends.
+// Returns a pin if the clerk already holds the lock and it is free. Never waits or sends.
 std::optional<ProgramPin> pin_if_kept(Clerk& clerk, const ProgramWish& wish);
 // As Clerk::acquire_until_cancelled().
 Task<Result<ProgramPin>> pin_for_program(Clerk& clerk, ProgramWish wish, bool is_try,
                                          std::uint64_t request);
-// To shared, if it is not.
+// Downgrades the pin to shared, unless it is shared already.
 void weaken(Clerk& clerk, ProgramPin& pin);
 
 }  // namespace plumeria::clerk

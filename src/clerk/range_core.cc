@@ -19,7 +19,7 @@ constexpr Duration ask_again_first = 250ms, ask_again_most = 2s;
 constexpr int grants_looked_at = 16;                          // for each grant that comes
 constexpr std::uint64_t cut_units[] = {64u << 10, 4u << 10};  // bytes
 
-// The last boundary from `least` to `most` of the greatest unit that has one there.
+// The last aligned offset from `least` to `most`, for the largest unit that has one there.
 std::uint64_t cut_between(std::uint64_t least, std::uint64_t most) {
   for (const std::uint64_t unit : cut_units) {
     if (most / unit * unit >= least) return most / unit * unit;
@@ -146,8 +146,9 @@ void RangeCore::revoke(const lock::Revoke& revoke, RangeEffects& out) {
     entry.may_keep.lower(wanted, revoke.keep);
     return;
   }
-  // What has been given up already is said again: that release may be lost. So is a downgrade of
-  // what was asked for wholly before, since a reader may be next by now.
+  // Repeats the release of bytes that are already released, because it may have been lost. Also
+  // repeats a downgrade of bytes that were revoked to none before, since the next waiter may now be
+  // a reader.
   for (const Span& span : RangeModes(wanted, Mode::exclusive).beyond(entry.held)) {
     if (span.mode <= revoke.keep || entry.may_keep.weakest(span.range) < span.mode) {
       out.emplace_back(lock::Release{revoke.name, revoke.sequence, span.mode, span.range});
@@ -156,24 +157,27 @@ void RangeCore::revoke(const lock::Revoke& revoke, RangeEffects& out) {
   obey(place, wanted, revoke.keep, out);
 }
 
-// More than is wanted, so that who works through an object from front to back asks once: all that
-// follows, up to what is used here. What lies before it stays if something there is used here.
+// The range to release for a revoke of `wanted`. It includes all following bytes up to those in use
+// here, so that a client that works from front to back asks only once. The bytes before `wanted`
+// are kept if some of them are in use here.
 Range RangeCore::to_give_for(const Entry& entry, Range wanted) {
-  Range room = lock::room_beside(lock::all_bytes, wanted, entry.last_pinned);
-  for (const auto& [number, pin] : entry.pins) room = lock::room_beside(room, wanted, pin.range);
-  if (room.first > 0) room.first = cut_between(room.first, wanted.first);
-  if (room.last < lock::last_byte) room.last = cut_between(wanted.last + 1, room.last + 1) - 1;
-  return room;
+  Range widest = lock::shrink_to_avoid(lock::all_bytes, wanted, entry.last_pinned);
+  for (const auto& [number, pin] : entry.pins)
+    widest = lock::shrink_to_avoid(widest, wanted, pin.range);
+  if (widest.first > 0) widest.first = cut_between(widest.first, wanted.first);
+  if (widest.last < lock::last_byte)
+    widest.last = cut_between(wanted.last + 1, widest.last + 1) - 1;
+  return widest;
 }
 
-// From here on no pin is given that is in the way; those that are in the way are told. An entry
-// without pins may be gone afterwards.
+// Stops giving pins that conflict with the revoke, and notifies the existing ones that do. May
+// erase an entry that has no pins.
 void RangeCore::obey(Place place, Range wanted, Mode keep, RangeEffects& out) {
   auto& [key, entry] = *place;
   if (entry.may_keep.strongest(wanted) <= keep) return;
   for (const auto& [number, pin] : entry.pins) {
     if (pin.mode <= keep || !pin.range.overlaps(wanted)) continue;
-    if (entry.may_keep.weakest(pin.range) <= keep) continue;  // It knows.
+    if (entry.may_keep.weakest(pin.range) <= keep) continue;  // already notified
     out.emplace_back(RangeWanted{{key.first, key.second, number}, keep});
   }
   const Range given = to_give_for(entry, wanted);
@@ -181,8 +185,7 @@ void RangeCore::obey(Place place, Range wanted, Mode keep, RangeEffects& out) {
   release_unpinned(place, given, out);
 }
 
-// Looks only at the bytes in which pins or `may_keep` have `changed`. The entry may be gone
-// afterwards.
+// Examines only `changed`, the bytes whose pins or `may_keep` have changed. May erase the entry.
 void RangeCore::release_unpinned(Place place, Range changed, RangeEffects& out) {
   auto& [key, entry] = *place;
   if (entry.held.strongest(changed) <= entry.may_keep.weakest(changed)) return;
@@ -207,7 +210,7 @@ void RangeCore::erase(Place place) {
   entries_.erase(place);
 }
 
-// ---- Time and room ----
+// ---- Timers and limits ----
 
 void RangeCore::schedule(Place place, TimePoint due) {
   timers_.erase({std::exchange(place->second.due, due), place->first});
@@ -242,7 +245,7 @@ void RangeCore::tick(TimePoint now, RangeEffects& out) {
   }
 }
 
-// The oldest grants go first.
+// Releases the oldest grants first.
 void RangeCore::limit_spans(LockName name, RangeEffects& out) {
   std::size_t spans = 0;
   std::vector<Place> idle;
@@ -259,7 +262,7 @@ void RangeCore::limit_spans(LockName name, RangeEffects& out) {
   }
 }
 
-// One after the other, round and round.
+// Examines the grants round-robin.
 void RangeCore::limit_grants(RangeEffects& out) {
   for (int looks = 0; looks < grants_looked_at && entries_.size() > options_.grants_max; ++looks) {
     Place place = entries_.upper_bound(last_evicted_);
@@ -269,7 +272,7 @@ void RangeCore::limit_grants(RangeEffects& out) {
   }
 }
 
-// ---- What is known ----
+// ---- Queries ----
 
 void RangeCore::list(std::vector<lock::Hold>& holds) const {
   for (const auto& [key, entry] : entries_) {

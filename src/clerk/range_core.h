@@ -1,11 +1,11 @@
 // Decides what a clerk does with byte ranges of locks (docs/protocol.md, "Byte ranges").
 //
-// A pure state machine: local calls, messages and the time go in, effects come out, to be carried
-// out in order. There is no local queue: who cannot be served from one grant that is held asks the
-// server, which has the order of arrival of all. Whether the lease is good is the caller's concern.
+// A pure state machine: local calls, messages and the time go in, and effects come out, to be
+// carried out in order. There is no local queue. A use that no single held grant can serve goes to
+// the server, which orders all requests. The caller checks that the lease is usable.
 //
-// Invariant   Each pin lies within one grant, and conflicts with no other pin of it. What a grant
-//             holds only falls. It holds more than it may keep only where it is pinned.
+// Invariant   Each pin lies within one grant, and conflicts with no other pin of that grant. What a
+//             grant holds only falls. It holds more than it may keep only where it is pinned.
 #pragma once
 
 #include <cstdint>
@@ -22,7 +22,7 @@
 
 namespace plumeria::clerk {
 
-// One local use of a range, from the asking to its end.
+// One local use of a range, from its request to its end.
 struct RangeUse {
   lock::LockName name;
   lock::Sequence sequence{};  // of the request, or the grant, that serves it
@@ -34,7 +34,7 @@ struct RangeAnswered {
   bool is_pinned = false;  // else its try was refused, and it has ended
 };
 struct RangeWanted {
-  RangeUse use;  // is in somebody's way
+  RangeUse use;  // another request waits for its bytes
   lock::Mode keep = lock::Mode::none;
 };
 using RangeEffect =
@@ -42,7 +42,7 @@ using RangeEffect =
 using RangeEffects = std::vector<RangeEffect>;
 
 struct RangeCoreOptions {
-  // Beyond these, grants without pins are given back.
+  // Beyond these limits, grants without pins are released.
   std::size_t spans_max = 1000;  // of one lock
   std::uint64_t grants_max = 1'000'000;
   Duration unused_max = Duration::max();
@@ -52,7 +52,7 @@ class RangeCore {
  public:
   explicit RangeCore(RangeCoreOptions options) : options_(options) {}
 
-  // Pins if one grant has all these bytes, nobody has asked for them, and no pin conflicts.
+  // Pins the range if one grant covers it, no revoke asks for it, and no pin conflicts.
   std::optional<RangeUse> try_pin(lock::LockName name, lock::Range range, lock::Mode mode);
   // Asks the server. Answered by an effect.
   RangeUse ask(TimePoint now, lock::LockName name, lock::Range range, lock::Mode mode, bool is_try,
@@ -76,7 +76,7 @@ class RangeCore {
   }
 
   bool knows(lock::LockName name) const;
-  // Of a pin: the number of its grant, and the most that others want it to keep.
+  // For a pinned use: the fence number of its grant, and the strongest mode that it may keep.
   std::uint64_t fence(const RangeUse& use) const;
   lock::Mode may_keep(const RangeUse& use) const;
   // Aborts if an invariant is broken; walks everything.
@@ -89,12 +89,12 @@ class RangeCore {
   struct Entry {
     lock::RangeModes held;  // empty while it waits
     lock::RangeModes may_keep{lock::all_bytes, lock::Mode::exclusive};
-    std::map<std::uint64_t, Span> pins;  // by number; while it waits, the one that is to be
+    std::map<std::uint64_t, Span> pins;  // by number; while it waits, the requested pin
     lock::Range last_pinned;
     bool is_try = false;
     std::uint64_t fence = 0;
     TimePoint last_used{};
-    TimePoint due{};  // to ask again, or to be looked at for lack of use
+    TimePoint due{};  // of the next retry, or the next check for lack of use
     Duration ask_again_after{};
 
     bool waits() const { return held.empty(); }

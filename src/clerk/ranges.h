@@ -1,13 +1,14 @@
-// Byte ranges of the locks of programs, at one clerk: RangeCore decides, this part carries out
-// (docs/protocol.md, "Byte ranges"). Its users get it from Clerk::ranges().
+// A clerk's byte ranges of programs' locks (docs/protocol.md, "Byte ranges"). This is the shell
+// around RangeCore, which carries out its decisions. Users get it from Clerk::ranges().
 //
-// A range conflicts with the ranges that overlap it and with the lock as a whole, of this clerk as
-// of any other. What is not pinned is given up as soon as it is asked for, without a call of the
-// clerk's handler: nothing may be left to write back when a pin is dropped.
+// A range conflicts with overlapping ranges and with the whole lock, whether this clerk or another
+// holds them. Unpinned bytes are released as soon as they are revoked, without a call of the
+// clerk's handler. So nothing may be left to write back when a pin is dropped.
 //
-// Threads     The executor's.
-// Ownership   Borrows the servers. Pins may outlive it; they hold nothing then.
-// Errors      Errc::again (a refused try), interrupted (cancelled), or what end() says.
+// Ownership   Borrows the servers. Pins may outlive it, and then hold nothing.
+// Threads     Every call comes from the executor.
+// Errors      Errc::again (a refused try), Errc::interrupted (cancelled), or the error that was
+//             given to end().
 #pragma once
 
 #include <cstdint>
@@ -37,10 +38,10 @@ class RangePin {
   // Whether it may be relied on: the lease is neither lost nor about to be.
   bool holds() const;
   lock::LockName name() const { return use_.name; }
-  // Above the numbers of all grants that had any of these bytes before, and conflict with this one.
+  // The fence number, which is above that of every earlier conflicting grant of any of these bytes.
   std::uint64_t fence() const { return fence_; }
-  // `tell` hears what this pin may keep whenever somebody begins to wait for it; at once if
-  // somebody does already. It must not call the clerk.
+  // Calls `tell` with the mode that this pin may keep whenever a request begins to wait for it, and
+  // at once if one waits already. `tell` must not call the clerk.
   void when_wanted(std::function<void(lock::Mode keep)> tell);
   void weaken();  // to shared
   void drop();
@@ -57,15 +58,15 @@ class RangePin {
 
 class Ranges {
  public:
-  // `usable` tells whether the lease is good now. `rearm` is called when next_tick() may be
-  // another.
+  // `usable` tells whether the lease is usable now. `rearm` is called when next_tick() may have
+  // changed.
   Ranges(World world, RangeCoreOptions options, LockServers& servers, std::function<bool()> usable,
          Callback rearm);
   ~Ranges() { *self_ = nullptr; }
   Ranges(const Ranges&) = delete;
   Ranges& operator=(const Ranges&) = delete;
 
-  // A pin if these bytes are here and free. Never waits or sends.
+  // Returns a pin if the clerk already holds these bytes and they are free. Never waits or sends.
   std::optional<RangePin> try_local(lock::LockName name, lock::Range range, lock::Mode mode);
   // Waits as long as it takes; a try is refused if the bytes are in use or waited for. `request`
   // names the wait for Clerk::cancel(), or is 0. Requires: a lock of programs.
@@ -80,9 +81,9 @@ class Ranges {
   void revoked(const lock::Revoke& revoke);
   void ask_again();
   void tick();
-  // The lease was renewed: what was granted while it was in doubt is handed out.
+  // The lease was renewed. Hands out the ranges that were granted while it was in doubt.
   void renewed();
-  // The lease is over: everybody who waits is told why.
+  // The lease is over. All waits fail with `why`.
   void end(const Error& why);
 
  private:
