@@ -34,7 +34,7 @@ const FileLock* FileLockTable::conflicting(LeaseNumber from, const FileLock& loc
   return first;
 }
 
-// The first that the caller has in the range: what F_OFD_GETLK with F_UNLCK asks since Linux 6.6.
+// The caller's own first lock in the range. F_OFD_GETLK with F_UNLCK asks for it since Linux 6.6.
 const FileLock* FileLockTable::own(LeaseNumber from, const FileLock& lock) const {
   const auto file = files_.find(file_of(lock));
   if (file == files_.end()) return nullptr;
@@ -56,7 +56,7 @@ std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
   return owners;
 }
 
-// Whether somebody whom this call would wait for waits, directly or not, for its owner.
+// Whether an owner that this call would wait for is waiting, directly or not, for the caller.
 bool FileLockTable::would_deadlock(LeaseNumber from, const FileLock& lock) const {
   const Owner self{from, lock.owner};
   std::set<Owner> seen;
@@ -133,7 +133,7 @@ void FileLockTable::call(LeaseNumber from, const lock::FileLockCall& call, Answe
 
 void FileLockTable::set(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
   const FileLock& lock = call.lock;
-  // A flock conversion first gives the old lock up, as on Linux.
+  // A flock conversion releases the old lock first, as on Linux.
   if (lock.is_flock) drop(from, lock);
   lock::FileLockAnswer answer{call.call, FileLockResult::ok, lock};
   if (conflicting(from, lock) == nullptr) {
@@ -164,7 +164,7 @@ void FileLockTable::drop(LeaseNumber from, const FileLock& lock) {
   if (file->second.empty()) files_.erase(file);
 }
 
-// The answer is also for a call that is still on its way: it will find it.
+// The answer is recorded even if the call has not arrived yet, so that the call finds it later.
 void FileLockTable::cancel(LeaseNumber from, const lock::FileLockCall& call, Answers& out) {
   std::erase_if(waiting_, [&](const Waiting& waiting) {
     return waiting.lease == from && waiting.call == call.call;
@@ -173,7 +173,7 @@ void FileLockTable::cancel(LeaseNumber from, const lock::FileLockCall& call, Ans
   finish(from, {call.call, FileLockResult::interrupted, held != nullptr ? *held : FileLock{}}, out);
 }
 
-// Asked of all who wait at each change, so not all owners are gone through each time.
+// Called for every waiter at each change, so it checks the last known blocker before all owners.
 bool FileLockTable::is_blocked(Waiting& waiting) const {
   const auto file = files_.find(file_of(waiting.lock));
   if (file == files_.end()) return false;

@@ -1,10 +1,11 @@
-// flock and fcntl locks of all clients (docs/protocol.md, "File locks").
+// The flock and fcntl locks of all clients (docs/protocol.md, "File locks"), as a pure state
+// machine.
 //
-// A pure state machine. An owner is a lease and the owner number within its client; fcntl and flock
-// locks do not see each other. Calls are numbered per client and done once only.
+// An owner is a lease together with an owner number within that client. fcntl and flock locks do
+// not conflict with each other. Each client numbers its calls, and each call is executed only once.
 //
-// Invariant   Locks of different owners on one file and of one kind do not conflict where they
-//             overlap. Nobody waits who could be granted.
+// Invariant   Locks of one kind on one file that have different owners do not conflict where they
+//             overlap. No call waits that could be granted.
 #pragma once
 
 #include <cstdint>
@@ -31,13 +32,13 @@ class FileLockTable {
   };
   using Answers = std::vector<Answer>;
 
-  // A message of a live lease. Repetitions are answered again, or not at all while they wait.
+  // Handles a call of a live lease. A retry gets the same answer again, or none while it waits.
   void call(LeaseNumber from, const lock::FileLockCall& call, Answers& out);
   // One lock of a rebuild's report.
   void reported(LeaseNumber from, const FileLock& lock);
-  // Its waiting calls go; its locks stay.
+  // Drops the lease's waiting calls, but keeps its locks.
   void dying(LeaseNumber lease);
-  // Its locks go.
+  // Drops the lease's locks.
   void gone(LeaseNumber lease, Answers& out);
 
   std::uint64_t locks() const;
@@ -60,11 +61,11 @@ class FileLockTable {
     LeaseNumber lease{};
     CallNumber call{};
     FileLock lock;
-    Owner blocker;  // the one that was last found in its way
+    Owner blocker;  // the owner that was last found to block it
   };
   struct Client {
     CallNumber done_below{}, answered_last{};
-    std::map<CallNumber, lock::FileLockAnswer> answered;  // those that the client may ask again
+    std::map<CallNumber, lock::FileLockAnswer> answered;  // kept for retries
     std::set<CallNumber> waiting;
   };
 

@@ -18,9 +18,10 @@ using net::PeerId;
 
 namespace {
 
-// A fence number is the server's epoch, which no server of this lock had before, and a count.
+// A fence number consists of the epoch, which no earlier server of this lock had, and a count.
 constexpr int fence_grant_bits = 40;
-// Bytes. Well below the backlog at which a connection is no longer read.
+// No revoke is repeated to a client with more bytes queued than this. It is well below the backlog
+// at which a connection is no longer read.
 constexpr std::size_t queued_max_to_repeat = 256u << 10;
 
 }  // namespace
@@ -34,7 +35,7 @@ Groups::Groups(World world, net::Transport& transport, Duration revoke_deadline,
       reports_(revoke_deadline) {}
 
 void Groups::reset() {
-  sessions_.clear();
+  links_.clear();
   own_groups_.reset();
   locks_.forget(~own_groups_);
   for (const LeaseNumber lease : reports_.leases()) gone(lease);
@@ -69,12 +70,12 @@ void Groups::install(Epoch epoch, const lock::Layout& layout, std::size_t own) {
 
 void Groups::joined(LeaseNumber lease) {
   reports_.add_new(lease);
-  sessions_[lease];
+  links_[lease];
 }
 
 void Groups::add(LeaseNumber lease, bool dying) {
   reports_.add(world_.clock.now(), lease, dying);
-  if (!dying) sessions_[lease];
+  if (!dying) links_[lease];
 }
 
 void Groups::dying(LeaseNumber lease) {
@@ -88,13 +89,13 @@ void Groups::dying(LeaseNumber lease) {
 void Groups::revive(LeaseNumber lease) {
   reports_.revive(lease);
   locks_.revive(lease);
-  sessions_[lease];
+  links_[lease];
 }
 
 void Groups::gone(LeaseNumber lease) {
   Decisions decisions;
   FileLockTable::Answers answers;
-  sessions_.erase(lease);
+  links_.erase(lease);
   reports_.gone(lease);
   locks_.gone(world_.clock.now(), lease, decisions);
   file_locks_.gone(lease, answers);
@@ -103,16 +104,17 @@ void Groups::gone(LeaseNumber lease) {
   finish_rebuild();
 }
 
-void Groups::reached_at(LeaseNumber lease, PeerId peer) { sessions_[lease].peer = peer; }
+void Groups::reached_at(LeaseNumber lease, PeerId peer) { links_[lease].peer = peer; }
 
 PeerId Groups::peer_of(LeaseNumber lease) const {
-  const auto session = sessions_.find(lease);
-  return session == sessions_.end() ? PeerId::none : session->second.peer;
+  const auto link = links_.find(lease);
+  return link == links_.end() ? PeerId::none : link->second.peer;
 }
 
 // ---- Messages ----
 
-// What somebody says who knew an older layout is heeded if this lock has been here since.
+// A message from a clerk with an older layout is accepted if this server has had the lock since
+// that epoch.
 bool Groups::is_about_ours(Epoch epoch, LockName name) const {
   const lock::Layout::Group& group = layout_.of(name);
   if (group.server == own_ && epoch >= group.since) return true;
@@ -133,7 +135,7 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   } else if (const auto* page = std::get_if<lock::Report>(&item)) {
     if (epoch == epoch_) report(from, *page);
   } else if (const auto* call = std::get_if<lock::FileLockCall>(&item)) {
-    // During a rebuild it is not answered: it comes again.
+    // During a rebuild the call gets no answer, and the clerk retries it.
     if (locks_.granting()[0]) file_locks_.call(from, *call, answers);
   } else if (const auto* named = std::get_if<lock::Named>(&item)) {
     names_.learn(
@@ -149,8 +151,9 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   return true;
 }
 
-// What has been known since an earlier epoch may come again, older than what is known; so may what
-// a lease that joined since got from us before its first report came. Where we grant we know all.
+// A report may be older than what this server knows, so two kinds of holds are skipped: those in
+// groups that the clerk has reported in an earlier epoch, and those in groups that are granting. A
+// clerk that joined recently may have got the latter from this server before its first report.
 void Groups::report(LeaseNumber from, const lock::Report& report) {
   const Epoch known = reports_.known(from);
   const ReportTable::Page page =
@@ -183,14 +186,14 @@ void Groups::finish_rebuild() {
   carry_out(decisions);
   send_to_all(lock::Ready{});
   log_info(absl::StrCat("lock server: epoch ", raw(epoch_), " grants, ", locks_.locks(),
-                        " locks of ", sessions_.size(), " clients are known"));
+                        " locks of ", links_.size(), " clients are known"));
 }
 
 lock::ProgramName Groups::called(LockName name) const {
   return names_.find(name).value_or(lock::ProgramName());
 }
 
-// For one line of the log, whatever bytes a program has chosen.
+// Describes a lock on one line of the log, whatever bytes a program has chosen for its name.
 std::string Groups::describe(LockName name) const {
   constexpr std::size_t shown_max = 200;
   const auto called = names_.find(name);
@@ -200,10 +203,10 @@ std::string Groups::describe(LockName name) const {
 }
 
 void Groups::send(LeaseNumber to, const lock::Item& item) {
-  const auto session = sessions_.find(to);
-  if (session == sessions_.end()) return;
-  if (session->second.outbox.empty()) to_flush_.push_back(to);
-  session->second.outbox.add(item);
+  const auto link = links_.find(to);
+  if (link == links_.end()) return;
+  if (link->second.outbox.empty()) to_flush_.push_back(to);
+  link->second.outbox.add(item);
   if (flush_posted_) return;
   flush_posted_ = true;
   std::weak_ptr<bool> guard = alive_;
@@ -213,7 +216,7 @@ void Groups::send(LeaseNumber to, const lock::Item& item) {
 }
 
 void Groups::send_to_all(const lock::Item& item) {
-  for (const auto& [lease, session] : sessions_) send(lease, item);
+  for (const auto& [lease, link] : links_) send(lease, item);
 }
 
 lock::Header Groups::header_for(LeaseNumber lease) const {
@@ -233,12 +236,12 @@ void Groups::flush() {
   flush_posted_ = false;
   std::sort(to_flush_.begin(), to_flush_.end());
   for (const LeaseNumber lease : std::exchange(to_flush_, {})) {
-    const auto found = sessions_.find(lease);
-    if (found == sessions_.end()) continue;
-    Session& session = found->second;
-    for (Bytes& bytes : session.outbox.take(header_for(lease))) {
-      if (session.peer != PeerId::none && !silent_) {
-        transport_.send(session.peer, net::Channel::lock, std::move(bytes));
+    const auto found = links_.find(lease);
+    if (found == links_.end()) continue;
+    ClerkLink& link = found->second;
+    for (Bytes& bytes : link.outbox.take(header_for(lease))) {
+      if (link.peer != PeerId::none && !silent_) {
+        transport_.send(link.peer, net::Channel::lock, std::move(bytes));
       }
     }
   }
@@ -279,14 +282,14 @@ void Groups::was_stopped() {
 
 void Groups::tick() {
   const TimePoint now = world_.clock.now();
-  if (!granting()) {  // Else nobody waits for it.
+  if (!granting()) {  // Reports are only awaited during a rebuild.
     for (LeaseNumber lease : reports_.due(now)) {
       evict_(lease, "it has not reported its locks in time");
     }
   }
   Decisions decisions;
   locks_.tick(now, decisions);
-  // Repetitions must not keep up a backlog that keeps their answers from being read.
+  // Repeated revokes must not sustain a backlog that keeps their own answers from being read.
   const auto is_clogged = [this](const Decision& decision) {
     return transport_.queued(peer_of(decision.lease)) > queued_max_to_repeat;
   };
@@ -295,7 +298,8 @@ void Groups::tick() {
     if (decision.kind == Decision::Kind::expire) {
       to_carry_out.push_back(decision);
       if (decision.name.lock_class == lock::LockClass::program) continue;
-      decision.kind = Decision::Kind::revoke;  // A mount may be excused, and may not have heard.
+      // A mount in its grace period is not evicted, and may have missed the revoke.
+      decision.kind = Decision::Kind::revoke;
     }
     if (decision.kind != Decision::Kind::revoke || !is_clogged(decision)) {
       to_carry_out.push_back(decision);

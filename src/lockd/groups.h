@@ -1,8 +1,9 @@
-// The groups of locks that one lock server has, and its conversation about them with the clerks
-// (docs/protocol.md, "Several lock servers"). Lead and other lock servers have this in common; who
-// lives and which groups are here it is told.
+// The lock groups of one lock server, and its exchange with the clerks about their locks
+// (docs/protocol.md, "Several lock servers"). The coordinator and the members both use this class.
+// They tell it which leases are live and which groups it has.
 //
-// Threads: the executor's. Ownership: borrows world and transport.
+// Ownership   Borrows the world and the transport.
+// Threads     Every call comes from the executor.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -32,9 +33,9 @@ class Groups {
   // `revoke_deadline` is evicted.
   Groups(World world, net::Transport& transport, Duration revoke_deadline, Evict evict);
   void set_program_deadline(Duration deadline) { locks_.set_program_deadline(deadline); }
-  // Of the coordinator: the store whose position goes with every message.
+  // Only for the coordinator: sets the store whose position is sent with every message.
   void set_history(const lock::StoreHistory* history) { history_ = history; }
-  // Forgets all leases and locks, and the epoch, without a message to anybody.
+  // Forgets all leases and locks, and the epoch, without sending a message.
   void reset();
 
   // From this epoch on this process is server number `own` of the layout. Nothing is granted in
@@ -42,34 +43,35 @@ class Groups {
   void install(Epoch epoch, const lock::Layout& layout, std::size_t own);
   Epoch epoch() const { return epoch_; }
   const lock::Layout& layout() const { return layout_; }
-  // Whether everything that is here is granted.
+  // Whether all groups of this server are granting, so that no rebuild is in progress.
   bool granting() const { return (own_groups_ & ~locks_.granting()).none(); }
 
-  // Leases. One that has joined in this epoch holds nothing; one that is added may hold anything.
+  // A lease that has joined() in this epoch holds nothing. One given to add() may hold anything.
   void joined(LeaseNumber lease);
   void add(LeaseNumber lease, bool dying);
   void dying(LeaseNumber lease);
-  // Undoes dying(). Only a new coordinator can say so, and the install() of its epoch has to follow.
+  // Undoes dying(). Only a new coordinator can cause this, and install() of its epoch must follow.
   void revive(LeaseNumber lease);
   void gone(LeaseNumber lease);
   const ReportTable& reports() const { return reports_; }
 
-  // The lease's clerk is there now.
+  // Records the peer through which the lease's clerk is now reached.
   void reached_at(LeaseNumber lease, net::PeerId peer);
   net::PeerId peer_of(LeaseNumber lease) const;
-  // `epoch`: what the sender knew. The lease is live. False: this was no message about locks.
+  // Handles an item whose sender knew `epoch`. Returns false if the item is not about locks.
+  // Requires: the lease is live.
   bool receive(LeaseNumber from, Epoch epoch, const lock::Item& item);
 
   void send(LeaseNumber to, const lock::Item& item);
   void send_to_all(const lock::Item& item);
-  // At once, and to anybody.
+  // Sends at once, to a peer that need not have a known lease.
   void send_to_peer(net::PeerId to, LeaseNumber lease, const lock::Item& item);
   void flush();
   void silence() { silent_ = true; }  // Nothing is sent any more.
 
   void tick();
   TimePoint next_tick() const { return locks_.next_tick(); }
-  void was_stopped();  // itself
+  void was_stopped();  // This process was stopped for a while: restarts the deadlines.
 
   const LockTable& locks() const { return locks_; }
   const FileLockTable& file_locks() const { return file_locks_; }
@@ -78,7 +80,7 @@ class Groups {
   std::uint64_t revokes() const { return revokes_; }
 
  private:
-  struct Session {
+  struct ClerkLink {
     net::PeerId peer{};
     lock::Outbox outbox;
   };
@@ -103,7 +105,7 @@ class Groups {
   LockTable locks_;
   FileLockTable file_locks_;
   ReportTable reports_;
-  absl::btree_map<LeaseNumber, Session> sessions_;
+  absl::btree_map<LeaseNumber, ClerkLink> links_;
   std::vector<LeaseNumber> to_flush_;  // whose outbox has something
   lock::ProgramNames names_;
   bool flush_posted_ = false, silent_ = false;

@@ -1,5 +1,5 @@
-// Which leases this server minds, and until when (docs/protocol.md, "Leases"). A pure state
-// machine; the view, which outlives the server, is elsewhere.
+// The leases that the coordinator manages, and when each expires (docs/protocol.md, "Leases"). A
+// pure state machine in memory; lock/view.h has the durable record.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -36,18 +36,18 @@ class LeaseTable {
   // The time that is left to a live lease.
   Duration left(TimePoint now, LeaseNumber lease) const;
 
-  // This lease is not renewed any more and ends when it runs out: until then its clerk may use its
-  // locks, whatever it has done. False if it is not live, or evicted already.
+  // Stops renewing this lease, which then ends when it runs out. Until then its clerk may use its
+  // locks, whatever it has done. Returns false if the lease is not live or is already evicted.
   bool evict(LeaseNumber lease, std::string why);
 
   struct Due {
     LeaseNumber lease{};
     std::string why;
   };
-  // Live leases whose time is over; the caller lets them die.
+  // The live leases that have run out. The caller ends them.
   std::vector<Due> due(TimePoint now) const;
   TimePoint next_due() const;
-  // This server was stopped itself: every live lease has a full duration from now.
+  // Gives every live lease a full duration from now, after this server was itself stopped.
   void extend_all(TimePoint now);
 
   void dying(LeaseNumber lease);
@@ -59,7 +59,7 @@ class LeaseTable {
   struct State {
     bool live = true;
     bool evicted = false;
-    std::string why;  // it is evicted
+    std::string why;  // the reason for the eviction
     TimePoint expires_at{};
   };
   absl::btree_map<LeaseNumber, State> leases_;

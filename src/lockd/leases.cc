@@ -19,7 +19,7 @@ using net::PeerId;
 namespace {
 
 constexpr std::size_t endings_max = 1000;  // remembered reasons of leases that are over
-constexpr Duration grace = 10s;            // several times as long as complaints are apart
+constexpr Duration grace = 10s;            // several times the interval between calls of evict()
 
 }  // namespace
 
@@ -57,7 +57,7 @@ void Leases::inherit() {
   }
 }
 
-// Once every lease of former times has run out, only ours count.
+// Once all inherited leases have run out, the view needs to record only this server's duration.
 Task<void> Leases::shorten_recorded_duration(Duration wait) {
   const TimePoint until = world_.clock.now() + wait;
   while (!term_.is_over() && world_.clock.now() < until) {
@@ -69,14 +69,15 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
     next.lease_duration = duration;
   };
   Task<Status> shortening = term_.change(std::move(shorten));
-  Status status = co_await shortening;  // On failure the next restart waits longer, no more.
+  // If this fails, the next restart merely waits longer.
+  Status status = co_await shortening;
   (void)status;
 }
 
 void Leases::join(PeerId from, const lock::Join& join) { term_.spawn(take_in(from, join)); }
 
 Task<void> Leases::take_in(PeerId from, lock::Join join) {
-  // A repetition while the first is under way: it comes again.
+  // Ignore a retry while the first join is in progress. The clerk will retry again.
   if (!joining_.insert(join.instance).second) co_return;
   Task<Status> admitting = record_and_admit(join);
   Status admitted = co_await admitting;
@@ -102,8 +103,8 @@ Task<void> Leases::take_in(PeerId from, lock::Join join) {
   groups_.send_to_peer(from, record.lease, joined);
 }
 
-// Recorded live, then admitted at the disk, then minded: also if the disk refuses, so that it runs
-// out unless its clerk asks again. Repeating it does no harm.
+// Records the lease as live, admits it at the disk, and enters it into the table. It is entered
+// even if the disk refuses, so that it expires unless its clerk asks again. Idempotent.
 Task<Status> Leases::record_and_admit(lock::Join join) {
   Term::Change record_live = [join, in_process = options_.in_process](View& next) {
     if (next.leases.size() >= lock::leases_max) return;
@@ -161,8 +162,9 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   groups_.send(lease, renewed);
 }
 
-// A mount may be cut off for as long as its lease lasts. And it may keep a lock because it waits
-// for one of a mount that is on its way out, which takes as long as that one's lease and replay.
+// Whether a mount that has missed a deadline is spared for now. A mount may be cut off for as long
+// as its lease lasts. It may also keep a lock because it waits for a lock of a failing mount, which
+// takes as long as that mount's lease and replay.
 bool Leases::is_in_grace_period(LeaseNumber lease) {
   if (term_.view().find(lease)->slot == lock::no_slot) return false;
   const TimePoint now = world_.clock.now();
@@ -298,7 +300,7 @@ Task<Status> Leases::record_gone(LeaseNumber lease) {
   return term_.change([lease](View& next) { next.remove(lease); });
 }
 
-// A clerk leaves in peace: nothing of it needs a replay.
+// Ends the lease of a clerk that leaves cleanly, so no replay is needed.
 Task<void> Leases::retire(LeaseNumber lease) {
   for (Duration pause = retry_first;; pause = std::min(pause * 2, retry_most)) {
     Task<Status> fencing = disk_.fence(lease);
@@ -337,7 +339,7 @@ void Leases::note_ending(LeaseNumber lease, std::string why) {
   ended_.pop_front();
 }
 
-// Only what the view says may be told: a lease that dies but is still recorded live hears nothing.
+// Tells only what the view records. A dying lease that is still recorded as live gets no answer.
 void Leases::tell_ending(PeerId to, LeaseNumber lease) {
   const LeaseRecord* record = term_.view().find(lease);
   if (record != nullptr && record->state == LeaseState::live) return;

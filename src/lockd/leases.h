@@ -1,13 +1,14 @@
 // The life of the clerks' leases, from joining until their logs are replayed (docs/protocol.md,
 // "Leases" and "The view").
 //
-// Invariant   A lease is recorded live in the view before the disk admits it, and admitted before
-//             its clerk hears of it. One that dies is recorded expired, fenced, replayed and
-//             recorded gone in this order, and only then are its locks given to others.
-// Threads     The executor's.
-// Ownership   Borrows everything that it is made of, which outlives the term's tasks.
-// Errors      None: who cannot join is told why; a step of a death that fails is tried again, and
-//             the locks stay frozen until it succeeds.
+// Invariant   A lease is recorded as live in the view before the disk admits it, and is admitted
+//             before its clerk hears of it. A lease that dies is recorded as expired, fenced,
+//             replayed and recorded as gone, in this order. Only then are its locks given to
+//             others.
+// Ownership   Borrows all constructor arguments, which outlive the term's tasks.
+// Threads     Every call comes from the executor.
+// Errors      None. A clerk that cannot join is told why. A failed step of a recovery is retried,
+//             and the locks stay frozen until it succeeds.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -37,22 +38,24 @@ class Leases {
   Leases(World world, const LockServerOptions& options, disk::VirtualDisk& disk,
          Recoverer& recoverer, Term& term, Groups& groups, Members& members, Callback rearm);
 
-  // Those that the view has from before this term: they go on to live, or to die.
+  // Takes over the leases that the view has from before this term. Live ones continue, and the
+  // others are recovered.
   void inherit();
 
-  // What clerks say.
+  // Messages from clerks.
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
   void leave(LeaseNumber lease);
-  // It is of no use to its mount any more, or has run out.
+  // Ends a lease that has expired or was abandoned, and starts its recovery.
   void end(LeaseNumber lease, std::string why);
-  // It has missed a deadline, which is told again every few seconds while it lasts. Unless it has
-  // an excuse it is not renewed any more. Until it has run out its clerk may use all its locks.
+  // Reports that the lease's clerk has missed a deadline. The call is repeated every few seconds
+  // while that lasts. Unless the lease is in its grace period, it is no longer renewed. Its clerk
+  // may use all its locks until it runs out.
   void evict(LeaseNumber lease, const std::string& why);
-  // A clerk speaks whose lease is not live: tells it what became of that.
+  // Answers a clerk whose lease is not live with what became of that lease.
   void tell_ending(net::PeerId to, LeaseNumber lease);
 
-  // Ends those that have run out.
+  // Ends the leases that have run out.
   void tick();
   void was_stopped() { table_.extend_all(world_.clock.now()); }  // this server itself
 
@@ -86,7 +89,7 @@ class Leases {
   Callback rearm_;
   LeaseTable table_;
   absl::btree_set<std::uint64_t> joining_;             // instances
-  absl::btree_set<LeaseNumber> unadmitted_;            // minded, but the disk may not know them
+  absl::btree_set<LeaseNumber> unadmitted_;            // in table_, but perhaps unknown to the disk
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends
   struct Late {

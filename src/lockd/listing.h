@@ -1,7 +1,8 @@
-// Who holds and who waits for the locks of programs, as one lock server tells it, page by page.
+// Lists, page by page, the holders and waiters of the programs' locks on one lock server.
 //
-// Each page shows one moment, the pages together do not. A lock that does not change meanwhile is
-// listed wholly and once.
+// Invariant   Each page shows one moment, but the pages together do not. A lock that does not
+//             change during the listing appears completely and exactly once.
+// Threads     Every call comes from the executor.
 #pragma once
 
 #include <cstddef>
@@ -23,32 +24,33 @@ struct ProgramParty {
   lock::LeaseNumber lease{};
   lock::Mode mode = lock::Mode::none;
   bool is_asked = false;             // a holder that others wait for
-  std::uint64_t fence = 0;           // of a holder; 0: granted by a server before this one
-  Duration since{};                  // ago
+  std::uint64_t fence = 0;           // of a holder; 0 if an earlier server granted it
+  Duration since{};                  // how long it has held or waited
   std::optional<lock::Range> range;  // none: the lock as a whole
 };
 struct ProgramLock {
   lock::ProgramName name;
-  std::vector<ProgramParty> holders, waiters;  // who waits, in the order of arrival
+  std::vector<ProgramParty> holders, waiters;  // waiters in order of arrival
   bool is_continued = false;                   // its first parties were on the page before
 };
 
-// Where a page begins: at the lock of this number or the next, after so many of its parties.
+// Where a page begins: at the lock with this number, or the next one, after skipping `parties`.
 struct ListPlace {
   std::uint64_t number = 0, parties = 0;
 };
 struct ListQuestion {
   ListPlace from;
-  // Only the lock of this number and those that somebody waits for: all that a chain can have.
+  // If set, lists only the lock with this number and the locks that have waiters. A chain of waits
+  // can contain no others.
   std::optional<std::uint64_t> chain_of;
-  std::size_t size_max = 64u << 10;  // bytes of a page as text; it has one party at least
+  std::size_t size_max = 64u << 10;  // bytes of a page as text; a page has at least one party
 };
 struct ListPage {
   std::vector<ProgramLock> locks;  // by number
   std::optional<ListPlace> next;
 };
 
-// Looks at a few thousand locks at most. A page may be empty and not last.
+// Examines at most a few thousand locks, so a page may be empty without being the last.
 ListPage list_locks(const Groups& groups, TimePoint now, const ListQuestion& question);
 
 }  // namespace plumeria::lockd

@@ -10,7 +10,7 @@
 namespace plumeria::lockd {
 namespace {
 
-// What holders may keep for the sake of a request.
+// The mode that holders may keep when another client requests `wanted`.
 Mode keep_for(Mode wanted) { return wanted == Mode::shared ? Mode::shared : Mode::none; }
 
 constexpr std::optional<Range> nothing_freed;
@@ -112,7 +112,7 @@ void LockTable::remove_waiters(Entry& entry, LeaseNumber lease) {
 void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& request,
                         Decisions& out) {
   if (dying_.contains(from)) return;
-  if (request.is_try && !granting(request.name)) return;  // It comes again.
+  if (request.is_try && !granting(request.name)) return;  // The clerk retries it.
   Entry& entry = entry_of(request.name);
   const std::size_t holders_before = entry.holders.size();
   const bool is_first =
@@ -134,17 +134,18 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
     ++waiting_;
   }
   const bool has_freed = entry.holders.size() < holders_before;
-  settle(now, request.name, has_freed ? lock::all_bytes : nothing_freed, out);
+  serve_queue(now, request.name, has_freed ? lock::all_bytes : nothing_freed, out);
 }
 
-// A repetition is answered again; a new request ends what was recorded under a lower number.
+// Answers a retry again and returns false. A new request cancels what was recorded under a lower
+// sequence number.
 bool LockTable::is_new(Entry& entry, LeaseNumber from, const lock::Request& request,
                        Decisions& out) {
   if (const Holder* holder = find_holder(entry, from)) {
     if (request.sequence == holder->sequence) repeat_answer(entry, *holder, request.name, out);
     if (request.sequence <= holder->sequence) return false;
     rarely<"lock server: a request overtakes its release">();
-    remove_holder(entry, from);  // Whoever asks holds nothing.
+    remove_holder(entry, from);  // A request says that its sender holds nothing.
   }
   if (const Waiter* waiter = find_waiter(entry, from)) {
     if (request.sequence <= waiter->sequence) return false;
@@ -157,7 +158,7 @@ bool LockTable::is_new_range(Entry& entry, LeaseNumber from, const lock::Request
                              Decisions& out) {
   const RangeHolder* holder = entry.ranges.find(from, request.sequence);
   if (holder == nullptr) return find_range_waiter(entry, from, request.sequence) == nullptr;
-  // A clerk that still waits for the grant has released nothing of it, so this is all.
+  // A clerk that still waits for the grant has released none of it, so there is only one span.
   const auto& [range, mode] = holder->held.spans().front();
   out.push_back({Decision::Kind::grant, from, request.name, request.sequence, mode});
   out.back().fence = holder->fence;
@@ -165,7 +166,7 @@ bool LockTable::is_new_range(Entry& entry, LeaseNumber from, const lock::Request
   return false;
 }
 
-// The clerk repeats a request that was granted: grant, or the revoke that followed it, was lost.
+// The clerk has repeated a granted request, so the grant or the revoke after it was lost.
 void LockTable::repeat_answer(const Entry& entry, const Holder& holder, LockName name,
                               Decisions& out) {
   out.push_back({Decision::Kind::grant, holder.lease, name, holder.sequence, holder.mode});
@@ -187,11 +188,11 @@ void LockTable::release(TimePoint now, LeaseNumber from, const lock::Release& re
   Entry* entry = entries_.find(release.name);
   if (entry == nullptr) return;
   const std::optional<Range> freed = lower_hold(*entry, from, release);
-  if (freed || withdraw(*entry, from, release)) settle(now, release.name, freed, out);
+  if (freed || withdraw(*entry, from, release)) serve_queue(now, release.name, freed, out);
 }
 
-// The bytes outside which nothing has changed; nothing if the release is about no bytes of a
-// holder.
+// Applies a release to its holder. Returns a range that contains all changed bytes, or nothing if
+// the release concerns no held bytes.
 std::optional<Range> LockTable::lower_hold(Entry& entry, LeaseNumber from,
                                            const lock::Release& release) {
   if (release.range) {
@@ -209,7 +210,7 @@ std::optional<Range> LockTable::lower_hold(Entry& entry, LeaseNumber from,
   return lock::all_bytes;
 }
 
-// False if the release is about nobody who waits.
+// Returns false if the release matches no waiting request.
 bool LockTable::withdraw(Entry& entry, LeaseNumber from, const lock::Release& release) {
   const Waiter* waiter =
       release.range ? find_range_waiter(entry, from, release.sequence) : find_waiter(entry, from);
@@ -230,7 +231,7 @@ void LockTable::keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, De
   if (!holds || tried == queue.end()) return;
   out.push_back(refusal(keep.name, *tried));
   remove_waiter(*entry, *tried);
-  settle(now, keep.name, nothing_freed, out);
+  serve_queue(now, keep.name, nothing_freed, out);
 }
 
 void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
@@ -242,7 +243,7 @@ void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
     return;
   }
   const Waiter* waiter = find_waiter(entry, from);
-  if (waiter != nullptr && waiter->sequence >= hold.sequence) {  // It was given up to ask.
+  if (waiter != nullptr && waiter->sequence >= hold.sequence) {  // released since
     rarely<"lock server: a report is older than a request">();
     return;
   }
@@ -265,7 +266,7 @@ void LockTable::start_granting(TimePoint now, Decisions& out, const lock::GroupS
     if (entry.contention || entry.holders.empty()) names.push_back(name);
   });
   std::sort(names.begin(), names.end());
-  for (LockName name : names) settle(now, name, nothing_freed, out);
+  for (LockName name : names) serve_queue(now, name, nothing_freed, out);
 }
 
 void LockTable::forget(const lock::GroupSet& groups) {
@@ -298,8 +299,8 @@ std::vector<LockName> LockTable::contended_with(LeaseNumber lease) const {
   return names;
 }
 
-// Leases come and go with each command, beside mounts that have millions of locks: so if those of
-// programs are few, they are searched first.
+// A lease comes and goes with each command, while mounts may hold millions of locks. So the locks
+// of programs are searched first if they are few.
 std::vector<LockName> LockTable::names_held_by(LeaseNumber lease) const {
   std::vector<LockName> names;
   std::uint64_t holds_left = held_by(lease);
@@ -333,7 +334,7 @@ void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
   if (!dying_.insert(lease).second) return;
   for (LockName name : contended_with(lease)) {
     remove_waiters(entries_[name], lease);
-    settle(now, name, nothing_freed, out);
+    serve_queue(now, name, nothing_freed, out);
   }
 }
 
@@ -342,7 +343,7 @@ void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
   for (LockName name : names_held_by(lease)) {
     remove_holder(entries_[name], lease);
     entries_[name].ranges.remove(lease);
-    settle(now, name, lock::all_bytes, out);
+    serve_queue(now, name, lock::all_bytes, out);
   }
   held_.erase(lease);
   dying_.erase(lease);
@@ -370,9 +371,11 @@ std::size_t LockTable::count_ahead(const Entry& entry, const Waiter& waiter) {
   return count;
 }
 
-// Of those who wait behind nobody, grants what can be granted, and revokes for the others. Who has
-// met a holder before still does, unless some of its bytes were `freed`.
-void LockTable::settle(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out) {
+// Goes through the requests that have no earlier one ahead of them. Grants those that it can, and
+// revokes for the others. A request that was blocked before still is, unless some of its bytes were
+// `freed`.
+void LockTable::serve_queue(TimePoint now, LockName name, std::optional<Range> freed,
+                            Decisions& out) {
   Entry* found = entries_.find(name);
   if (found == nullptr) return;
   Entry& entry = *found;
@@ -401,7 +404,7 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
   Decision decision{Decision::Kind::grant, to.lease, name, to.sequence, to.mode};
   decision.fence = ++last_fence_;
   if (to.range) {
-    decision.range = room_for(entry, to);
+    decision.range = range_to_grant(entry, to);
     RangeHolder& holder = entry.ranges.add(to.lease, to.sequence, *decision.range, to.mode);
     holder.fence = decision.fence;
     holder.since = now;
@@ -412,15 +415,16 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
   out.push_back(decision);
 }
 
-// What it has asked for, and on both sides all that is in the way of nobody who holds or waits.
-Range LockTable::room_for(const Entry& entry, const Waiter& waiter) {
-  Range room = entry.ranges.room_around(waiter.bytes(), waiter.mode);
-  if (!entry.contention) return room;
+// The range to grant: the requested bytes, extended on both sides as far as no holder or waiter
+// conflicts.
+Range LockTable::range_to_grant(const Entry& entry, const Waiter& waiter) {
+  Range widest = entry.ranges.free_range_around(waiter.bytes(), waiter.mode);
+  if (!entry.contention) return widest;
   for (const Waiter& other : entry.contention->queue) {
     if (lock::compatible(other.mode, waiter.mode)) continue;
-    room = lock::room_beside(room, waiter.bytes(), other.bytes());
+    widest = lock::shrink_to_avoid(widest, waiter.bytes(), other.bytes());
   }
-  return room;
+  return widest;
 }
 
 Decision LockTable::refusal(LockName name, const Waiter& waiter) {
@@ -443,8 +447,8 @@ void LockTable::make_way(TimePoint now, LockName name, Entry& entry, Waiter& wai
   schedule(name, contention, waiter.range ? std::min(again_at, contention.again_at) : again_at);
 }
 
-// Those in its way that were not told as much before; whether there are any. A try only asks them,
-// so they are not in transition for it.
+// Revokes the conflicting holders that have not been asked for as much yet, and returns whether
+// there were any. A try only asks, so it does not put them in transition.
 bool LockTable::ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out) {
   const Mode keep = keep_for(waiter.mode);
   bool any = false;
@@ -482,10 +486,10 @@ void LockTable::schedule(LockName name, Contention& contention, TimePoint at) {
   if (at != TimePoint::max()) timers_.insert({at, name});
 }
 
-// Stops repeating when no holder is asked any more, and drops what only contention needs.
+// Stops the retries when no holder is being revoked, and frees the state of contention.
 void LockTable::end_transition_if_over(LockName name, Entry& entry) {
   if (!entry.contention) return;
-  if (entry.contention->queue.empty()) {  // Nobody is asked for anything any more.
+  if (entry.contention->queue.empty()) {  // No revoke is needed any more.
     for (Holder& one : entry.holders) one.asked_to_keep = Mode::exclusive;
     for (RangeHolder& one : entry.ranges) one.asked_to_keep = one.held;
   }
@@ -522,8 +526,8 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   Contention& contention = *entry.contention;
   contention.again_after = std::min(contention.again_after * 2, options_.revoke_again_most);
   schedule(name, contention, now + contention.again_after);
-  // A program holds its lock for as long as its command runs, and renews its lease; but who only
-  // tries to get it is not kept waiting by one that is stopped.
+  // A program may hold its lock as long as its command runs and it renews its lease. But a stopped
+  // holder must not keep a try waiting.
   const bool of_program = name.lock_class == lock::LockClass::program;
   const Duration timeout = of_program ? options_.try_deadline : options_.revoke_deadline;
   const bool too_late = !of_program && now >= contention.first_revoke + timeout;
@@ -540,15 +544,16 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
     if (waiter.round != 0) ask_holders(name, entry, waiter, out);
     ++i;
   }
-  settle(now, name, nothing_freed, out);
+  serve_queue(now, name, nothing_freed, out);
 }
 
-// Counted for each request, so that those for other bytes neither put the deadline off nor hasten
-// it.
+// The deadline is counted for each request, so that requests for other bytes neither postpone nor
+// hasten it.
 void LockTable::expire_programs(TimePoint now, LockName name, const Entry& entry,
                                 Decisions& out) const {
   const std::vector<Waiter>& queue = entry.contention->queue;
-  // Whether another lease has waited that long behind it, or behind more requests of its lease.
+  // Whether another lease has waited for the whole deadline behind this request, or behind further
+  // requests of the same lease.
   const auto holds_another_up = [&](std::size_t at) {
     Range bytes = queue[at].bytes();
     for (std::size_t i = at + 1; i < queue.size(); ++i) {
@@ -655,7 +660,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
     CHECK(seen.insert(holder.lease).second);
     exclusive = exclusive || holder.mode == Mode::exclusive;
   }
-  // Faults that are planted here are to be found by others than this table.
+  // Planted faults are to be caught by the outside checkers, not by this table.
   const bool trusted =
       !planted(Fault::in_transition_ignored) && !planted(Fault::gainer_grants_early);
   if (trusted) {

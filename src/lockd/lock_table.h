@@ -3,13 +3,13 @@
 // A pure state machine: events and the time go in, decisions come out, to be carried out in order.
 // It does no I/O and never reads a clock. `now` never goes back.
 //
-// Invariant   No two holders of one lock conflict in any byte. A lease is at most once in a lock as
-//             a whole, as holder or in the queue; with ranges any number of times. Who waits behind
-//             nobody conflicts with a holder (while granting). An entry without holders and queue
-//             does not exist.
+// Invariant   No two holders of a lock conflict in any byte. For a whole lock, a lease appears at
+//             most once, as holder or in the queue; with ranges it may appear any number of times.
+//             While the table is granting, a request with no earlier one ahead of it waits only if
+//             it conflicts with a holder. Every entry has a holder or a waiter.
 // Fairness    A request waits behind every earlier one that overlaps it.
-// Fence       Each grant has a number above that of every earlier one.
-// Memory      About 50 bytes a lock with one holder.
+// Fence       Each grant has a greater number than every earlier one.
+// Memory      About 50 bytes for a lock with one holder.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -48,7 +48,7 @@ struct Decision {
   LeaseNumber lease{};
   LockName name;
   Sequence sequence{};
-  Mode mode = Mode::none;  // of a grant; what a revoked holder is to keep
+  Mode mode = Mode::none;  // the granted mode, or the mode that a revoked holder may keep
   bool is_try = false;
   std::uint64_t round = 0;
   std::uint64_t fence = 0;  // of a grant
@@ -74,24 +74,24 @@ class LockTable {
   // One lock of a rebuild's report. Requires: !granting(hold.name).
   void reported(LeaseNumber from, const lock::Hold& hold);
 
-  // Until start_granting() for a lock's group requests queue and tries are not answered.
+  // Until start_granting() is called for a lock's group, requests queue and tries get no answer.
   bool granting(LockName name) const { return granting_[lock::group_of(name)]; }
   const lock::GroupSet& granting() const { return granting_; }
   void start_granting(TimePoint now, Decisions& out,
                       const lock::GroupSet& groups = lock::GroupSet().set());
-  // These groups have another server, or have had: what was known of them is void.
+  // Forgets all locks of these groups, because another server has them or has had them meanwhile.
   void forget(const lock::GroupSet& groups);
 
-  // The lease is over: its requests go, its holds stay and are not revoked any more.
+  // The lease is over. Its requests are dropped. Its locks stay, and are no longer revoked.
   void dying(TimePoint now, LeaseNumber lease, Decisions& out);
-  // It was not over after all: its requests are taken, and its holds revoked, again.
+  // Undoes dying(): the lease's requests are accepted and its locks are revoked again.
   void revive(LeaseNumber lease) { dying_.erase(lease); }
-  // It has been recovered (or left in peace): its holds go.
+  // The lease was recovered or has left cleanly. Its locks are dropped.
   void gone(TimePoint now, LeaseNumber lease, Decisions& out);
 
-  // Repeats revokes, ends tries and holders that were silent too long.
+  // Retries revokes. If a holder was silent for too long, refuses the try or asks for its eviction.
   void tick(TimePoint now, Decisions& out);
-  // This server was stopped itself: holders have the whole time again to answer revokes.
+  // This server was itself stopped. Holders get the full deadline again to answer revokes.
   void was_stopped(TimePoint now);
   // When tick() has something to do; TimePoint::max() if never.
   TimePoint next_tick() const;
@@ -102,13 +102,13 @@ class LockTable {
   // The first grant from now on has number `fence` + 1.
   void number_grants_from(std::uint64_t fence) { last_fence_ = fence; }
 
-  // One who holds or waits, as `plumeria locks` tells it.
+  // A holder or waiter, as `plumeria locks` shows it.
   struct Party {
     LeaseNumber lease{};
     Mode mode = Mode::none;
     Mode asked_to_keep = Mode::exclusive;  // of a holder: below `mode` if it is being revoked
-    std::uint64_t fence = 0;               // of a holder; 0 if it was granted by a server before
-    TimePoint since{};                     // likewise
+    std::uint64_t fence = 0;               // of a holder; 0 if an earlier server granted it
+    TimePoint since{};                     // also 0 if an earlier server granted it
     std::optional<Range> range;
   };
   struct Parties {
@@ -148,7 +148,7 @@ class LockTable {
     TimePoint since{};
     std::optional<Range> range;
     std::size_t ahead = 0;   // earlier ones in the queue that overlap it
-    bool has_asked = false;  // the holders in its way; no further ones can come
+    bool has_asked = false;  // the conflicting holders were asked; no new ones can appear
     TimePoint asked_at{};
     std::uint64_t round = 0;  // of a try that has asked; else 0
     Range bytes() const { return range.value_or(lock::all_bytes); }
@@ -165,7 +165,7 @@ class LockTable {
     RangeHolders ranges;
     std::unique_ptr<Contention> contention;
   };
-  // One with a single holder, who is asked for nothing.
+  // The compact form of an entry with a single holder that is not being revoked.
   struct PackedEntry {
     std::uint64_t number = 0;
     Sequence sequence{};
@@ -200,9 +200,9 @@ class LockTable {
   bool conflicts(const Entry& entry, const Waiter& waiter) const;
   static std::size_t count_ahead(const Entry& entry, const Waiter& waiter);
   static bool awaits_answers(const Entry& entry);
-  void settle(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out);
+  void serve_queue(TimePoint now, LockName name, std::optional<Range> freed, Decisions& out);
   void grant(TimePoint now, Entry& entry, LockName name, const Waiter& to, Decisions& out);
-  static Range room_for(const Entry& entry, const Waiter& waiter);
+  static Range range_to_grant(const Entry& entry, const Waiter& waiter);
   void make_way(TimePoint now, LockName name, Entry& entry, Waiter& waiter, Decisions& out);
   bool ask_holders(LockName name, Entry& entry, const Waiter& waiter, Decisions& out);
   static Decision refusal(LockName name, const Waiter& waiter);

@@ -27,7 +27,7 @@ constexpr int unanswered_max = 4;         // beats, before a new connection is m
 constexpr Duration ask_again_min = 10ms;  // between questions for a newer membership list
 constexpr Duration return_first = 5s;     // after it was removed; then twice that, …
 constexpr Duration return_most = 5min;
-constexpr Duration good_time = 10min;  // of service, after which a removal is the first again
+constexpr Duration good_time = 10min;  // after serving so long, the backoff starts over
 constexpr Duration leave_timeout = 5s;
 
 }  // namespace
@@ -45,7 +45,7 @@ struct Member::State {
         changed(w.executor) {}
 
   TimePoint now() const { return world.clock.now(); }
-  // Clerks know it; whether it has groups as well is another matter.
+  // Whether it is in the layout, with or without groups.
   bool takes_part() const {
     return groups.epoch() != Epoch::none &&
            groups.layout().find(instance) < groups.layout().servers.size();
@@ -137,16 +137,16 @@ void Member::State::receive_from_clerk(PeerId from, const lock::Message& message
   if (header.epoch > groups.epoch() || !groups.reports().contains(header.lease)) {
     rarely<"lock server: a clerk knows more than this member">();
     ask_for_news();
-    return;  // It comes again.
+    return;  // The sender retries.
   }
   if (!groups.reports().live(header.lease)) return;
   groups.reached_at(header.lease, from);
   for (const lock::Item& item : message.items) groups.receive(header.lease, header.epoch, item);
 }
 
-// ---- What the coordinator tells ----
+// ---- Messages from the coordinator ----
 
-// Gathers the pages of one membership list, in order; of another one than before from the first page on.
+// Collects the pages of a membership list in order. A different list must start at its first page.
 void Member::State::turn_page(Epoch epoch, const lock::MembershipList& page) {
   const std::pair known(groups.epoch(), membership_version);
   if (std::pair(epoch, page.version) <= known) return;
@@ -176,7 +176,8 @@ void Member::State::adopt(Epoch epoch) {
     } else if (one.dying && groups.reports().live(one.lease)) {
       groups.dying(one.lease);
     } else if (!one.dying && !groups.reports().live(one.lease)) {
-      // The coordinator before announced the end of this lease, and died before the view recorded it.
+      // The previous coordinator announced the end of this lease, but died before the view recorded
+      // it.
       groups.revive(one.lease);
     }
   }
@@ -196,7 +197,7 @@ void Member::State::adopt(Epoch epoch) {
   changed.notify_all();
 }
 
-// Not wanted: it comes back after a while, as somebody new.
+// The coordinator has removed this member. It returns after a while as a new instance.
 void Member::State::removed(const std::string& why) {
   if (leaves) {
     left = true;
@@ -306,7 +307,7 @@ void Member::start() {
   state->rearm();
 }
 
-// Whether `done` comes true within `timeout`; looked at whenever something has changed.
+// Returns whether `done` becomes true within `timeout`. It is checked after every change.
 Task<bool> Member::State::wait_until(bool (*done)(const State&), Duration timeout) {
   bool over = false;
   bool* is_over = &over;

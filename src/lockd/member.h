@@ -1,13 +1,15 @@
-// A lock server beside the coordinator: it has the locks of some groups, and takes the strain of them off
-// the others (docs/protocol.md, "Several lock servers").
+// A member is a lock server other than the coordinator. It takes over the locks of some lock groups
+// to spread the load (docs/protocol.md, "Several lock servers").
 //
-// It has no lease and never touches the disk. The coordinator tells it which groups are its own and which
-// leases live; what it believes while it is cut off or stopped does no harm, because clerks heed it
-// only in the groups that the coordinator has told them are its own, and only the coordinator renews their
-// leases.
+// A member has no lease and never touches the disk. The coordinator tells it which groups it has
+// and which leases are live. A member that was cut off or stopped may have stale beliefs, which do
+// no harm: clerks believe it only for the groups that the coordinator has assigned to it, and only
+// the coordinator renews leases.
 //
-// Threads: the executor's. Ownership: borrows world and transport, which both the coordinator and the
-// clerks are connected with.
+// Ownership   Borrows the world and the transport, which connects it to both the coordinator and
+//             the clerks.
+// Threads     Every call comes from the executor.
+// Errors      Errc::unavailable if the coordinator refuses it or does not answer in time.
 #pragma once
 
 #include <cstdint>
@@ -31,7 +33,7 @@ struct MemberStatus {
   std::uint64_t epoch = 0;
   std::uint64_t groups = 0;  // 0: it does not take part (yet)
   bool rebuilding = false;
-  std::string why_not;  // the coordinator has removed it
+  std::string why_not;  // set if the coordinator has removed it
   std::uint64_t clients = 0, locks = 0, waiting = 0, grants = 0, revokes = 0;
 };
 
@@ -43,17 +45,17 @@ class Member {
   Member(const Member&) = delete;
   Member& operator=(const Member&) = delete;
 
-  // Offers itself to the coordinator from now on, again and again.
+  // Starts the heartbeat with which the member offers itself to the coordinator.
   void start();
-  // Returns when it has groups; with Errc::unavailable if that takes longer than `timeout`, or the
-  // lead does not want it.
+  // Returns when the member has groups. Fails with Errc::unavailable if that takes longer than
+  // `timeout`, or if the coordinator refuses it.
   Task<Status> taken_in(Duration timeout);
-  // Returns when others have its groups, or with Errc::unavailable when the coordinator does not answer;
-  // then they will have them once it finds out.
+  // Returns when other servers have taken over its groups. Fails with Errc::unavailable if the
+  // coordinator does not answer; the groups then move once it notices that the member is gone.
   Task<Status> leave();
 
   MemberStatus status() const;
-  // Of the groups that are here.
+  // Lists only the locks in this member's groups.
   ListPage program_locks(const ListQuestion& question) const;
 
  private:

@@ -11,7 +11,7 @@ namespace plumeria::lockd {
 
 namespace {
 
-constexpr std::size_t removed_max = 100;  // remembered, the last ones
+constexpr std::size_t removed_max = 100;  // how many removed instances are remembered
 
 }  // namespace
 

@@ -1,8 +1,8 @@
-// The lock servers beside the coordinator, as the coordinator knows them: who wants to take part, who is silent
+// The coordinator's record of the members: which want to take part, and which are silent
 // (docs/protocol.md, "Several lock servers"). A pure state machine.
 //
-// Nothing rests on its judgement but how long a lock of a dead server is waited for: who is taken
-// for dead and is not does no harm.
+// Its judgement only decides how long the locks of a dead member are unavailable. Taking a live
+// member for dead does no harm.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -20,7 +20,7 @@
 
 namespace plumeria::lockd {
 
-constexpr Duration member_beat = 500ms;  // how often a server says that it is there
+constexpr Duration member_beat = 500ms;  // interval between a member's heartbeats
 constexpr Duration member_silence_max = 3s;
 constexpr Duration member_reconnect_max = 1s;  // once its connection has broken
 
@@ -28,23 +28,26 @@ class MemberTable {
  public:
   struct Member {
     net::PeerId peer{};
-    lock::Serve said;  // last
+    lock::Serve said;  // its last heartbeat
     TimePoint silent_at{};
   };
 
-  // Errc::invalid if it cannot take part, with the reason. Who was `known` once stays so.
+  // Records a heartbeat. Returns Errc::invalid, with the reason, if the sender cannot take part. A
+  // member that was `known` once stays known.
   Status heard(TimePoint now, net::PeerId from, lock::Serve serve);
-  // Its process may be dead, or the network: it has less time now.
+  // The member's connection broke, so its process may be dead. Shortens its timeout.
   void disconnected(TimePoint now, net::PeerId peer);
-  // It is not to come back with this instance number; nothing if it is not here.
+  // Removes the member and bars its instance number. Does nothing if there is no such member.
   bool remove_member(std::uint64_t instance, const std::string& why);
-  // Those who have been silent too long go; true if one of them had not said that it leaves.
+  // Drops the members that were silent for too long. Returns true if one of them had not announced
+  // that it leaves.
   bool drop_silent(TimePoint now);
   TimePoint next_silent() const;
   void extend_all(TimePoint now);  // the coordinator was stopped itself
   void forget(std::uint64_t instance) { members_.erase(instance); }
 
-  // Who is to have groups, and who is to be known first. Both by instance.
+  // The members that are to have groups, and those that clerks must first connect to. Both lists
+  // are sorted by instance.
   std::vector<lock::ServerPlace> sharing() const { return places(/*known=*/true); }
   std::vector<lock::ServerPlace> newcomers() const { return places(/*known=*/false); }
   const absl::btree_map<std::uint64_t, Member>& members() const { return members_; }

@@ -24,11 +24,12 @@ Members::Members(World world, const LockServerOptions& options, Term& term, Grou
                  Callback rearm)
     : world_(world), options_(options), term_(term), groups_(groups), rearm_(std::move(rearm)) {}
 
-// ---- What they say ----
+// ---- Messages ----
 
 void Members::heard(PeerId from, const lock::Serve& serve) {
   lock::Serve said = serve;
-  said.known = serve.known && serve.epoch == groups_.epoch();  // Not to those of another lead.
+  // Reports that were made in another epoch do not count.
+  said.known = serve.known && serve.epoch == groups_.epoch();
   const auto answer = [&](const lock::Item& item) {
     groups_.send_to_peer(from, LeaseNumber::none, item);
   };
@@ -119,7 +120,7 @@ void Members::change_layout_if_needed() {
   term_.spawn(change_layout());
 }
 
-// The epoch is raised in the register first: no other change ever has the same.
+// The epoch is raised in the register first, so that no other layout can get the same epoch.
 Task<void> Members::change_layout() {
   Task<void> gathering = term_.pause(layout_pause);
   co_await gathering;
@@ -144,7 +145,7 @@ Task<void> Members::change_layout() {
   log_info(absl::StrCat("epoch ", raw(epoch), ": ", layout.servers.size(), " lock servers, ",
                         layout.of_server(0).count(), " of ", lock::group_count,
                         " groups are here"));
-  send_membership_lists();  // Before the clerks, who turn to them.
+  send_membership_lists();  // first, because the clerks will turn to the members
   groups_.send_to_all(lock::Rejoin{layout});
   rearm_();
 }

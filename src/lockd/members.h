@@ -1,13 +1,12 @@
-// The other lock servers as the coordinator deals with them (docs/protocol.md, "Several lock servers"): it
-// takes them in, gives them groups of locks, and does without them when they are silent.
+// The coordinator's management of the members (docs/protocol.md, "Several lock servers"). It admits
+// them, assigns lock groups to them, and drops them when they are silent. Each member gets the
+// membership list, which has the layout and all leases that are not gone.
 //
-// Each is told the membership list: the layout, and all leases that are not gone. Changes are gathered for a
-// moment, and each raises the epoch in the view before anybody hears of it, so that no two layouts
-// have the same.
-//
-// Threads     The executor's.
-// Ownership   Borrows term, groups and options, which outlive the term's tasks.
-// Errors      None: a change that cannot be recorded is tried again.
+// Invariant   No two layouts have the same epoch. Changes are batched for a moment, and each batch
+//             raises the epoch in the view before it is announced.
+// Ownership   Borrows the term, the groups and the options, which outlive the term's tasks.
+// Threads     Every call comes from the executor.
+// Errors      None. A change that cannot be recorded is retried.
 #pragma once
 
 #include <cstdint>
@@ -30,12 +29,12 @@ class Members {
 
   void heard(net::PeerId from, const lock::Serve& serve);
   void disconnected(net::PeerId peer) { table_.disconnected(world_.clock.now(), peer); }
-  // This clerk cannot reach that server.
+  // The clerk with lease `by` reports that it cannot reach the member `instance`.
   void unreachable(LeaseNumber by, std::uint64_t instance);
-  // Tells all of them the membership list: leases have come, are dying, or are gone.
+  // Sends the membership list to all members, after a lease has joined, started dying or gone.
   void send_membership_lists();
 
-  // Those who have been silent too long lose their groups.
+  // Takes the groups away from members that were silent for too long.
   void tick();
   TimePoint next_tick() const { return table_.next_silent(); }
   void was_stopped() { table_.extend_all(world_.clock.now()); }  // the coordinator itself

@@ -46,14 +46,15 @@ bool RangeHolders::conflict_with(Range range, Mode mode) const {
   });
 }
 
-Range RangeHolders::room_around(Range wanted, Mode mode) const {
-  Range room = lock::all_bytes;
+Range RangeHolders::free_range_around(Range wanted, Mode mode) const {
+  Range widest = lock::all_bytes;
   for (const RangeHolder& holder : all_) {
     for (const auto& span : holder.held.spans()) {
-      if (!lock::compatible(span.mode, mode)) room = lock::room_beside(room, wanted, span.range);
+      if (!lock::compatible(span.mode, mode))
+        widest = lock::shrink_to_avoid(widest, wanted, span.range);
     }
   }
-  return room;
+  return widest;
 }
 
 bool RangeHolders::in_transition() const {

@@ -1,9 +1,9 @@
-// Who holds which bytes of one lock (docs/protocol.md, "Byte ranges"): a part of the lock table,
-// which has the queue and the holders of the lock as a whole. Pure.
+// The holders of byte ranges of one lock (docs/protocol.md, "Byte ranges"). This is a part of the
+// lock table, which itself has the queue and the holders of the whole lock. It does no I/O.
 //
-// Each grant is a holder of its own, also against other grants of the same lease.
+// Each grant is a holder of its own, and can conflict with other grants of the same lease.
 //
-// Invariant   Every holder has some byte, and is nowhere asked to keep more than it has.
+// Invariant   Every holder has at least one byte, and is nowhere asked to keep more than it has.
 #pragma once
 
 #include <cstdint>
@@ -35,18 +35,19 @@ class RangeHolders {
   bool empty() const { return all_.empty(); }
   std::size_t size() const { return all_.size(); }
 
-  // Null if there is none. It lasts until a holder comes or goes.
+  // Returns null if there is no such holder. The pointer is valid until a holder is added or
+  // removed.
   RangeHolder* find(lock::LeaseNumber lease, lock::Sequence sequence);
-  // These bytes belong to this grant, beside those that it may have already.
+  // Adds these bytes to the grant, which may have others already.
   RangeHolder& add(lock::LeaseNumber lease, lock::Sequence sequence, lock::Range range,
                    lock::Mode mode);
-  // True if the holder is gone, because nothing is left of it.
+  // Returns true if the holder has no bytes left and was removed.
   bool release(RangeHolder& holder, lock::Range range, lock::Mode keep);
   void remove(lock::LeaseNumber lease);
 
   bool conflict_with(lock::Range range, lock::Mode mode) const;
-  // The longest range around `wanted` in which nobody conflicts with `mode`.
-  lock::Range room_around(lock::Range wanted, lock::Mode mode) const;
+  // The longest range around `wanted` in which no holder conflicts with `mode`.
+  lock::Range free_range_around(lock::Range wanted, lock::Mode mode) const;
   bool in_transition() const;
 
   // Aborts if two holders conflict or the invariant is broken.

@@ -1,8 +1,8 @@
-// Whose locks a lock server knows, and for whom it still waits after the servers have changed
+// Tracks which clerks have reported their locks to a lock server after the servers have changed
 // (docs/protocol.md, "Restart and rebuild"). A pure state machine.
 //
-// Every lease that is not gone reports in each epoch. A server grants nothing in a group that it
-// has got in an epoch before complete() in this epoch or a later one.
+// Every lease that is not gone reports in each epoch. A server that gains a lock group in some
+// epoch grants nothing in it until complete() is true in that epoch or a later one.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -21,13 +21,13 @@ using lock::LeaseNumber;
 
 class ReportTable {
  public:
-  // Who reports nothing for so long is due().
+  // A lease whose report makes no progress for `timeout` is due().
   explicit ReportTable(Duration timeout) : timeout_(timeout) {}
 
-  // From now on `epoch` is reported.
+  // Starts collecting the reports of `epoch`.
   void begin(TimePoint now, Epoch epoch);
-  // A lease that has joined in this epoch, so that nothing of it is unknown; or one that may hold
-  // anything. One that is known already stays as it is.
+  // add_new() is for a lease that joined in this epoch, and so has nothing to report. add() is for
+  // a lease that may hold anything. A lease that is already in the table stays as it is.
   void add_new(LeaseNumber lease);
   void add(TimePoint now, LeaseNumber lease, bool dying);
   void dying(LeaseNumber lease);   // It reports no more, and counts as unknown until it is gone.
@@ -39,7 +39,8 @@ class ReportTable {
     bool accept = false, acknowledge = false;
   };
   Page report(TimePoint now, LeaseNumber lease, std::uint32_t page, bool last);
-  // What it held in groups that were here in this epoch has been reported, and is known since.
+  // The epoch of the lease's last complete report. Its locks are known in all groups that this
+  // server had in that epoch.
   Epoch known(LeaseNumber lease) const;
   // True when every lease has reported or is gone.
   bool complete() const { return missing_ == 0; }
@@ -49,7 +50,7 @@ class ReportTable {
   std::vector<LeaseNumber> leases() const;
   // Live leases that have been silent too long.
   std::vector<LeaseNumber> due(TimePoint now) const;
-  // This server was stopped itself.
+  // Restarts all timeouts, after this server was itself stopped.
   void extend_all(TimePoint now);
 
   // Aborts if an invariant is broken.

@@ -25,7 +25,8 @@ using lock::LeaseState;
 using lock::View;
 using net::PeerId;
 
-// What the coordinator is made of. Here messages and time are handed to the part that they are about.
+// The parts of the coordinator. State passes each message and each tick to the part that it
+// concerns.
 struct LockServer::State {
   State(World w, net::Transport& t, disk::VirtualDisk& disk, Recoverer& recoverer,
         LockServerOptions o)
@@ -55,7 +56,7 @@ struct LockServer::State {
   Groups groups;
   Members members;
   Leases leases;
-  bool begun = false;  // to serve
+  bool begun = false;  // serve() was called
   Alarm alarm{world.executor, [this] { tick(); }};
   TimePoint last_tick{};
 };
@@ -90,8 +91,8 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
   if (transport.is_unprivileged(from) && !is_of_a_program(*message)) {
     return transport.disconnect(from, unprivileged_refusal);
   }
-  if (header.server != 0) return;  // Meant for one that was at this address before.
-  // Before all else: the lease and epoch of such a client mean something different here.
+  if (header.server != 0) return;  // meant for an earlier server at this address
+  // Checked first, because the lease and epoch of such a client mean something different here.
   if (options.history != nullptr && !options.history->contains(header.position)) {
     rarely<"lock server: a client has seen what the store lacks">();
     return groups.send_to_peer(from, header.lease, lock::RolledBack{header.position.id});
@@ -109,7 +110,8 @@ void LockServer::State::receive(PeerId from, ByteView bytes) {
     return;
   }
   groups.reached_at(header.lease, from);
-  // Of a former coordinator's time; or only of the servers before the last change, which it is told of.
+  // The message is from a former coordinator's term, or merely precedes the last change of the
+  // layout. In the second case the clerk is told of the change.
   if (header.epoch < groups.layout().groups[0].since) {
     receive_of_another_time(from, *message);
     return;
@@ -131,7 +133,7 @@ bool LockServer::State::is_of_a_program(const lock::Message& message) const {
          std::ranges::all_of(message.items, unprivileged_may_send);
 }
 
-// From a clerk that has not joined, or from another lock server.
+// Handles a message from a member, or from a clerk that has not joined.
 void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& message) {
   for (const lock::Item& item : message.items) {
     if (const auto* request = std::get_if<lock::Join>(&item)) {
@@ -139,20 +141,20 @@ void LockServer::State::receive_from_stranger(PeerId from, const lock::Message& 
     } else if (const auto* serve = std::get_if<lock::Serve>(&item)) {
       members.heard(from, *serve);
     } else if (const auto* unanswered = std::get_if<lock::Evict>(&item)) {
-      // What a server says that was stopped, and has missed a change since, is not believed.
+      // A member that was stopped and has missed a change of the epoch is not believed.
       if (unanswered->epoch == groups.epoch()) leases.evict(unanswered->lease, unanswered->why);
     }
   }
   rearm();
 }
 
-// From a clerk of a former coordinator's time, or about a lease in whatever epoch.
+// Handles a message from a former coordinator's term, or one that is about a lease in any epoch.
 void LockServer::State::receive_of_another_time(PeerId from, const lock::Message& message) {
   const LeaseNumber lease = message.header.lease;
   for (const lock::Item& item : message.items) {
     const auto* abandon = std::get_if<lock::Abandon>(&item);
     if (abandon == nullptr) continue;
-    rarely<"lock server: a lease is given up">();
+    rarely<"lock server: a lease is abandoned">();
     return leases.end(lease, abandon->why);
   }
   groups.send_to_peer(from, lease, lock::Rejoin{groups.layout()});
@@ -185,7 +187,7 @@ void LockServer::State::tick() {
     leases.was_stopped();
     groups.was_stopped();
   }
-  // What the others have said in the meantime may lie unread.
+  // This process was stopped, so messages may be lying unread.
   if (passed > options.lease_duration / 10 + 1s) members.was_stopped();
   last_tick = world.clock.now();
   leases.tick();
@@ -194,8 +196,8 @@ void LockServer::State::tick() {
   rearm();
 }
 
-// At least every tenth of a lease, to notice when this process was stopped; and so often that
-// complaints of a lease are known to be about one matter (Leases::evict).
+// Ticks at least every tenth of a lease, to notice when this process was stopped. Ticks are also
+// frequent enough for Leases::evict to recognise repeated calls as one missed deadline.
 void LockServer::State::rearm() {
   if (!serving()) return;
   const Duration pause = std::min<Duration>(options.lease_duration / 10, 2s);

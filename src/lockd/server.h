@@ -1,11 +1,15 @@
-// The lock server: who holds which lock, which leases live, who recovers whom (docs/protocol.md,
-// "The lock service").
+// The coordinator of the lock service. It decides who holds which lock and which leases are live,
+// and has dead mounts recovered (docs/protocol.md, "The lock service").
 //
-// A thin shell around pure state machines (lock table, file locks, leases): it receives messages
-// from clerks, keeps the table of leases in the store's register "view" by compare-and-swap, admits
-// and fences leases at the disk, and has dead logs replayed.
+// It is a thin shell around pure state machines for locks, file locks and leases. It receives the
+// clerks' messages, keeps the leases in the store's register "view" by compare-and-swap, admits and
+// fences leases at the disk, and has the logs of dead mounts replayed.
 //
-// Threads: the executor's. Ownership: borrows everything; the recoverer outlives it.
+// Invariant   The locks of a dead lease are granted to others only after it is fenced and its log
+//             is replayed.
+// Ownership   Borrows the world, the transport, the disk and the recoverer, which outlive it.
+// Threads     Every call comes from the executor.
+// Errors      Those of the disk, and those that lockd/term.h names.
 #pragma once
 
 #include <cstdint>
@@ -40,10 +44,12 @@ struct LockServerOptions {
   // Greatest ratio of the speeds of two clocks, above 1, in thousandths: 1010 is 1 %.
   std::uint32_t clock_ratio_milli = 1010;
   Duration revoke_deadline = 60s;  // then the holder's lease is not renewed any more
-  Duration program_deadline{};     // the same for locks of programs, on all servers; zero: none
-  bool in_process = false;         // this server's clerks live and die with it (embedded mount)
-  bool of_snapshot = false;        // nobody has a lease of this disk, whatever its view says
-  // Of the disk; outlives the server. Null: no client is refused for what it has seen.
+  // The revoke deadline for locks of programs, on all servers. Zero: none.
+  Duration program_deadline{};
+  bool in_process = false;   // this server's clerks live and die with it (embedded mount)
+  bool of_snapshot = false;  // the disk is a snapshot: no lease in its view is live
+  // The history of the disk, which outlives the server. If null, no client is refused for its
+  // position.
   const lock::StoreHistory* history = nullptr;
 };
 
@@ -55,7 +61,7 @@ struct LeaseStatus {
   Duration left{};  // until it expires, if live
   std::uint64_t locks = 0;
 };
-// One of the lock servers of the store; the first is the coordinator, which tells this.
+// One of the store's lock servers, as the coordinator sees it. The first is the coordinator.
 struct ServerStatus {
   std::string address;  // empty: the coordinator's
   std::uint64_t groups = 0, locks = 0;
@@ -86,19 +92,20 @@ class LockServer {
   // surely have no living owner (in-process clerks of a former process; leases already expired).
   std::vector<std::uint32_t> slots_in_use() const;
   std::vector<std::uint32_t> slots_of_the_dead() const;
-  // The caller has replayed and trimmed these: they are gone (compare-and-swap), their slots free.
+  // The caller has replayed and trimmed the logs in these slots. Records their leases as gone,
+  // which frees the slots.
   Task<Status> mark_recovered(std::vector<std::uint32_t> slots);
 
   // Serves clerks from now on. Leases that were live are given one lease duration to report what
   // they hold (rebuild); nothing is granted before every one has, or is expired and recovered.
   void serve();
 
-  // Stops serving; the own lease is given up.
+  // Stops serving, and ends the server's own lease.
   Task<Status> stop();
 
   LockServerStatus status() const;
   const lock::Layout& layout() const;
-  // Of the groups that are here.
+  // Lists only the locks in the coordinator's own groups.
   ListPage program_locks(const ListQuestion& question) const;
 
  private:

@@ -30,7 +30,7 @@ Term::Term(World world, disk::VirtualDisk& disk, Callback on_end)
       wake_(world.executor),
       task_ended_(world.executor) {}
 
-// ---- Its beginning ----
+// ---- The beginning of a term ----
 
 Task<Result<View>> Term::read() {
   Task<Result<disk::Register>> reading = disk_.read_register(lock::view_register);
@@ -49,7 +49,7 @@ Task<Status> Term::claim(Duration lease_duration, bool all_are_gone, bool& claim
   View next = *found;
   next.epoch = lock::Epoch{raw(next.epoch) + 1};
   next.lease_duration = std::max(next.lease_duration, lease_duration);
-  // Surely nobody lives behind these.
+  // Expire the leases that surely have no living owner.
   for (LeaseRecord& record : next.leases) {
     if (all_are_gone || record.is_server || record.in_process) {
       if (record.state == LeaseState::live) record.state = LeaseState::expired;
@@ -90,7 +90,7 @@ Task<Status> Term::begin(Duration lease_duration, bool all_are_gone) {
   co_return status;
 }
 
-// Former servers have no log, so fenced is gone; the others wait for their replay.
+// Former servers have no log, so they are gone once fenced. Other leases wait for their replay.
 Task<Status> Term::fence_the_dead() {
   std::vector<LeaseNumber> dead, servers;
   for (const LeaseRecord& record : view_.leases) {
@@ -151,7 +151,7 @@ Task<Status> Term::write(Batch& batch) {
       co_return Status{};
     }
     if (written.error().code != Errc::mismatch) co_return fail(written.error());
-    // Our own write whose acknowledgement was lost, or a successor.
+    // The register was changed by our own write, whose acknowledgement was lost, or by a successor.
     Task<Result<View>> reading = read();
     Result<View> found = co_await reading;
     if (!found) co_return fail(found.error());
@@ -163,7 +163,7 @@ Task<Status> Term::write(Batch& batch) {
   }
 }
 
-// ---- Its end ----
+// ---- The end of a term ----
 
 // A successor begins by ending our lease.
 bool Term::is_ours(const View& found) const {
@@ -192,7 +192,7 @@ Task<void> Term::compare() {
   if (newest && !is_ours(*newest)) depose();
 }
 
-// The event is told just before the task ends, and heard after that.
+// The task signals the event just before it ends, and the waiter resumes only after that.
 Task<void> Term::run(Task<void> task) {
   co_await task;
   task_ended_.notify_all();

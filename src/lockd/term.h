@@ -1,13 +1,12 @@
-// The term of this process as the coordinator of the lock servers (docs/protocol.md, "The view"): it
-// begins by raising the epoch in the store's view, and ends when it is stopped, or when another
-// process has begun one.
+// The term of this process as coordinator (docs/protocol.md, "The view"). A term begins by raising
+// the epoch in the store's view. It ends when it is stopped, or when another process begins a term.
 //
-// Invariant   view() is what the register had when it was last read or written by this term. Only
-//             changes that found it unchanged by others are made (compare-and-swap).
-// Threads     The executor's.
-// Ownership   Borrows the disk. Owns the tasks that the term runs; what these use outlives it, or
-//             the executor was stopped.
-// Errors      Of the disk; Errc::lost once another one has taken over.
+// Invariant   view() is the content of the register when this term last read or wrote it. A change
+//             is made only if no other process has changed the register (compare-and-swap).
+// Ownership   Borrows the disk. Owns the tasks that the term runs. What they use outlives it,
+//             unless the executor was stopped.
+// Threads     Every call comes from the executor.
+// Errors      Those of the disk, and Errc::lost once another process has taken over.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -30,20 +29,21 @@ namespace plumeria::lockd {
 
 using lock::LeaseNumber;
 
-// Pauses between attempts: the first, and what doubling leads to.
+// The pause between retries starts at `retry_first` and doubles up to `retry_most`.
 constexpr Duration retry_first = 100ms, retry_most = 5s;
 
 class Term {
  public:
   using Change = absl::AnyInvocable<void(lock::View&)>;
 
-  // `on_end` is called at the end, at once and maybe twice.
+  // `on_end` is called as soon as the term ends, possibly twice.
   Term(World world, disk::VirtualDisk& disk, Callback on_end);
 
-  // Creates the view in a new store. When it returns, the epoch and a lease of our own are durable,
-  // and whoever was not live is fenced. Errc::in_use if others keep changing the view.
+  // Begins the term, and creates the view if the store is new. On success the epoch and the term's
+  // own lease are durable, and every lease that was not live is fenced. Returns Errc::in_use if
+  // others keep changing the view.
   Task<Status> begin(Duration lease_duration, bool all_are_gone);
-  // Ends it: returns when no task runs any more and the own lease is given up.
+  // Ends the term. Returns when all its tasks have ended and its own lease is released.
   Task<Status> end();
   bool is_over() const { return stopped_ || deposed_; }
 
@@ -52,16 +52,16 @@ class Term {
   // "lease 5 (label)", for messages. Requires: it is in the view.
   std::string describe(LeaseNumber lease) const;
 
-  // Changes the newest view, durably. `apply` may be called more than once. All that are asked for
-  // while one is written are written together, in the order of the calls, and fail together.
+  // Changes the newest view durably. `apply` may be called more than once. Changes that are
+  // requested during a write are batched, in call order, into the next one, and fail together.
   Task<Status> change(Change apply);
-  // Somebody named a higher epoch: finds out whether our term is over. Only the register is
-  // believed.
+  // Reads the register to see whether the term is over. Called when a message names a higher epoch,
+  // which is not believed by itself.
   void check();
 
-  // Runs a task of this term. It looks at is_over() after each wait.
+  // Runs a task of this term. The task must check is_over() after each wait.
   void spawn(Task<void> task) { tasks_.spawn(run(std::move(task))); }
-  // Waits for as long, or less: until any other pause, or the term, ends.
+  // Waits for `duration`, but returns early when any other pause, or the term, ends.
   Task<void> pause(Duration duration);
 
  private:

@@ -1,5 +1,6 @@
-// What an unprivileged client (net::Transport::is_unprivileged) may say to a lock server: all that a program needs for
-// its locks. Whose lease he names is for the caller to check; only the coordinator knows those of mounts.
+// The items that an unprivileged client (net::Transport::is_unprivileged) may send to a lock
+// server: only those that a program needs for its locks. The caller must check whose lease a
+// message names, because only the coordinator knows which leases belong to mounts.
 #pragma once
 
 #include <algorithm>
