@@ -1,5 +1,5 @@
-// Three clients on one name: a reader, a writer, a reader. Whoever is in the way is asked, makes
-// room and goes on; nobody is restarted.
+// Three clients use one lock: a reader, a writer and another reader. A holder that is in the way is
+// notified, releases or downgrades the lock, and keeps running.
 //
 //   c++ -std=c++20 lock.cc $(pkg-config --cflags --libs plumeria-lock) -o lock
 //   PLUMERIA_STORE=192.0.2.1:7411 ./lock
@@ -14,7 +14,7 @@ using locks::Mode;
 
 namespace {
 
-// Runs by itself; the smallest coroutine there is.
+// A minimal coroutine type that runs detached.
 struct Detached {
   struct promise_type {
     Detached get_return_object() { return {}; }
@@ -25,7 +25,7 @@ struct Detached {
   };
 };
 
-// Makes room as soon as somebody asks, keeping what it may.
+// A handler that yields the lock as soon as another client asks, and keeps as much as it may.
 locks::Handler obliging(const char* who) {
   return [who](locks::LockInUse lock, Event event) {
     if (event == Event::downgrade) {

@@ -1,9 +1,9 @@
 /* libplumeria-lock: locks that programs on several machines share, kept by `plumeria serve`.
  *
- * A lock is a name. Any number of holders share it, or one has it alone. It is held under a lease
- * that a thread of the library renews: a program that dies, is stopped or is cut off loses its
- * locks after at most one lease (10 s unless the server says otherwise), and others go on. One that
- * merely hangs keeps them, unless `plumeria serve --revoke-deadline` limits how long others wait.
+ * A lock is a name. Any number of holders share it, or one holds it exclusively. Locks are held
+ * under a lease that a thread of the library renews. A program that dies, is stopped or is cut off
+ * loses its locks after at most one lease duration (10 s unless the server says otherwise). A
+ * program that merely hangs keeps them, unless `plumeria serve --revoke-deadline` sets a limit.
  *
  *   plumeria_lock_client *client;
  *   int error = plumeria_lock_open(&client, "192.0.2.1:7411", NULL);
@@ -15,30 +15,30 @@
  *     plumeria_lock_free(lock);
  *   }
  *
- * What is released stays with this program until another one asks for it, or for up to an hour, and
- * is then given up without anybody here noticing: to acquire it again before costs no message. Two
- * acquisitions with the same fence number had no other client between them that was in conflict, so
- * only this one can have changed what was read under the first.
+ * The library keeps a released lock until another program asks for it, or for up to an hour. Until
+ * then, acquiring it again costs no message. If two acquisitions have the same fence number, no
+ * other client held the lock in a conflicting mode between them. So only this client can have
+ * changed what was read under the first.
  *
- * Errors   Functions return 0 or a number of errno.h:
- *            EINVAL        a name, table, mode, range, address or TLS directory that cannot be
- *            EBUSY         a try: somebody uses the lock
- *            ETIMEDOUT     the lock was not free in time, or nobody answered
+ * Errors   Functions return 0 or an errno value:
+ *            EINVAL        an invalid name, table, mode, range, timeout, address or TLS directory
+ *            EBUSY         a try found the lock in use
+ *            ETIMEDOUT     the lock was not free in time, or the server did not answer
  *            EPROTO        the server is of another version, or a certificate is wrong or missing
  *            EINTR         a signal handler has run while this thread waited
  *            ECANCELED     plumeria_lock_stop_now(), or the client is being closed
  *            ESTALE        the lease was lost, or the lock released before
- *            EAGAIN        only of plumeria_lock_check(): the lease could not be renewed in time
- *            EPERM         the client belongs to a process that has forked this one
+ *            EAGAIN        only from plumeria_lock_check(): the lease could not be renewed in time
+ *            EPERM         the client was opened before a fork, by the parent
  *            EDEADLK       plumeria_lock_close() in a callback
- *          After any of them nothing is held and nothing waits. Outages of the server are waited
- *          out by the library, and after a lost lease it gets itself a new one: what waits goes on
- *          waiting, only what was held is lost.
+ *          A failed acquisition holds nothing and leaves no request waiting. The library waits out
+ *          outages of the server, and gets a new lease if it loses one. Waiting calls then go on
+ *          waiting, and only the locks that were held are lost.
  *
- * Threads  All functions may be called by any thread, and in callbacks. Within one client, too,
- *          locks exclude each other: who waits for what he holds himself waits for ever.
+ * Threads  All functions may be called by any thread, and in callbacks. Locks also exclude each
+ *          other within one client, so a thread that waits for a lock that it holds deadlocks.
  *
- * Fork     A child has no part in its parent's clients: there every call returns EPERM and does
+ * Fork     A child cannot use its parent's clients: every call on them returns EPERM and does
  *          nothing. It may open a client of its own. Descriptors are closed by exec.
  */
 #ifndef PLUMERIA_LOCK_H
@@ -58,16 +58,16 @@ typedef struct plumeria_lock_stop plumeria_lock_stop;     /* ends waits */
 enum { PLUMERIA_LOCK_EXCLUSIVE = 0, PLUMERIA_LOCK_SHARED = 1 }; /* modes */
 enum { PLUMERIA_LOCK_FOR_EVER = 0, PLUMERIA_LOCK_TRY = -1 };    /* timeout_ms */
 
-/* What a holder is told. */
+/* The events that a handler receives. */
 enum {
-  PLUMERIA_LOCK_REVOKE = 1,    /* somebody waits to have it alone: release it when you can */
-  PLUMERIA_LOCK_DOWNGRADE = 2, /* somebody waits to share it: downgrade or release it */
-  PLUMERIA_LOCK_SUSPENDED = 3, /* the lease may run out: do nothing under the lock until … */
-  PLUMERIA_LOCK_RESUMED = 4,   /* … it was renewed, or */
-  PLUMERIA_LOCK_LOST = 5       /* others have it: what is under way must end */
+  PLUMERIA_LOCK_REVOKE = 1,    /* a request for exclusive waits: release it when you can */
+  PLUMERIA_LOCK_DOWNGRADE = 2, /* a request for shared waits: downgrade or release it */
+  PLUMERIA_LOCK_SUSPENDED = 3, /* the lease may run out: do nothing under the lock for now */
+  PLUMERIA_LOCK_RESUMED = 4,   /* the lease was renewed: work may continue */
+  PLUMERIA_LOCK_LOST = 5       /* others may have the lock: work under it must end */
 };
-/* `lock` is for this call: it may be downgraded and released whatever other threads do with theirs,
- * and is not freed. */
+/* `lock` is valid during the call, whatever other threads do with their handles. The handler may
+ * downgrade or release it, but must not free it. */
 typedef void (*plumeria_lock_handler)(void* context, plumeria_lock* lock, int event);
 
 typedef struct plumeria_lock_options {
@@ -94,10 +94,10 @@ typedef struct plumeria_lock_request {
 /* Connects to HOST:PORT or unix:PATH (NULL: the environment's PLUMERIA_STORE) and gets a lease. */
 int plumeria_lock_open(plumeria_lock_client** client, const char* store,
                        const plumeria_lock_options* options);
-/* Ends all waits, gives up all locks and ends the lease. What was held is still to be freed. */
+/* Ends all waits, releases all locks and ends the lease. Lock handles must still be freed. */
 int plumeria_lock_close(plumeria_lock_client* client);
 
-/* Waits for the lock. On success `*lock` is to be freed, else it is NULL. */
+/* Waits for the lock. On success the caller must free `*lock`; on failure it is NULL. */
 int plumeria_lock_acquire(plumeria_lock_client* client, const plumeria_lock_request* request,
                           plumeria_lock** lock);
 /* Does not wait: `acquired` is called later, once, with an error or a lock that is to be freed. It
@@ -110,28 +110,28 @@ int plumeria_lock_acquire_later(plumeria_lock_client* client, const plumeria_loc
  * wait (also for locks); the lease is renewed meanwhile. */
 
 /* The number of this grant: greater than that of every earlier one of this lock.
- * What is written to under the lock can refuse a smaller number than it has seen.
+ * A resource that is written under the lock can refuse a smaller number than it has seen.
  * Compare the numbers of ranges only if these overlap: other bytes may be held under an older
  * grant. */
 uint64_t plumeria_lock_fence(const plumeria_lock* lock);
-/* 0: nobody else can have it now. Else EAGAIN (suspended) or ESTALE. */
+/* Returns 0 if the lock is surely still held, EAGAIN while suspended, or ESTALE. */
 int plumeria_lock_check(plumeria_lock* lock);
 /* From exclusive to shared; 0 if it is shared already. */
 int plumeria_lock_downgrade(plumeria_lock* lock);
-/* The hold ends, the handle stays. ESTALE if it had ended before. */
+/* Releases the lock but keeps the handle. Returns ESTALE if it was already released or lost. */
 int plumeria_lock_release(plumeria_lock* lock);
 /* Releases it if need be and frees the handle. NULL is allowed. */
 void plumeria_lock_free(plumeria_lock* lock);
 
-/* A means to end waits, those that begin later too. NULL if there are no descriptors left. */
+/* Creates an object that ends present and future waits. NULL if there are no descriptors left. */
 plumeria_lock_stop* plumeria_lock_stop_new(void);
 /* May be called in signal handlers. */
 void plumeria_lock_stop_now(plumeria_lock_stop* stop);
 /* Only when no wait uses it any more. */
 void plumeria_lock_stop_free(plumeria_lock_stop* stop);
 
-/* What the library would tell an operator; by default nobody. For all clients; any thread calls it,
- * and it must not call this library. */
+/* Sets the function that receives the log lines of all clients; by default they are discarded. Any
+ * thread may call it, and it must not call this library. */
 void plumeria_lock_log(void (*line)(const char* text));
 
 #ifdef __cplusplus

@@ -1,5 +1,5 @@
-// libplumeria-lock for C++20: plumeria/lock.h with owners instead of pointers. Header only, so any
-// compiler goes with the library.
+// libplumeria-lock for C++20: wraps plumeria/lock.h in owning types. It is header-only, so it works
+// with any compiler, whichever built the library.
 //
 //   plumeria::locks::Client client("192.0.2.1:7411");
 //   auto lock = client.acquire("nightly-backup");              // waits
@@ -7,9 +7,10 @@
 //   auto page = client.acquire({"index", 8192, 4096});         // 4096 bytes of it
 //   Lock third = co_await client.later("x");                   // in any kind of coroutine
 //
-// Errors: std::system_error with the numbers that plumeria/lock.h lists; "refused" and "too late"
-// are no exceptions but std::nullopt. Callbacks and coroutines run on the client's thread for
-// callbacks; an exception that leaves a callback ends the program.
+// Threads     Callbacks and coroutines run on the client's callback thread. An exception that
+//             leaves a callback ends the program.
+// Errors      std::system_error with the numbers that plumeria/lock.h lists. A refused try and a
+//             timeout return std::nullopt instead.
 #ifndef PLUMERIA_LOCK_HPP
 #define PLUMERIA_LOCK_HPP
 
@@ -34,8 +35,8 @@ namespace plumeria::locks {
 
 enum class Mode { exclusive = PLUMERIA_LOCK_EXCLUSIVE, shared = PLUMERIA_LOCK_SHARED };
 enum class Event {
-  revoke = PLUMERIA_LOCK_REVOKE,        // somebody waits to have it alone: release it when you can
-  downgrade = PLUMERIA_LOCK_DOWNGRADE,  // somebody waits to share it: downgrade or release it
+  revoke = PLUMERIA_LOCK_REVOKE,        // a request for exclusive waits: release it when you can
+  downgrade = PLUMERIA_LOCK_DOWNGRADE,  // a request for shared waits: downgrade or release it
   suspended = PLUMERIA_LOCK_SUSPENDED,  // do nothing under it until it is resumed
   resumed = PLUMERIA_LOCK_RESUMED,
   lost = PLUMERIA_LOCK_LOST  // others have it
@@ -55,15 +56,15 @@ struct Target {
   std::uint64_t offset = 0, length = 0;
 };
 
-// What a callback may do with the lock that it is told of.
+// The operations on a held lock. A callback gets one of these, which does not own the lock.
 class LockInUse {
  public:
   explicit LockInUse(plumeria_lock* lock) : lock_(lock) {}
 
   std::uint64_t fence() const { return plumeria_lock_fence(lock_); }
-  // Nobody else can have it now.
+  // Whether the lock is surely still held, so that no other client can have it in conflict.
   bool is_held() const { return plumeria_lock_check(lock_) == 0; }
-  // Both false if it was lost, or released before.
+  // Both return false if the lock was lost or already released.
   bool downgrade() { return plumeria_lock_downgrade(lock_) == 0; }
   bool release() { return plumeria_lock_release(lock_) == 0; }
 
@@ -87,7 +88,7 @@ class Lock : public LockInUse {
 
 class Client {
  public:
-  // An empty store is that of the environment's PLUMERIA_STORE.
+  // If `store` is empty, the environment variable PLUMERIA_STORE is used.
   explicit Client(const std::string& store = {}, const std::string& label = {}) {
     plumeria_lock_options options{};
     if (!label.empty()) options.label = label.c_str();
@@ -98,7 +99,7 @@ class Client {
     const char* const hint = error == EPROTO ? " (another version, or see PLUMERIA_TLS)" : "";
     throw error_of(error, "lock service " + where + hint);
   }
-  // Not in a callback.
+  // Must not run in a callback.
   ~Client() { plumeria_lock_close(client_); }
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
@@ -119,20 +120,20 @@ class Client {
     return Lock(lock);
   }
 
-  // Nothing: somebody uses it.
+  // Returns std::nullopt if the lock is in use.
   std::optional<Lock> try_acquire(const Target& target, Mode mode = Mode::exclusive,
                                   Handler handler = {}, const std::string& table = {}) {
     return ask_with_timeout(target, mode, handler, PLUMERIA_LOCK_TRY, table);
   }
 
-  // Nothing: it was not to be had in time. A signal whose handler runs ends the wait: EINTR.
+  // Returns std::nullopt after `timeout`. Throws EINTR if a signal handler runs during the wait.
   std::optional<Lock> acquire_for(std::chrono::milliseconds timeout, const Target& target,
                                   Mode mode = Mode::exclusive, Handler handler = {},
                                   const std::string& table = {}) {
     if (timeout.count() <= 0) return try_acquire(target, mode, std::move(handler), table);
     const auto most = std::chrono::milliseconds(std::numeric_limits<int>::max());
     return ask_with_timeout(target, mode, handler,
-                             static_cast<int>(std::min(timeout, most).count()), table);
+                            static_cast<int>(std::min(timeout, most).count()), table);
   }
 
   // `co_await client.later(name)` is a Lock, or throws.
@@ -175,7 +176,7 @@ class Client {
   }
 
   std::optional<Lock> ask_with_timeout(const Target& target, Mode mode, const Handler& handler,
-                                        int timeout_ms, const std::string& table) {
+                                       int timeout_ms, const std::string& table) {
     plumeria_lock* lock = nullptr;
     const int error = ask(target, mode, handler, timeout_ms, nullptr, table, &lock);
     if (error == EBUSY || error == ETIMEDOUT) return std::nullopt;
@@ -206,7 +207,7 @@ class Client {
           client_.client_, &request, [](void* which, int result, plumeria_lock* lock) {
             static_cast<Context*>(which)->acquired(result, lock);
           });
-      if (error == 0) return true;  // From here on this may be gone.
+      if (error == 0) return true;  // `this` may already be destroyed.
       error_ = error;
       return false;
     }

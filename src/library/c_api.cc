@@ -1,4 +1,4 @@
-// include/plumeria/lock.h over Client.
+// The functions of include/plumeria/lock.h, implemented with Client.
 #include <plumeria/lock.h>
 
 #include <atomic>
@@ -18,14 +18,14 @@ using plumeria::os::fork_depth;
 
 struct plumeria_lock_client {
   std::shared_ptr<Client> client;
-  int forks = 0;  // of this process's ancestry when it was opened
+  int forks = 0;  // the process's fork count when the client was opened
 };
 
 struct plumeria_lock_stop {
   plumeria::os::Bell bell;
 };
 
-// A handle is a Held with an owner more: one allocation less.
+// A handle is a Held with one more owner, which saves an allocation.
 struct plumeria_lock {
   std::shared_ptr<Held> held;
   int forks = 0;
@@ -66,7 +66,7 @@ struct Context {
   void (*const forget)(void* context);
 };
 
-// Errno numbers, as everywhere here.
+// Returns 0 or an errno value.
 int read_request(const plumeria_lock_request& from, const std::shared_ptr<Context>& context,
                  Request& to) {
   if (from.name == nullptr) return EINVAL;

@@ -26,7 +26,7 @@ clerk::ClerkOptions clerk_options(const std::string& label) {
   clerk::ClerkOptions options;
   options.label = label;
   options.has_log = false;
-  // A program that is asked for its lock is told at once.
+  // No linger: a program is told at once when its lock is revoked.
   options.linger_idle = options.linger_max = Duration::zero();
   return options;
 }
@@ -68,7 +68,7 @@ int Held::release() {
 
 Client::~Client() {
   end_threads();
-  // Nothing runs any more: what still waits is dropped before what it uses.
+  // No thread runs any more. Waiting coroutines are destroyed before the things that they use.
   if (term_) term_->clerk.abandon_calls();
 }
 
@@ -104,7 +104,8 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
   auto term = std::make_unique<Term>(*this, ++last_term_);
   Task<Result<clerk::Membership>> joining = term->clerk.join(options_.timeout);
   const Result<clerk::Membership> joined = co_await joining;
-  // The term goes with the client if nobody answers: its clerk is being used at this moment.
+  // Even if the join failed, the term lives as long as the client, because its clerk is still on
+  // the call stack.
   term_ = std::move(term);
   store_identity_ = term_->transport.identity_of(term_->coordinator);
   if (!joined) {
@@ -117,8 +118,8 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
   done();
 }
 
-// After the lease was lost: the old clerk goes when nobody is inside it, then a new one joins, as
-// long as it takes.
+// Begins a new term after the lease was lost. Destroys the old clerk once no coroutine is inside
+// it, then retries the join as long as it takes.
 Task<void> Client::begin_again(std::unique_ptr<Term> lost) {
   while (lost->users > 0) co_await changed_.next();
   Task<void> settling = lost->clerk.settled();
@@ -131,7 +132,7 @@ Task<void> Client::begin_again(std::unique_ptr<Term> lost) {
       term_ = std::move(term);
       break;
     }
-    // Not in the call of its own that has resumed us.
+    // Destroy the term later, because one of its own calls has resumed this coroutine.
     loop_.post([this, gone = std::shared_ptr<Term>(std::move(term))]() mutable {
       const Monitor::Guard guard(monitor_);
       gone.reset();
@@ -297,10 +298,10 @@ void Client::answer(Call& call, int error, std::shared_ptr<Held> held) {
   changed_.notify_all();
 }
 
-// ---- What the clerk tells ----
+// ---- Calls from the clerk ----
 
 void Client::tell(Held& held, int event) {
-  // One that is being destroyed hears nothing more.
+  // A hold that is being destroyed gets no more events.
   std::shared_ptr<Held> alive = held.weak_from_this().lock();
   if (alive == nullptr) return;
   call_back([alive = std::move(alive), event] {

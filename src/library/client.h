@@ -1,15 +1,15 @@
-// A program's part in the lock service: what lies behind include/plumeria/lock.h.
+// The implementation of include/plumeria/lock.h: a program's client of the lock service.
 //
-// One clerk under a monitor (os/loop/monitor.h), so that a lock that this program has already is
-// acquired and released on the caller's own thread. What has to wait is a *call*, served by a
-// coroutine on the loop's thread; a second thread runs the program's callbacks, so that they can
-// take their time while the lease is renewed.
+// A *call* is an acquisition that has to wait. A *term* is the time under one lease. When the lease
+// is lost, a new term begins with a new clerk and connection. Held locks are lost, and waiting
+// calls ask again.
 //
-// When the lease is lost its clerk, with its connection, is replaced by a new one (a new *term*):
-// what was held is lost, what waits asks again.
-//
-// Ownership   Handles (Held) may outlive the client; they hold nothing then.
-// Errors      Numbers of errno.h, as that header says.
+// Ownership   Handles (Held) may outlive the client, and then hold nothing.
+// Threads     The clerk is under a monitor (os/loop/monitor.h), so a lock that the program already
+//             has is acquired and released on the caller's thread. Coroutines on the loop's thread
+//             serve the calls. A second thread runs the program's callbacks, so that slow callbacks
+//             do not delay the renewal of the lease.
+// Errors      errno values, as lock.h lists them.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -34,7 +34,7 @@ namespace plumeria::library {
 class Client;
 class Held;
 
-// Told what happens to a lock that is held, on the client's thread for callbacks.
+// Receives the events of a held lock, on the client's callback thread.
 using Handler = std::function<void(Held& held, int event)>;
 
 struct Request {
@@ -45,7 +45,7 @@ struct Request {
   Handler handler;                   // or none
 };
 
-// One hold on one lock, also after its end. Made by the client.
+// One hold on one lock. The client creates it, and it stays valid after the release.
 class Held : public std::enable_shared_from_this<Held> {
  public:
   Held(std::shared_ptr<Client> client, clerk::ProgramPin pin, std::uint64_t term, Handler handler);
@@ -59,8 +59,9 @@ class Held : public std::enable_shared_from_this<Held> {
  private:
   friend class Client;
   const std::shared_ptr<Client> client_;
-  clerk::ProgramPin pin_;                       // this and the links under the monitor
-  Held *next_ = nullptr, *previous_ = nullptr;  // of those who listen
+  // The monitor guards the pin and the links.
+  clerk::ProgramPin pin_;
+  Held *next_ = nullptr, *previous_ = nullptr;  // list of the holds that have a handler
   const std::uint64_t term_;
   const Handler handler_;
   std::atomic<bool> is_released_ = false;
@@ -77,24 +78,24 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
       : address_(std::move(address)), options_(std::move(options)) {}
   ~Client() override;
 
-  // Gets the first lease; the client is only to be destroyed after an error.
+  // Gets the first lease. After an error the client may only be destroyed.
   int open();
   int close();
 
-  // The lock at once, on this thread, or nothing: then it has to be asked for.
+  // Returns the lock at once, on this thread, or null if it must be requested with acquire().
   std::shared_ptr<Held> acquire_now(const Request& request);
-  // Answers exactly once, on the loop's thread under the monitor: `done` hands over and returns.
-  // The number that is returned is for cancel().
+  // acquire() calls `done` exactly once, on the loop's thread and under the monitor, so `done` must
+  // only hand the result over. It returns a number for cancel().
   using Done = std::function<void(int error, std::shared_ptr<Held> held)>;
   std::uint64_t acquire(Request request, Done done);
-  // The answer comes soon: `error`, or a lock that was quicker.
+  // Makes the call end soon, with `error` or with the lock if that came first.
   void cancel(std::uint64_t call, int error);
-  // Runs this on the thread for callbacks, after all that was given before.
+  // Runs `callback` on the callback thread, after all earlier callbacks.
   void call_back(std::function<void()> callback) { callbacks_.post(std::move(callback)); }
 
  private:
   friend class Held;
-  // From one lease to the next.
+  // The clerk and the connection of one lease.
   struct Term {
     Term(Client& client, std::uint64_t number);
     const std::uint64_t number;
@@ -108,7 +109,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     std::uint64_t number = 0;
     Request request;
     Done done;
-    int ended = 0;  // why
+    int ended = 0;  // the error with which it was cancelled
     TimerId deadline{};
   };
 
