@@ -149,7 +149,7 @@ void CoreWorld::carry_out_one(ClientNumber number, const Effect& effect, clerk::
       say(absl::StrCat("revoke begins ", to_string(effect.name), " keep ", mode_name(effect.mode)));
       break;
     case Effect::Kind::prepare_release: {
-      say(absl::StrCat("gives up ", to_string(effect.name), " keep ", mode_name(effect.mode)));
+      say(absl::StrCat("releases ", to_string(effect.name), " keep ", mode_name(effect.mode)));
       client.releasing.insert(lock);
       const auto [shared, exclusive] = client.pinned[lock];
       CHECK(!exclusive && (shared == 0 || effect.mode == Mode::shared));

@@ -1,5 +1,5 @@
-// One lock table and several clerk cores over a network that the test holds in its hand: messages
-// wait until they are delivered, and may be dropped, doubled and delivered in any order.
+// One lock table and several clerk cores over a network that the test controls. Messages wait until
+// they are delivered, and may be dropped, duplicated and delivered in any order.
 //
 // Does for the cores what the shells do, without leases: those are in service_test.cc. Every step
 // is written to `log` if there is one, and every step checks that no two clerks believe in

@@ -46,7 +46,7 @@ class Conversation {
     }
   }
   // One repetition, and what follows from it.
-  void settle() {
+  void run_until_quiet() {
     client_.ask_again(TimePoint{}, calls_);
     while (!calls_.empty()) exchange(0);
   }
@@ -96,7 +96,7 @@ TEST(FileLockOrder, ClerkAndServerAgreeWhicheverAnswersWereLost) {
         conversation.exchange(seed % 3);
       }
       if (is_flock) conversation.cancel_all();
-      conversation.settle();
+      conversation.run_until_quiet();
       ASSERT_EQ(conversation.by_the_clerk(), conversation.by_the_server()) << "seed " << seed;
     }
   }
@@ -111,7 +111,7 @@ TEST(FileLockOrder, ADropThatWasLostDoesNotTakeALaterLockOfTheSameOwner) {
   conversation.exchange(4);
   conversation.begin(FileLockKind::set, Mode::exclusive);
   conversation.exchange(0);
-  conversation.settle();
+  conversation.run_until_quiet();
   EXPECT_EQ(conversation.by_the_server(), std::vector<Mode>(bytes, Mode::exclusive));
 }
 

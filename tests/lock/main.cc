@@ -16,7 +16,7 @@ std::uint64_t seeds = 60;
 
 namespace {
 
-// How often the rare paths were taken, those first that never were.
+// Prints how often each rare path was taken, starting with those that never were.
 void print_marks() {
   for (const bool never : {true, false}) {
     for (const auto* mark = plumeria::rare_marks(); mark != nullptr; mark = mark->next()) {

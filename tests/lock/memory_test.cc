@@ -118,8 +118,8 @@ TEST_F(ScaleTest, PagesListEveryLockAndEveryHolderOnce) {
   EXPECT_EQ(count({.chain_of = 9, .size_max = 10 * clerks}), Counts(2, clerks + 1));
 }
 
-// The next three look at no clock. They take about a second; if one step cost the square of the
-// ranges, or a page the whole table, they would outlast the time limit of this program.
+// The next three tests measure no time. They take about a second. If a step were quadratic in the
+// ranges, or a page walked the whole table, they would exceed this program's timeout.
 constexpr LockName object{lock::LockClass::program, 1};
 constexpr lock::Range record(std::uint64_t i) { return {10 * i, 10 * i + 4}; }
 

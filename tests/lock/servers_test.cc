@@ -98,8 +98,9 @@ TEST_F(ServersTest, AServerThatWasStoppedComesBackAsAnother) {
   EXPECT_TRUE(acquire(2, name, Mode::exclusive).has_value());
 }
 
-// A server is stopped while a third one comes and gets some of its groups. When it goes on it finds
-// releases in its sockets and grants, as it believes it may. How many locks two clients then have.
+// A server is stopped while a third one joins and gets some of its groups. When it continues, it
+// finds releases in its sockets and makes stale grants. Returns how many locks two clients then
+// both hold.
 std::size_t ServersTest::claimed_twice(std::uint64_t seed) {
   ServiceWorld& world = make({.seed = seed, .clients = 2, .members = 2});
   EXPECT_TRUE(world.leave_member(1).has_value());
@@ -129,7 +130,7 @@ std::size_t ServersTest::claimed_twice(std::uint64_t seed) {
   EXPECT_TRUE(run_until([&] { return world.member(1).status().groups > 0; }, 2s));
   world.simulation().run_for(200ms);
   world.member_node(0).resume();
-  world.simulation().run_for(2ms);  // It is heard before it hears.
+  world.simulation().run_for(2ms);  // It sends before it learns of the change.
   const auto held_by = [&](int index, LockName name) {
     return world.client(index).clerk().held(name) == Mode::exclusive;
   };

@@ -1,4 +1,4 @@
-// Lock servers and clerks under faults drawn by chance.
+// Lock servers and clerks under random faults.
 #include <gtest/gtest.h>
 
 #include <cstdio>
@@ -69,7 +69,7 @@ void demand_fair_progress(ServiceWorld& world, const ServiceOptions& options, st
   }
 }
 
-// 1 to 5 lock servers and 2 to 50 clerks; many of them seldom, because they take long.
+// 1 to 5 lock servers and 2 to 50 clerks. Large clusters are rare, because they take long.
 ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& rng) {
   ServiceOptions options;
   options.seed = seed;

@@ -108,7 +108,7 @@ Task<void> take_both(clerk::Clerk* clerk, LockName first, LockName second, int* 
   *done += one && other;
 }
 
-TEST_F(ServiceTest, WhoKeepsALockWhileHeWaitsForTheDeadKeepsHisLease) {
+TEST_F(ServiceTest, AHolderThatWaitsForADeadMountKeepsItsLease) {
   ServiceWorld& world = make({.clients = 3});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
   world.set_recovery_fails(true);

@@ -346,7 +346,7 @@ Task<void> Machine::work(Machine* self) {
   }
 }
 
-// Some only try, and some lose timeout.
+// Some operations only try, and some cancel their wait.
 Task<Result<clerk::ProgramPin>> Machine::wait_as_program(Machine* self, clerk::ProgramWish wish) {
   sim::RandomStream& random = self->world_.random_;
   const World world = self->node_.world();
@@ -396,7 +396,7 @@ Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode
   ++self->operations_;
 }
 
-// Without a look at the lease: to refuse it is the disk's duty.
+// The lease is not checked here, because it is the disk's duty to refuse the write.
 Task<void> Machine::write_fence(Machine* self, LockName name, std::uint64_t fence) {
   Writer writer;
   writer.put(fence);
@@ -439,7 +439,7 @@ Task<void> Machine::operate(Machine* self, LockName first, LockName second, Mode
     grants.insert(self->clerk_->fence(name));
     auto leaving = self->releasing_.find(name);
     if (leaving != self->releasing_.end() && !lock::covers(leaving->second, mode)) {
-      self->world_.simulation_.fail("a pin was given while the lock is given up");
+      self->world_.simulation_.fail("a pin was given during the release");
     }
     self->pins_[name].insert(mode);
     pins.push_back(std::move(*pin));
@@ -467,16 +467,16 @@ void Machine::revoke_begins(LockName name, Mode keep) {
 
 Task<void> Machine::prepare_release(LockName name, Mode keep) {
   for (Mode mode : pins_[name]) {
-    if (!lock::covers(keep, mode)) world_.simulation_.fail("given up while pinned");
+    if (!lock::covers(keep, mode)) world_.simulation_.fail("released while pinned");
   }
   releasing_[name] = keep;
   Task<void> writing = sleep_for(node_.world(), world_.random_.between(1us, 3ms));
   co_await writing;
   for (Mode mode : pins_[name]) {
-    if (!lock::covers(keep, mode)) world_.simulation_.fail("pinned while it is given up");
+    if (!lock::covers(keep, mode)) world_.simulation_.fail("pinned during its release");
   }
   releasing_.erase(name);
-  if (clerk_->held(name) <= keep && !lost_) world_.simulation_.fail("gone before it was given up");
+  if (clerk_->held(name) <= keep && !lost_) world_.simulation_.fail("gone before it was released");
 }
 
 void Machine::revoke_ended(LockName name, Mode keep) {
@@ -489,7 +489,7 @@ void Machine::revoke_ended(LockName name, Mode keep) {
 
 Task<void> Machine::suspended(TimePoint deadline) {
   ++suspensions_;
-  // A machine that was stopped may come too late, nobody else.
+  // Only a machine that was stopped may miss the deadline.
   (void)deadline;
   co_return;
 }

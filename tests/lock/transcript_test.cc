@@ -25,7 +25,7 @@ Mode mode_named(const std::string& text) {
 //   acquire C L MODE | try C L MODE | drop C L MODE | give-back C L
 //   cancel C                        the oldest wait of this clerk
 //   weaken C L                      its exclusive pin becomes a shared one
-//   given-up C L                    the handler has finished
+//   released C L                    the handler has finished
 //   refuse-tries C                  the handler says no
 //   hold | go                       messages wait from now on | are delivered at once again
 //   deliver I | double I | lose I   the I-th waiting message (0 is the oldest)
@@ -70,7 +70,7 @@ class Player {
       }
     } else if (verb == "weaken") {
       world_->weaken(number(1), number(2));
-    } else if (verb == "given-up") {
+    } else if (verb == "released") {
       world_->finish_release(number(1), number(2));
     } else if (verb == "refuse-tries") {
       world_->refuse_tries(number(1), true);

@@ -3,8 +3,8 @@
 
     check.py MODEL [--only NAME] [--trail]     MODEL: groups, locks, lease, view
 
-Each model is searched wholly, without and with a fault planted in it: without one nothing may be
-found, with one something must be. Prints for each search what it found, how many states there
+Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
+found, and with one something must be. Prints for each search what it found, how many states there
 are, and the memory and CPU time that it took. PLUMERIA_LONG=1: with wider bounds as well.
 --trail shows the steps that lead to what was found. Exits 1 if a search did not end as it should.
 """
@@ -45,7 +45,7 @@ MODELS = {
         Search("2 clerks, 3 and 2 operations", "-DOPS=3 -DOPS_OF_OTHERS=2"),
         Search("3 clerks, 1 operation each", "-DCLERKS=3 -DOPS=1"),
         Search("2 clerks, 1 operation each, fair", "-DFAIR -DOPS=1", progress=True),
-        Search("2 clerks, 2 operations each, patient", "-DPATIENT -DOPS=2"),
+        Search("2 clerks, 2 operations each, retry when idle", "-DRETRY_WHEN_IDLE -DOPS=2"),
         Search("2 clerks, 3 operations each", "-DOPS=3", long=True, optimize="-O2"),
         Search("3 clerks, 2 operations each", "-DCLERKS=3 -DOPS=2", long=True),
         *faults("-DOPS=2", [
@@ -60,7 +60,7 @@ MODELS = {
             ("request_not_repeated", STUCK),
             ("revoke_not_repeated", STUCK),
         ]),
-        *faults("-DPATIENT -DOPS=2", [
+        *faults("-DRETRY_WHEN_IDLE -DOPS=2", [
             ("upgrade_in_place", f"{CONFLICT}|{STUCK}"),
             ("unknown_number_not_answered", STUCK),
         ]),
@@ -167,7 +167,8 @@ def search(model, one, directory, trail):
     linked = run(["gcc", "-o", "pan", "pan.o"], directory)
     if made.returncode or compiled.returncode or linked.returncode:
         return None, made.stdout + made.stderr + compiled.stderr + linked.stderr
-    out = run(["./pan", "-n", "-m2000000", *(["-a", "-f"] if one.progress else [])], directory).stdout
+    out = run(["./pan", "-n", "-m2000000", *(["-a", "-f"] if one.progress else [])],
+              directory).stdout
     figures = (number(r"([\d.e+]+) states, stored", out), number(r"([\d.e+]+) transitions", out),
                number(r"([\d.e+]+)\s+total actual memory", out))
     errors = re.search(r"errors: (\d+)", out)

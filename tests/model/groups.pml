@@ -1,13 +1,14 @@
 /* A lock goes from one lock server to another while both live (docs/protocol.md, "Several lock
  * servers").
  *
- * Two clerks, two servers, one lock, exclusive only. The coordinator, which minds the clerks' leases and
- * changes the layout, is not one of the two: it is what happens between them. A change gives the
- * lock to the other server or leaves it where it is, while other locks move. Clerks and servers hear
- * of each layout at any time or never, so that a server that was paused is one that has not heard yet.
- * With LEASE_ENDS clerk 0 has the lock at first and may lose its lease; the lease itself is in
- * lease.pml. With CRASHES a server may instead die with the lock, and be started again with an empty
- * table in the next epoch; what it has sent is still on the way. Each clerk asks at most ASKS times.
+ * Two clerks, two servers, one lock, exclusive only. The coordinator, which manages the clerks'
+ * leases and changes the layout, is neither of the two: its actions are steps of the model. A
+ * change gives the lock to the other server or leaves it where it is, while other locks move.
+ * Clerks and servers hear of each layout at any time or never, so that a server that was paused is
+ * one that has not heard yet. With LEASE_ENDS clerk 0 has the lock at first and may lose its lease;
+ * the lease itself is in lease.pml. With CRASHES a server may instead die with the lock, and be
+ * started again with an empty table in the next epoch; what it has sent is still on the way. Each
+ * clerk asks at most ASKS times.
  *
  * The network: whatever was sent once can be received at any time, any number of times or never.
  *
@@ -74,7 +75,7 @@ int reports[2];
 #define USES(c) (holds[c] && ((c) == 1 || lease == LIVE))
 #define CHECK() assert(!(USES(0) && USES(1)))
 
-/* What nobody will heed any more is taken away: kept, equal states would not be the same state. */
+/* Removes messages that would be ignored, so that equivalent states compare equal. */
 #define EPOCHS_BELOW(e) ((1 << (((e) - 1) * 2)) - 1)
 #define REPORTS_BELOW(s, e) (((1 << (((e) - 1) * 3)) - 1) << ((s) * 9))
 #if defined(FAULT_OLD_SERVER_BELIEVED) || defined(FAULT_EPOCH_NOT_LOOKED_AT)
@@ -104,7 +105,7 @@ inline hears_of_end(s) {
   fi
 }
 
-/* What the coordinator tells has one order: who knows a later epoch knows all that was before it. */
+/* The coordinator's messages are ordered: to know an epoch is to know all that came before it. */
 inline server_learns(s, e) {
   if
   :: owner[e] != (s) || since[e] > at[s] -> forget(s)
@@ -160,7 +161,7 @@ inline server_request(c, s, e, n) {
   :: HAS_IT(s, e) && HEARS(s, c) ->
     if
     :: holder[s] == (c) && (n) > number[s] ->
-      holder[s] = NOBODY; /* Whoever asks holds nothing. */
+      holder[s] = NOBODY; /* A request says that its sender holds nothing. */
       number[s] = 0
     :: else
     fi;
@@ -303,10 +304,10 @@ inline heal() {
 
 /* ---- Fairness ---- */
 
-/* SPIN's own fairness is to processes, and here is only one. So `duty` goes round the steps that can
- * happen again and again, and passes each when it is taken or impossible; between two of them anything
- * may happen. A run is weakly fair if it goes round for ever and the steps that happen only once have
- * all been taken (SETTLED). For two epochs, a lock that moves, and one operation of each clerk. */
+/* SPIN's own fairness is between processes, and this model has only one. So `duty` cycles through
+ * the steps that can recur, and passes each when it is taken or impossible. Anything may happen in
+ * between. A run is weakly fair if it cycles for ever and all steps that happen only once have been
+ * taken (SETTLED). This is for two epochs, a lock that moves, and one operation of each clerk. */
 #ifdef FAIR
 byte duty;
 #define DUTIES 10

@@ -1,5 +1,5 @@
 /* Leases, the fence and recovery (docs/protocol.md, "Leases", "The view", "Fence";
- * lockd/lease_table.cc, LockServer::bury, clerk/lease_keeper.h, disk/admission.h).
+ * lockd/lease_table.cc, Leases::bury, clerk/lease_keeper.h, disk/admission.h).
  *
  * Two clerks want one lock, exclusively, MODS times each, and change the block that it covers. A
  * change is a record in the clerk's log, then the block in its place. Clerk 0 can stop for as long
@@ -28,7 +28,7 @@
 
 /* Of a lease: in the server's table, in the view, at the disk. */
 #define LIVE 0
-#define EVICTED 1 /* has not given up the lock in time: is not renewed any more */
+#define EVICTED 1 /* has not released the lock in time: is not renewed any more */
 #define DYING 2     /* over; the view does not say so yet */
 #define EXPIRED 3   /* the view says so */
 #define FENCED 4

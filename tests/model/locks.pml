@@ -2,22 +2,22 @@
  * (docs/protocol.md, "Sequence numbers" to "States of a lock at the clerk"; lockd/lock_table.cc and
  * clerk/clerk_core.cc, whose functions the inlines are named after).
  *
- * CLERKS clerks make local operations, clerk 0 OPS and the others OPS_OF_OTHERS, one at a time; every one is shared or exclusive, as
- * it pleases. An exclusive one changes the data, which the clerk keeps in memory until it gives the
- * lock up.
+ * CLERKS clerks make local operations, clerk 0 OPS and the others OPS_OF_OTHERS, one at a time;
+ * every one is shared or exclusive, as it pleases. An exclusive one changes the data, which the
+ * clerk keeps in memory until it releases the lock.
  *
- * The network. By default whatever was sent once can be received at any time, any number of times or
- * never, so every loss, duplicate and change of order is there, and so is every repetition. With
- * FAIR or PATIENT a message is taken out when it is received; one may be lost and one received
- * twice; requests and revokes are repeated: with FAIR at any time, with PATIENT when nothing else
- * can happen, once for the message that was lost.
+ * The network. By default whatever was sent once can be received at any time, any number of times
+ * or never, so every loss, duplicate and change of order is there, and so is every repetition. With
+ * FAIR or RETRY_WHEN_IDLE a message is taken out when it is received; one may be lost and one
+ * received twice; requests and revokes are repeated: with FAIR at any time, with RETRY_WHEN_IDLE
+ * when nothing else can happen, once for the message that was lost.
  *
  * Safety      No two clerks hold modes that conflict. Whoever uses the data sees the last change.
- * Progress    FAIR: if no process waits for ever (weak fairness) every operation ends. PATIENT: a
- *             run ends only when every operation has.
+ * Progress    FAIR: if no process waits for ever (weak fairness) every operation ends.
+ *             RETRY_WHEN_IDLE: a run ends only when every operation has.
  *
- * Not here: tries, eviction, several local operations at once, leases (lease.pml), more than one
- * server (view.pml).
+ * Not here: tries, the release of unused locks, several local operations at once, leases
+ * (lease.pml), more than one server (view.pml).
  */
 #ifndef CLERKS
 #define CLERKS 2
@@ -147,7 +147,7 @@ inline revoke_for_head() {
   }
 }
 
-inline settle() {
+inline serve_queue() {
   do
   :: waiting == 0 -> break
   :: else ->
@@ -177,7 +177,7 @@ inline server_request(c, s, mode) {
     :: else
     fi
   :: else ->
-    remove_holder(c); /* Whoever asks holds nothing. */
+    remove_holder(c); /* A request says that its sender holds nothing. */
     if
     :: wmode[c] && (s) <= wseq[c]
     :: else ->
@@ -198,7 +198,7 @@ inline server_request(c, s, mode) {
       queue[waiting] = c;
       waiting++
     fi;
-    settle()
+    serve_queue()
   fi
 }
 
@@ -216,7 +216,7 @@ inline server_release(c, s, kept) {
     :: (kept) == NONE -> remove_holder(c)
     :: else
     fi;
-    settle()
+    serve_queue()
   :: else
   fi
 }
@@ -378,7 +378,7 @@ inline clerk_revoke(c, s, kept) {
   fi
 }
 
-/* The handler has written back and made the kernel forget. */
+/* The handler has written back and invalidated the kernel's caches. */
 inline given_up(c) {
   stage[c] = IDLE;
   disk_fresh = disk_fresh || fresh[c];
@@ -400,7 +400,7 @@ inline given_up(c) {
 
 /* ---- What can happen ---- */
 
-#if defined(FAIR) || defined(PATIENT)
+#if defined(FAIR) || defined(RETRY_WHEN_IDLE)
 byte losses = 1, duplicates = 1;
 /* A message is received, and is gone unless it comes twice. */
 #define TAKE(c, kind, s)                                     \
@@ -539,7 +539,7 @@ init {
   EACH(c, GRANT_EXCLUSIVE, clerk_grant, EXCLUSIVE)     \
   EACH(c, REVOKE_ALL, clerk_revoke, NONE)              \
   EACH(c, REVOKE_KEEP, clerk_revoke, SHARED)
-#ifdef PATIENT
+#ifdef RETRY_WHEN_IDLE
 bool repeated;
 inline repeat_all() {
   for (j : 0 .. CLERKS - 1) {
@@ -561,7 +561,7 @@ active proctype everything() {
 #if CLERKS == 3
   ALL(2)
 #endif
-#ifdef PATIENT
+#ifdef RETRY_WHEN_IDLE
   LOSSES(0)
   LOSSES(1)
   :: timeout ->

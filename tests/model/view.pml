@@ -1,13 +1,13 @@
 /* The view change: a lock goes from one lock server to another (docs/protocol.md, "The view",
- * "Restart and rebuild"), if each server minds leases. groups.pml has what the code does instead.
+ * "Restart and rebuild"), if each server manages leases. groups.pml has what the code does instead.
  *
- * Two clerks, two servers, one lock, exclusive only. A server serves while its own lease on the view
- * lasts, which it renews by reading the register and finding its epoch there. At any time the other
- * one may believe that it is silent, rightly or not, and take the lock over: compare-and-swap in the
- * register, then it waits until the loser has said that it stopped or the loser's lease has run out,
- * then it asks the clerks what they hold, then it grants. One server may crash at any point, lose
- * all that it knows, and start again. Clerk 0 may stop at any point, for a while or for ever; clerk 1
- * keeps its lease. There are EPOCHS epochs, and each clerk asks at most ASKS times.
+ * Two clerks, two servers, one lock, exclusive only. A server serves while its own lease on the
+ * view lasts, which it renews by reading the register and finding its epoch there. At any time the
+ * other one may believe that it is silent, rightly or not, and take the lock over: compare-and-swap
+ * in the register, then it waits until the loser has said that it stopped or the loser's lease has
+ * run out, then it asks the clerks what they hold, then it grants. One server may crash at any
+ * point, lose all that it knows, and start again. Clerk 0 may stop at any point, for a while or for
+ * ever; clerk 1 keeps its lease. There are EPOCHS epochs, and each clerk asks at most ASKS times.
  *
  * The network: whatever was sent once can be received at any time, any number of times or never.
  *
@@ -15,8 +15,8 @@
  *             No server is told of two holders.
  *
  * As in the code: epochs in all messages, rejoin and report, the wait for inherited leases, the
- * order of death, numbers of requests. Not in the code, where one server at a time has the store: the
- * server's lease on the view and the wait for the loser.
+ * order of death, numbers of requests. Not in the code, where one server at a time has the store:
+ * the server's lease on the view and the wait for the loser.
  */
 #ifndef EPOCHS
 #define EPOCHS 2
@@ -98,7 +98,7 @@ inline tick() {
 
 /* ---- The servers ---- */
 
-/* What nobody will listen to any more: kept apart, equal states would not be the same state. */
+/* Removes messages that would be ignored, so that equivalent states compare equal. */
 #ifdef FAULT_VIEW_WRITTEN_BLINDLY
 #define CLEAN_SERVER(e) skip
 #else
@@ -167,7 +167,7 @@ inline install(s, e) {
 #endif
 }
 
-/* The loser has stopped, or cannot but have. */
+/* The old server has stopped, or its lease on the view has run out. */
 inline begin(s) {
   phase[s] = REBUILDS;
   timeout[s] = 0;
@@ -195,7 +195,7 @@ inline server_request(c, s, e, n) {
   :: SERVES(s) && served[s] == (e) && state[c] == LIVE ->
     if
     :: holder[s] == (c) && (n) > number[s] ->
-      holder[s] = NOBODY; /* Whoever asks holds nothing. */
+      holder[s] = NOBODY; /* A request says that its sender holds nothing. */
       number[s] = 0
     :: else
     fi;
