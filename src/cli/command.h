@@ -28,18 +28,18 @@ enum class Exit : int {
 };
 
 Exit exit_of(const Error& error);
-// For the end of each command's help: the exit codes.
+// The list of exit codes, for the end of each command's help.
 std::string exit_codes();
 // The versions of program, store format and protocol.
 std::string version();
-// Checks and conversions of arguments.
+// Accepts a number of seconds from `low` to `high`.
 CLI::Validator seconds_between(double low, double high);
-// A number of bytes, with a unit if wanted (64M): converted to bytes.
+// Accepts a size with an optional unit (64M), and converts it to bytes.
 CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of);
 CLI::Validator not_empty();
 // Prints "plumeria: <text>" on standard error.
 void complain(std::string_view text);
-// complain() about the error, and the code for it.
+// Prints the error as complain() does, and returns its exit code.
 Exit complain(const Error& error);
 
 void add_mkfs(CLI::App& app, Exit& exit);
@@ -53,7 +53,7 @@ void add_logdump(CLI::App& app, Exit& exit);
 void add_bench(CLI::App& app, Exit& exit);
 void add_snapshot(CLI::App& app, Exit& exit);
 void add_status(CLI::App& app, Exit& exit);
-// `words`: what it is to run, which stands behind `--` and is kept from the parser.
+// `words` is the command to run: the arguments after `--`, which the parser does not see.
 void add_lock(CLI::App& app, Exit& exit, std::vector<std::string> words);
 void add_locks(CLI::App& app, Exit& exit);
 void add_who(CLI::App& app, Exit& exit);

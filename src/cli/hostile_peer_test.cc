@@ -1,6 +1,6 @@
-// Peers that say anything at all, over real sockets to a whole server of a real store: their frames
-// are good, so that what is in them is decoded. Nothing may crash or hang the server, nothing may
-// be written, and whoever behaves is served all the while.
+// Peers send random messages over real sockets to a complete server with a real store. The frames
+// are valid, so that their contents get decoded. The server must not crash or hang, nothing may be
+// written, and a well-behaved client must be served throughout.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -82,7 +82,7 @@ class HostilePeerTest : public testing::Test {
     co_return co_await store_->fence(maker);
   }
 
-  // The hostile peer, connected again whenever it was thrown out. It uses what it is told.
+  // Connects the hostile peer, again after each disconnection. It reuses values from replies.
   void connect() {
     hostile_.emplace(executor_, random_, os::AsioTransport::Options{.retry_min = 1ms});
     hostile_->on_connection(Channel::disk, [this](PeerId, bool connected) {
@@ -122,7 +122,7 @@ class HostilePeerTest : public testing::Test {
     if (one_in(4)) bytes.resize(below(bytes.size()));
   }
 
-  // Mostly what can be executed, now and then what cannot be.
+  // A disk request that is usually valid.
   Bytes disk_message() {
     using disk::wire::Operation;
     if (one_in(1000)) return noise(below(200));
@@ -153,7 +153,7 @@ class HostilePeerTest : public testing::Test {
   }
 
   lock::Mode mode() { return static_cast<lock::Mode>(one_in(5000) ? below(256) : 1 + below(2)); }
-  lock::LockName name() {  // of nothing that others use
+  lock::LockName name() {  // a lock that nobody else uses
     const auto lock_class = one_in(5000) ? below(256) : 1 + below(6);
     return {static_cast<lock::LockClass>(lock_class), below(100) | 1ull << 50};
   }
@@ -287,14 +287,14 @@ TEST_F(HostilePeerTest, NothingThatIsSaidHarmsTheServerOrOtherClients) {
   EXPECT_TRUE(wait(clerk.leave()));
   wait(disk.stop());
   hostile_.reset();
-  run_for(2s);  // What the hostile one has joined with is over.
+  run_for(2s);  // The hostile peer's leases expire.
   EXPECT_TRUE(wait(server_->stop()));
   const auto report = wait(fsck::run(world(), *store_, {}));
   ASSERT_TRUE(report) << report.error().message();
   EXPECT_THAT(report->problems, testing::IsEmpty());
 }
 
-// A socket belongs to the user as whom its maker would make files.
+// A socket belongs to the file-system user ID of the thread that created it.
 TEST_F(HostilePeerTest, AnotherUserSpeaksNeitherForAMountNorOfItsLocks) {
   constexpr uid_t nobody = 65534;
   ASSERT_EQ(::geteuid(), 0u);

@@ -16,7 +16,7 @@ class Launch final : public os::Daemon {
  public:
   explicit Launch(LaunchOptions options);
 
-  // Both with the exit code that belongs to the error.
+  // Both report `error` with the exit code that belongs to it; die() also ends the process.
   Exit failed(const Error& error);
   [[noreturn]] void die(const Error& error);
 };

@@ -26,7 +26,8 @@ Share it:
 
 )";
 
-// What `plumeria lock` is to run, taken off the end. The parser would read "[a,b]" as a list.
+// Removes the command that `plumeria lock` is to run from the end of argv, and returns it. The
+// parser must not see it, because it would read "[a,b]" as a list.
 std::vector<std::string> take_command_to_run(int& argc, char** argv) {
   if (argc < 2 || std::string_view(argv[1]) != "lock") return {};
   char** const end = argv + argc;

@@ -50,7 +50,7 @@ class EmbeddedSource final : public MountSource {
     lock_server_ = loopback_.client().connect("this process");
     co_return Status{};
   }
-  // The store is closed cleanly only if everything before went well: else the next start replays.
+  // The store is marked clean only if all else has succeeded. Otherwise the next start replays.
   Task<Status> stop() override {
     if (snapshots_) co_await snapshots_->stop();
     CO_TRY_STATUS(co_await server_.stop());
@@ -82,8 +82,8 @@ class EmbeddedSource final : public MountSource {
   }
 
  private:
-  // What no flush had covered may be lost, also of what an idle mount believes to be in place: so
-  // every lease ends, and its log is replayed, as after a power cut.
+  // Ends every lease, so that its log is replayed as after a power cut. Any unflushed write may
+  // have been lost, including blocks that an idle mount believes to be written back.
   void end_leases() {
     for (const lockd::LeaseStatus& one : server_.status().locks.leases) {
       lock::Outbox outbox;
@@ -160,8 +160,8 @@ class RemoteSource final : public MountSource {
   net::PeerId lock_server_{};
 };
 
-// A snapshot is started like a store after a power cut, in a view that keeps its own changes.
-// So is, with an empty name, a store that cannot be written.
+// A snapshot is recovered like a store after a power cut, on an overlay that keeps the changes in
+// memory. With an empty name, this class does the same for a store that cannot be written.
 class SnapshotSource final : public MountSource {
  public:
   SnapshotSource(Runtime& runtime, const os::AsioTransport& transport,
@@ -210,7 +210,7 @@ class SnapshotSource final : public MountSource {
   const World world_;
   const os::AsioTransport& transport_;
   const std::unique_ptr<disk::VirtualDisk> below_;
-  disk::RemoteDisk* const remote_;  // `below_`, if it is one
+  disk::RemoteDisk* const remote_;  // `below_`, if that is remote
   const std::string name_;
   std::optional<disk::SnapshotId> id_;
   std::optional<disk::SnapshotView> view_;

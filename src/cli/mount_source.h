@@ -1,5 +1,8 @@
-// Where a mount gets its blocks and locks from: a store in this process (the embedded mount), or a
-// server at an address.
+// Where a mount gets its blocks and locks from: a store in this process (the embedded mount), a
+// server at an address, or a snapshot.
+//
+// Ownership  A source borrows the Runtime and the transport that it was made with.
+// Threads    Every call comes from the runtime's executor.
 #pragma once
 
 #include <memory>
@@ -19,24 +22,24 @@ namespace plumeria::cli {
 class MountSource {
  public:
   virtual ~MountSource() = default;
-  // Until blocks can be read and the lock server answers, or `timeout` is over. `tell` outlives
-  // it.
+  // Waits until blocks can be read and the lock server answers, at most for `timeout`. `tell` must
+  // outlive the task.
   virtual Task<Status> start(Duration timeout, const Tell& tell) = 0;
-  // It is not mounted any more, and stop() will follow.
+  // Announces that the file system is unmounted and that stop() will follow.
   virtual void ending() = 0;
-  // After the mount has stopped.
+  // Shuts the source down. Requires: the mount has stopped.
   virtual Task<Status> stop() = 0;
 
   virtual disk::VirtualDisk& disk() = 0;
   virtual net::Transport& transport() = 0;
   virtual net::PeerId lock_server() = 0;  // once started
-  // Of a disk that another process serves; else null.
+  // The store position seen so far, if another process serves the disk; otherwise null.
   virtual lock::SeenPosition* seen_position() { return nullptr; }
-  // Lets others look at the store's snapshots, over `transport`, until it is stopped.
+  // Lets other processes read the store's snapshots over `transport`, until stop().
   virtual void share_snapshots(net::Transport&) {}
-  // Also when the mount can write nothing, because no space is left but that of snapshots.
+  // Deletes a snapshot. This works even if the store is so full that the mount cannot write.
   virtual Task<Status> delete_snapshot(std::string) { co_return fail(Errc::not_supported); }
-  // Adds what it knows to a report.
+  // Adds the source's members to a status report.
   virtual void report_to(nlohmann::json& report) = 0;
 };
 
@@ -48,13 +51,13 @@ Result<std::unique_ptr<MountSource>> make_source(Runtime& runtime, os::AsioTrans
 // The disk that has the snapshots of a place.
 struct SnapshotDisk {
   std::unique_ptr<disk::VirtualDisk> disk;
-  disk::RemoteDisk* remote = nullptr;  // `disk`, if it is one: it has to be connected first
+  disk::RemoteDisk* remote = nullptr;  // `disk` if it is remote; connect it before use
 };
 Result<SnapshotDisk> open_snapshot_disk(Runtime& runtime, os::AsioTransport& transport,
                                         const SnapshotPlace& place);
 
-// The same for a snapshot, as it was when it was made; what is changed is gone afterwards. With an
-// empty name: for a store that nobody uses, as it is.
+// Makes the source for a mounted snapshot. Changes to it, such as replayed logs, are kept in memory
+// only. With an empty `name` it shows the present state of an unused store.
 Result<std::unique_ptr<MountSource>> make_snapshot_source(Runtime& runtime,
                                                           os::AsioTransport& transport,
                                                           const SnapshotPlace& place,

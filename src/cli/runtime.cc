@@ -58,7 +58,7 @@ Result<Target> resolve(const std::string& text) {
                 absl::StrCat(text, " (neither a store nor HOST:PORT; mkfs makes a store)"));
   }
   TRY_STATUS(os::check_address(text));
-  // What has no port may be a misspelt directory; nobody should wait for a host of that name.
+  // A name without a port may be a misspelt directory, so do not wait for an unknown host.
   if (!absl::StrContains(text, ":") && !os::knows_host(text)) {
     return fail(Errc::unavailable, absl::StrCat("cannot find host ", text,
                                                 ", and there is no directory of this name"));

@@ -1,4 +1,8 @@
-// The real world of one command or daemon: executor, chance, threads for blocking calls, signals.
+// What a command or daemon runs on: an executor, random numbers, a thread pool for blocking calls,
+// and signals. Also resolves the paths and addresses that users give.
+//
+// Ownership  The Runtime outlives everything that uses its world().
+// Threads    Tasks and signal handlers run on the thread that runs `executor`.
 #pragma once
 
 #include <functional>
@@ -31,27 +35,28 @@ class Runtime {
   os::ThreadPool pool;
 };
 
-// What a user names as the thing to mount, serve or look at: an existing directory is a store, what
-// else contains a slash is a mistake, and the rest an address.
+// What a user names to mount, serve or inspect. An existing directory is a store. Any other text
+// with a slash, except unix:PATH, is an error. The rest is an address.
 struct Target {
   bool is_address = false;
   std::string text;  // absolute path, or HOST:PORT
 };
 Result<Target> resolve(const std::string& text);
 
-// A restarted lock server waits one lease for its clerks to come back, so they look for it more
-// often than the shortest lease lasts.
+// A restarted lock server waits one lease for its clerks to come back, so their pause between
+// attempts to reconnect must be shorter than the shortest lease.
 constexpr Duration reconnect_pause_max = 400ms;
 constexpr double lease_seconds_min = 1, lease_seconds_max = 3600;
 
-// Absolute, without symbolic links. Errc::no_entry, not_directory. Does not touch a mount point of
-// ours, whose daemon may not answer.
+// The absolute path of a directory, without symbolic links. Does not touch a Plumeria mount point,
+// whose daemon may not answer. Errors: Errc::no_entry, Errc::not_directory.
 Result<std::string> directory_path(const std::string& path);
-// An address that is the name of nothing may have been meant as a directory.
+// Adds "there is no directory of this name" to the error about an unreachable address without a
+// port, because the user may have meant a directory.
 Error with_hint(Error error, const Target& target);
-// Why the daemon of the mount at this point cannot be asked.
+// The error for a mount whose daemon does not answer. It says whether the daemon has died.
 Error no_answer_of_mount(const std::string& point);
-// Whether somebody has named a mount point for the directory of a store.
+// Whether `path`, which was given as the directory of a store, is a mount point instead.
 bool is_mount_for_store(const std::string& path);
 
 }  // namespace plumeria::cli

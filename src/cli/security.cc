@@ -17,18 +17,18 @@ std::shared_ptr<const os::TlsIdentity>& identity() {
   return ours;
 }
 
-// What is wrong with the directory, or nothing: then it is ours.
+// Loads the process's identity from `directory`. Returns an error message, or an empty string.
 std::string use(const std::string& directory) {
   auto loaded = os::TlsIdentity::load(directory);
   if (!loaded) return loaded.error().what;
   identity() = *std::move(loaded);
-  // For commands that are started from here.
+  // Child processes inherit the identity.
   os::pass_on_variable(variable, os::absolute_path(directory));
   return {};
 }
 
 void add_tls_option(CLI::App& command) {
-  // Whoever has set the variable means it: without it nothing goes on in the clear.
+  // If the variable is set but unusable, the command fails rather than connect without TLS.
   command.preparse_callback([](std::size_t) {
     const char* const directory = std::getenv(variable);
     if (identity() != nullptr || directory == nullptr || *directory == '\0') return;

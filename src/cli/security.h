@@ -1,7 +1,7 @@
-// Who this machine is to others: the directory of --tls, or of the environment's PLUMERIA_TLS.
+// This machine's TLS identity, loaded from the directory that --tls or PLUMERIA_TLS names.
 //
-// One process has one identity, so it is kept here once a command's arguments are read, and not
-// handed through every command to the few places that connect.
+// A process has one identity. It is kept here once the arguments are parsed, so that it need not be
+// passed through every command to the few places that connect.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -14,14 +14,14 @@ namespace plumeria::cli {
 // `plumeria cert`.
 void add_cert(CLI::App& app, Exit& exit);
 
-// Adds --tls to each of these commands of `app`, and to those below them.
+// Adds --tls to each of these commands of `app`, and to their subcommands.
 void add_tls_options(CLI::App& app, const std::vector<std::string>& commands);
-// The same options, with our identity if there is one.
+// Returns `options` with this machine's identity added, if it has one.
 os::AsioTransport::Options secured(os::AsioTransport::Options options);
-// Empty unless our certificate has expired, or soon will.
+// A warning if this machine's certificate has expired or soon will; otherwise empty.
 std::string expiry_warning();
-// Errc::invalid if nobody would believe our identity when we listen at `address`. Its host must be
-// in the certificate if others connect by that name.
+// Errc::invalid if clients would reject this machine's certificate when it listens at `address`. If
+// `is_reached_there`, clients connect by that host name, so the certificate must list it.
 Status check_may_serve(const std::string& address, bool is_reached_there);
 
 }  // namespace plumeria::cli

@@ -1,5 +1,5 @@
-// The contract of the virtual disk, kept over a real store, the disk server and real sockets: what
-// a mount of `plumeria serve` has for its disk.
+// Runs the virtual disk's contract tests over a real store, the disk server and real sockets, which
+// together are the disk of a served mount.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -21,7 +21,7 @@ namespace {
 // thread, as nothing in either waits for the other but through its socket.
 class ServedHarness final : public disk::ContractHarness {
  public:
-  // `cut_every`: the connection breaks again and again; zero: never.
+  // The connection is broken every `cut_every`, or never if that is zero.
   explicit ServedHarness(Duration cut_every) : cut_every_(cut_every) {
     std::string pattern = testing::TempDir() + "plumeria-served-XXXXXX";
     directory_ = ::mkdtemp(pattern.data());
@@ -78,8 +78,8 @@ INSTANTIATE_TEST_SUITE_P(
     Served, DiskContract,
     testing::Values(
         ContractCase{"served", [] { return std::make_unique<cli::ServedHarness>(0ms); }},
-        // Longer than the longest transfer takes under a sanitizer: a shorter one never gets
-        // through.
+        // The interval must exceed the longest transfer under a sanitizer, or that transfer never
+        // completes.
         ContractCase{"interrupted", [] { return std::make_unique<cli::ServedHarness>(300ms); }}),
     contract_case_name);
 }  // namespace plumeria::disk

@@ -11,7 +11,8 @@
 
 namespace plumeria::cli {
 
-// The first lease is in the view before it writes anything else, and before it is fenced.
+// The first lease is recorded in the view before it writes anything and before it is fenced. So a
+// store that shows signs of use must have a view.
 Task<Status> check_view(stores::DirectoryStore& disk) {
   CO_TRY(const disk::Register view, co_await disk.read_register(lock::view_register));
   CO_TRY(const disk::Register end, co_await disk.read_register(lock::server_end_register));
@@ -23,8 +24,8 @@ Task<Status> check_view(stores::DirectoryStore& disk) {
 
 namespace {
 
-constexpr Duration holder_timeout = 300ms;  // who may not have said yet that he ends
-constexpr Duration exit_timeout = 60s;      // with all that he still writes
+constexpr Duration holder_timeout = 300ms;  // for a holder to announce that it is exiting
+constexpr Duration exit_timeout = 60s;      // for an exiting holder to finish writing
 constexpr Duration store_look_again = 10ms;
 
 }  // namespace

@@ -1,4 +1,5 @@
-// Opening and making stores, for the commands.
+// Opens stores for the commands. open_when_free() and open_store() run the runtime's executor until
+// they are done, so they must not be called from a task.
 #pragma once
 
 #include <memory>
@@ -15,15 +16,16 @@ struct OpenStore {
   format::Superblock superblock;
 };
 
-// Waits for a daemon that ends: umount(8) and a signal return before it has written everything
-// back.
+// Opens the store. If its holder is exiting, waits up to 60 s for it, because umount(8) and kill(1)
+// return before a daemon has written everything back.
 Result<std::unique_ptr<stores::DirectoryStore>> open_when_free(
     Runtime& runtime, const std::string& path, const stores::DirectoryStore::Options& options);
-// The same, and its superblock. Errors name the path, and for a store in use its holder.
+// Opens the store as open_when_free() does, and reads its superblock. Errors name the path, and the
+// holder if the store is in use.
 Result<OpenStore> open_store(Runtime& runtime, const std::string& path, bool read_only,
                              bool had_broken = false);
 
-// Errc::corrupt if the store has had leases, and its view is missing; then it is of no more use.
+// Errc::corrupt if the store has had leases but its view is missing. `disk` cannot be used then.
 Task<Status> check_view(stores::DirectoryStore& disk);
 
 }  // namespace plumeria::cli

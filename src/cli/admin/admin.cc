@@ -19,13 +19,13 @@ namespace plumeria::cli {
 namespace {
 
 constexpr Duration shutdown_timeout = 2s;
-constexpr std::size_t question_max = 1000;  // bytes; what is longer is none of ours
-constexpr std::size_t fragment_size = 64u
-                                      << 10;  // A message of this size is continued by the next.
+constexpr std::size_t question_max = 1000;  // bytes; no valid question is longer
+// A message of exactly this size is continued by the next one.
+constexpr std::size_t fragment_size = 64u << 10;
 constexpr std::size_t answer_max = 64u << 20;
 
 void send_json(net::Transport& transport, net::PeerId to, const nlohmann::json& value) {
-  // A name may be no UTF-8.
+  // A name need not be valid UTF-8.
   const std::string text = value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
   for (std::size_t at = 0; at <= text.size(); at += fragment_size) {
     const std::string_view fragment = std::string_view(text).substr(at, fragment_size);
@@ -148,10 +148,10 @@ void AdminClient::wait_for_news(TimePoint until) {
   executor_.cancel(timer);
 }
 
-// One refusal is enough: who waits for a server to come asks again.
+// Fails at the first refusal. A caller that waits for a server to start retries by itself.
 Status AdminClient::connect(TimePoint until) {
   if (address_.starts_with(unix_prefix)) {
-    TRY_STATUS(os::probe_socket(address_.substr(unix_prefix.size())));  // Spares waiting for it.
+    TRY_STATUS(os::probe_socket(address_.substr(unix_prefix.size())));  // Fails without a wait.
   }
   peer_ = transport_.connect(address_);
   while (!was_connected_) {
@@ -176,7 +176,7 @@ Result<nlohmann::json> AdminClient::next_answer(TimePoint until, bool is_first) 
 Result<nlohmann::json> AdminClient::ask(
     const nlohmann::json& question, Duration timeout,
     const std::function<bool(const nlohmann::json&)>& wants_more) {
-  const Quiet quiet;  // What goes wrong is told once, in the result.
+  const Quiet quiet;  // Errors are reported in the result, and not logged as well.
   const TimePoint until = executor_.now() + timeout;
   if (!was_connected_) {
     TRY_STATUS(connect(until));

@@ -1,19 +1,24 @@
-// How `status` and `umount` reach a running daemon: questions and answers in JSON on the
-// transport's admin channel, over TCP (serve) or a Unix socket whose name follows from the store or
-// the mount that it is about.
+// How commands such as `status` and `umount` talk to a running daemon: questions and answers in
+// JSON on the transport's admin channel. The channel runs over TCP (serve), or over a Unix socket
+// whose name is derived from the store or the mount.
 //
 //   {"ask": "status"}   answered at once with the daemon's own report
-//   {"ask": "locks"}    likewise, with a page of the locks of programs (cli/output/lock_report.h)
+//   {"ask": "locks"}    answered at once with a page of program locks (cli/output/lock_report.h)
 //   {"ask": "end"}      answered twice: {"waiting": true} at once, and when the daemon has ended
 //                       its work {"error": "…"} or {}
 //   {"ask": "sync"}     of a mount: {"error": "…"} or {} when all is durable; {"ending": true}
-//                       instead if the kernel has let go of it
+//                       instead if it has been unmounted
 //   {"ask": "syncfs"}   of a mount: {"error": "…"} or {} when it has done what syncfs(2) does,
 //                       which also writes mappings back and reports earlier losses
 //   {"ask": "snapshot create", "name": …}, {"ask": "snapshot delete", "name": …}, and
 //   {"ask": "snapshot list"}
 //                       of a mount that holds its store: answered with {"error": …, "code": …} or
 //                       what was asked for
+//
+// Ownership  AdminServer borrows its transport. AdminClient has an executor and a transport of its
+//            own.
+// Threads    AdminServer runs on its transport's executor. AdminClient and ask() block the calling
+//            thread.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -36,15 +41,17 @@
 
 namespace plumeria::cli {
 
-// Of a store: "unix:…/<hash of the path>.sock", in $PLUMERIA_RUN, else for root in /run/plumeria.
+// The admin socket of a store: "unix:…/<hash of the path>.sock". It lies in $PLUMERIA_RUN if that
+// is set, and otherwise for root in /run/plumeria.
 std::string admin_address(std::string_view path);
-// Of a mount, by fuse::MountEntry::connection: wherever it is moved or bound to.
+// The admin socket of a mount. It is named after fuse::MountEntry::connection, so it stays the same
+// when the mount is moved or bound elsewhere.
 std::string admin_address_of_connection(std::uint32_t connection);
-// Of what is mounted there now; if that is nothing of ours, one where nobody listens.
+// The admin socket of the mount at `path`. If that is no Plumeria mount, nobody listens there.
 std::string admin_address_of_mount(const std::string& path);
-// Takes the address from whoever listens there: a daemon that still writes back after its mount
-// has gone, whose number the kernel has given to ours; or one that has let go of the store that we
-// hold now, and has not ended yet.
+// Takes `address` away from a daemon that still listens there. That is either one whose mount is
+// gone and whose connection number the kernel has reused, or one that has released the store and
+// not exited yet.
 void take_over(const std::string& address);
 
 class AdminServer {
@@ -53,14 +60,14 @@ class AdminServer {
   AdminServer(net::Transport& transport, absl::AnyInvocable<nlohmann::json()> status,
               absl::AnyInvocable<nlohmann::json(const nlohmann::json& question)> locks = {});
   ~AdminServer();
-  // Also listens for those who ask about `path` on this machine. A failure is logged only: the
-  // daemon works without.
+  // Makes `transport` also listen at `address`, for local questions about `path`. A failure is only
+  // logged, because the daemon works without the socket.
   static void listen_for(os::AsioTransport& transport, const std::string& path,
                          const std::string& address);
-  // Another question, whose answer may take a while.
+  // Registers the handler of a further question, whose answer may take a while.
   using Handler = std::function<Task<nlohmann::json>(nlohmann::json question)>;
   void answer_with(std::string question, Handler handler);
-  // Tells those who wait for the end how it was, and gives them a moment to take it.
+  // Sends `status` to the clients that asked "end", and waits up to 2 s for it to go out.
   Task<void> ended(World world, Status status);
 
  private:
@@ -75,8 +82,8 @@ class AdminServer {
   TaskScope tasks_;
 };
 
-// A connection to the daemon at `address`, for one question after the other; see ask() below. After
-// an error it is of no more use.
+// A connection to the daemon at `address`, for one question at a time; see ask() below. It cannot
+// be used after an error.
 class AdminClient {
  public:
   explicit AdminClient(std::string address);
@@ -92,16 +99,16 @@ class AdminClient {
   const std::string address_;
   net::PeerId peer_{};
   bool was_connected_ = false, is_gone_ = false;
-  std::string begun_;  // the fragments that have come of the next answer
+  std::string begun_;  // the fragments received so far of the next answer
   std::deque<std::string> answers_;
   os::RealExecutor executor_;
   os::RealRandom random_;
   os::AsioTransport transport_;
 };
 
-// Asks the daemon at `address` and waits for the answer. `wants_more`, if given, sees each answer
-// and tells whether to wait for another. Errc::unavailable when nobody is there, or it went away
-// without an answer.
+// Asks the daemon at `address` and blocks until it answers. `wants_more`, if given, sees each
+// answer and returns whether to wait for another. Errc::unavailable if nobody answers or the daemon
+// disconnects; Errc::again if `timeout` passes while a further answer is awaited.
 Result<nlohmann::json> ask(const std::string& address, const nlohmann::json& question,
                            Duration timeout,
                            std::function<bool(const nlohmann::json&)> wants_more = {});

@@ -11,9 +11,9 @@ namespace plumeria::cli {
 namespace {
 
 constexpr Duration look_again = 5ms;
-constexpr Duration worth_telling = 500ms;  // A server that is starting, too, answers sooner.
+constexpr Duration worth_telling = 500ms;  // A server that is just starting answers sooner.
 
-// What is wrong says itself what to do.
+// Whether the reason already implies the remedy, so that it needs no hint.
 bool explains_itself(const std::string& why) {
   return absl::StrContains(why, "TLS") || absl::StrContains(why, "version") ||
          absl::StrContains(why, "find host");

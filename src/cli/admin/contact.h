@@ -1,5 +1,6 @@
-// The first contact with a server. Who starts may wait for one that is starting too, but says at
-// once what for; and nobody waits where somebody else than a server of ours has answered.
+// The first contact with a server. A command waits for a server that may still be starting, and
+// tells the user that it is waiting. It fails at once if the peer is not a Plumeria server that it
+// can talk to.
 #pragma once
 
 #include <functional>
@@ -15,18 +16,19 @@
 
 namespace plumeria::cli {
 
-// Errc::unavailable, for people: the address, why (see Transport::last_error), and what to look at.
+// An Errc::unavailable whose message has the address, the reason (see Transport::last_error) and a
+// hint what to check.
 Error unreachable(const std::string& address, std::string why);
 
-// Gets a line for whoever waits.
+// Shows one line to the user who is waiting.
 using Tell = std::function<void(std::string_view)>;
 inline const Tell tell_terminal = [](std::string_view text) { complain(text); };
 
-// Waits until the server greets that `transport` connects to. unreachable() after `timeout`, or as
-// soon as trying again is of no use. All that it is given outlives it.
+// Waits until the handshake with `server` is complete. Fails with unreachable() after `timeout`, or
+// as soon as a retry cannot help. The reference arguments must outlive the task.
 Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId server,
                   Duration timeout, const Tell& tell);
-// The same, until the disk can be used.
+// Waits for the handshake with the server of `disk`, and then until the disk can be used.
 Task<Status> meet(World world, const os::AsioTransport& transport, disk::RemoteDisk& disk,
                   Duration timeout, const Tell& tell);
 

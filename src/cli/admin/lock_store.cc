@@ -16,7 +16,7 @@ void add_lock_options(CLI::App& command, std::string& store, std::string& table)
                   "its directory, or HOST:PORT of `plumeria serve` (default: the environment's "
                   "PLUMERIA_STORE)")
       ->type_name("STORE|HOST:PORT");
-  command.add_option("--table", table, "which names these are")
+  command.add_option("--table", table, "the table (namespace) of the lock")
       ->check(not_empty())
       ->type_name("TABLE")
       ->capture_default_str();

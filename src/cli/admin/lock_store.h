@@ -1,4 +1,4 @@
-// Where the locks of programs are: what lock, locks and who have in common.
+// Finds the server that has the locks of programs. Shared by the commands lock, locks and who.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -12,8 +12,9 @@ constexpr std::string_view default_table = "default";
 
 // Adds --store and --table.
 void add_lock_options(CLI::App& command, std::string& store, std::string& table);
-// The address of the store named, or else of PLUMERIA_STORE: an address, the directory of a store that
-// is served on this machine, or a mount of one that is served. Errc::invalid, unavailable.
+// The server address of the store `named`, or of PLUMERIA_STORE if `named` is empty. The store may
+// be given as an address, as the directory of a store that is served on this machine, or as a mount
+// of a served store. Errors: Errc::invalid, Errc::unavailable.
 Result<std::string> lock_store(const std::string& named);
 
 }  // namespace plumeria::cli

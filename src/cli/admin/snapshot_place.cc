@@ -18,14 +18,14 @@ SnapshotPlace server_at(const std::string& address) {
   return SnapshotPlace{Kind::server, address, address};
 }
 
-// A mount names what it mounts.
+// Finds the place from the source of the mount at `directory`.
 Result<SnapshotPlace> of_mount(const std::string& directory) {
   auto status = ask(admin_address_of_mount(directory), "status", place_timeout);
   if (!status) {
     const bool is_silent = status.error().code == Errc::unavailable;
     return fail(is_silent ? no_answer_of_mount(directory) : std::move(status).error());
   }
-  // Not from the answer, which cannot carry a path that is no UTF-8.
+  // The source comes from the mount table, because JSON cannot carry a path that is not UTF-8.
   const std::string source = fuse::find_mount(directory).value_or(fuse::MountEntry()).source;
   if (status->contains("snapshot") || source.empty()) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));

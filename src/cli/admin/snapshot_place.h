@@ -1,5 +1,5 @@
-// Where the snapshots of a store are to be had, whatever a user names: the store, a mount of it, or
-// the address of its server.
+// Finds the process that has a store's snapshots, whether the user has named the store, a mount of
+// it, or the address of its server.
 #pragma once
 
 #include <string>
@@ -10,13 +10,13 @@ namespace plumeria::cli {
 
 struct SnapshotPlace {
   enum class Kind {
-    mount_of_store,  // the daemon of a mount that holds the store makes them
+    mount_of_store,  // an embedded mount, whose daemon makes the snapshots
     server,
     unused_store,  // a directory that nobody holds
   };
   Kind kind{};
   std::string text;     // the store's path, or the server's address
-  std::string address;  // where the snapshots can be looked at; of an unused store none
+  std::string address;  // where snapshots are read; empty for an unused store
 };
 
 // Errc::invalid for a mounted snapshot, or a directory within a mount.

@@ -30,8 +30,8 @@ struct BenchArguments {
   bool json = false, quick = false;
 };
 
-// Shows on the terminal how far it is, and ends it at the first signal; a second one then has its
-// ordinary effect. Signals are blocked from its construction on, so that they are only asked for.
+// Shows progress on the terminal, and stops the benchmark at the first signal. A second signal has
+// its default effect. Signals are blocked from construction on, and are polled.
 class Watch {
  public:
   Watch() : on_terminal_(os::is_terminal(stderr)) {}
@@ -88,9 +88,8 @@ void add_bench(CLI::App& app, Exit& exit) {
   CLI::App* command = app.add_subcommand(
       "bench", "Measure a directory of any file system, or the lock service (bench lock)");
   command->footer(
-      "Works in a directory of its own in DIR and removes it at the end, also after ^C. Caches "
-      "are\n"
-      "left as they are: what was written is read back warm.\n"
+      "Works in a directory of its own in DIR and removes it at the end, also after ^C.\n"
+      "Caches are left as they are: what was written is read back warm.\n"
       "  plumeria bench /mnt --quick\n"
       "  plumeria bench /mnt --threads 4 --json\n" +
       exit_codes());

@@ -27,7 +27,7 @@ namespace {
 
 constexpr const char* table = "plumeria bench";
 constexpr Duration bench_join_timeout = 10s;
-constexpr int together = 256;  // requests on their way in the pipelined part
+constexpr int together = 256;  // requests in flight in the pipelined part
 
 struct BenchLockArguments {
   std::string store;
@@ -39,7 +39,7 @@ struct Part {
   const char* name;
   std::uint64_t count = 0;
   double per_second = 0;
-  std::optional<double> p50_us, p99_us;  // of one; not of what overlaps
+  std::optional<double> p50_us, p99_us;  // latency; absent if requests overlap
 };
 
 class Times {
@@ -69,7 +69,7 @@ class Times {
   std::vector<Duration> all_;
 };
 
-// What any message costs here.
+// Measures a bare TCP round trip on this machine, as a baseline.
 Result<Part> bare_round_trips(const Clock& clock, std::uint64_t count) {
   os::LoopbackEcho echo;
   TRY_STATUS(echo.start());
@@ -82,7 +82,7 @@ Result<Part> bare_round_trips(const Clock& clock, std::uint64_t count) {
   return times.part("bare TCP round trip");
 }
 
-// One client that gives up what it does not use as soon as it is asked.
+// A client that releases an unused lock as soon as it is revoked.
 class Client final : public clerk::RevokeHandler {
  public:
   Client(Runtime& runtime, const std::string& address)
@@ -158,7 +158,7 @@ class Bench {
 
   os::RealExecutor& executor() { return runtime_.executor; }
 
-  // The second process of the last part: wants the lock again and again.
+  // Runs in the second process of the contention benchmark, and acquires the lock repeatedly.
   static void contend(const std::string& address, const std::string& name) {
     Runtime runtime;
     Client client(runtime, address);
@@ -186,7 +186,7 @@ class Bench {
     for (std::uint64_t i = 0; i < times_more * count_; ++i) {
       Task<Status> again = use_once(client_.clerk(), name);
       CO_TRY_STATUS(co_await again);
-      if (i % 1024 == 0) co_await yield_to(runtime_.executor);  // The lease wants to be renewed.
+      if (i % 1024 == 0) co_await yield_to(runtime_.executor);  // Lets the lease be renewed.
     }
     co_return times.total("a lock that is kept, again", times_more * count_);
   }
@@ -235,7 +235,7 @@ class Bench {
                                             address_,   "--contend", name};
     const os::Partner other(words);
     const lock::LockName lock = client_.lock(name);
-    // The first ones are counted by nobody: the other process has to come.
+    // The first rounds are not counted, because the other process is still starting.
     const std::uint64_t first = 10, all = first + count_ / 4;
     std::optional<Times> times;
     for (std::uint64_t handed = 0; handed < all;) {
@@ -253,7 +253,7 @@ class Bench {
   const std::uint64_t count_;
   const std::string address_;
   Runtime runtime_;
-  const std::string run_;  // the beginning of all names
+  const std::string run_;  // the prefix of all lock names
   Client client_;
 };
 
@@ -311,7 +311,7 @@ void add_bench_lock(CLI::App& bench, Exit& exit) {
   command
       ->add_option("STORE", arguments->store, "HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
       ->type_name("");
-  command->add_option("--count", arguments->count, "how many locks, one at a time; others by it")
+  command->add_option("--count", arguments->count, "locks to take singly; scales the other parts")
       ->check(CLI::Range(std::uint64_t{10}, std::uint64_t{10'000'000}))
       ->type_name("N")
       ->capture_default_str();

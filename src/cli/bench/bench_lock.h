@@ -1,4 +1,4 @@
-// `plumeria bench lock`, below `plumeria bench`.
+// The subcommand `plumeria bench lock`, which measures the locks of programs.
 #pragma once
 
 #include <CLI/CLI.hpp>

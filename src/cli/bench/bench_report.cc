@@ -6,7 +6,7 @@
 namespace plumeria::cli {
 namespace {
 
-// 1234567 as 1,234,567; with digits behind the point where there are few before it.
+// Formats 1234567 as 1,234,567. Small rates get decimal places.
 std::string rate_text(double rate) {
   if (rate < 100) return absl::StrFormat("%.1f", rate);
   std::string digits = absl::StrFormat("%.0f", rate);

@@ -25,7 +25,7 @@ Exit finish(const Status& done, const std::string& message) {
 
 void add_days(CLI::App& command, int& days, int usually) {
   days = usually;
-  command.add_option("--days", days, "how long it is good")
+  command.add_option("--days", days, "how long it is valid")
       ->check(CLI::Range(1, 36500))
       ->type_name("N")
       ->capture_default_str();
@@ -48,7 +48,9 @@ void add_cert(CLI::App& app, Exit& exit) {
   auto init = std::make_shared<CertArguments>();
   CLI::App* make = command->add_subcommand("init", "Make an authority");
   make->footer("  plumeria cert init ca\n" + exit_codes());
-  make->add_option("DIRECTORY", init->authority, "to be made")->required()->type_name("");
+  make->add_option("DIRECTORY", init->authority, "the directory to create")
+      ->required()
+      ->type_name("");
   add_days(*make, init->days, 3650);
   make->callback([init, &exit] {
     exit = finish(os::make_authority(init->authority, init->days),
@@ -61,10 +63,10 @@ void add_cert(CLI::App& app, Exit& exit) {
   sign->add_option("AUTHORITY", issue->authority, "the directory that init made")
       ->required()
       ->type_name("");
-  sign->add_option("DIRECTORY", issue->directory, "to be made, for that machine")
+  sign->add_option("DIRECTORY", issue->directory, "the directory to create for that machine")
       ->required()
       ->type_name("");
-  sign->add_option("NAMES", issue->names, "that others connect to it by: host names, addresses")
+  sign->add_option("NAMES", issue->names, "host names and addresses that clients use for it")
       ->type_name("");
   add_days(*sign, issue->days, 825);
   sign->callback([issue, &exit] {

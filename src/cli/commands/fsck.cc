@@ -29,9 +29,9 @@ struct FsckArguments {
 };
 
 constexpr Duration progress_interval = 250ms;
-constexpr Duration server_timeout = 30s;  // with the server of a snapshot's store
+constexpr Duration server_timeout = 30s;  // to reach the server of a snapshot's store
 
-// Shows on a terminal how far it is, in one line that is written over and goes before any other.
+// Shows progress on a terminal, in one line that is overwritten and erased before other output.
 class Progress final : public fsck::Observer {
  public:
   explicit Progress(const Clock& clock) : clock_(clock), is_shown_(os::is_terminal(stderr)) {}
@@ -74,7 +74,7 @@ std::string summary(const fsck::Report& report) {
                       " logs with records, which change ", report.replayed_blocks, " blocks");
 }
 
-// Checks, and prints what is found.
+// Checks the disk and prints the findings.
 Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& arguments,
                                      disk::VirtualDisk& disk, const std::string& half_damaged,
                                      Progress& progress) {
@@ -98,7 +98,7 @@ std::string verdict(const fsck::Report& report) {
   return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
 }
 
-// `what` is its name. Nothing is being changed, so it can end anywhere.
+// Checks `disk`, which messages call `what`. A check changes nothing, so it may end at any point.
 Exit check_disk(Runtime& runtime, const FsckArguments& arguments, disk::VirtualDisk& disk,
                 const std::string& half_damaged, const std::string& what) {
   Progress progress(runtime.executor);
@@ -120,7 +120,7 @@ Exit run_check(Runtime& runtime, const FsckArguments& arguments, const std::stri
   return check_disk(runtime, arguments, *store->disk, store->disk->half_damaged(), path);
 }
 
-// The store may be in use meanwhile.
+// Checks a snapshot. The store may be in use meanwhile.
 Exit run_check_of_snapshot(Runtime& runtime, const FsckArguments& arguments) {
   const auto place = find_snapshot_place(arguments.store);
   if (!place) return complain(place.error());
@@ -157,14 +157,16 @@ Exit complain_of_repair(const Error& error, const std::string& path) {
   }
 }
 
-// It is told only once, so it must not go with an output that cannot be written.
+// Prints a line of the repair report. A second run would not repeat the line, so it goes to
+// standard error if standard output fails.
 void tell_of_repair(std::string_view line) {
   std::printf("%.*s\n", static_cast<int>(line.size()), line.data());
   if (std::ferror(stdout) != 0) complain(std::string(line));
 }
 
 Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
-  // Each line is out before what it tells is written, whoever reads it, and whatever happens.
+  // Line buffering gets each line out before the change that it describes is written, even into a
+  // pipe, and even if the process is killed.
   std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
   std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
   stores::DirectoryStore::Options opening;

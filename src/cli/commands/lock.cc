@@ -28,7 +28,7 @@ constexpr Duration join_timeout = 10s;
 constexpr Duration end_timeout = 5s;  // from SIGTERM to SIGKILL
 constexpr Duration end_look_again = 20ms, lease_look_again = 20ms;
 constexpr Duration try_timeout = 10s;  // for any answer at all
-constexpr int exit_late = 8;           // of this command alone: --timeout has passed
+constexpr int exit_late = 8;           // only this command has it: --timeout has passed
 
 struct LockArguments {
   std::string store, table{default_table}, name, mode, range;
@@ -74,7 +74,8 @@ class Holder final : public clerk::RevokeHandler {
       is_in_command_ = false;
       pin->drop();
     }
-    // Whoever cannot be told finds out when the lease has run out.
+    // After a signal, do not wait for an unreachable server. It frees the lock when the lease
+    // expires.
     if (signal_ != 0 && !clerk_.usable()) co_return code;
     Task<Status> leaving = clerk_.leave();
     Status left = co_await leaving;
@@ -155,10 +156,10 @@ class Holder final : public clerk::RevokeHandler {
     if (!started) co_return static_cast<int>(complain(started.error()));
     is_in_command_ = true;
     while (child_.runs()) co_await changed_.next();
-    // This process may have stood still while the command went on.
+    // This process may have been stopped while the command ran, so the lease must be confirmed.
     co_await until_lease_is_sure();
     if (clerk_.usable() && !is_killed_) co_return child_.exit_code();
-    // Others may have the lock: nothing that the command has started goes on.
+    // Others may hold the lock now, so wait until all of the command's descendants have ended.
     while (!os::descendants().empty()) {
       Task<void> sleeping = sleep_for(world_, end_look_again);
       co_await sleeping;
@@ -167,37 +168,37 @@ class Holder final : public clerk::RevokeHandler {
     co_return is_lost_ ? static_cast<int>(Exit::lost) : 128 + signal_;
   }
 
-  // That it lasts, or is over; or until a signal comes.
+  // Waits until the lease is known to be valid or lost, or until a signal arrives.
   Task<void> until_lease_is_sure() {
     while (!clerk_.usable() && !is_lost_ && signal_ == 0)
       co_await sleep_for(world_, lease_look_again);
   }
 
   void signalled(int signal) {
-    // A command that is stopped takes no signal, and must not run again without the lease.
+    // A stopped command cannot handle a signal, and must not continue without the lease: kill it.
     if (is_in_command_ && !clerk_.usable() && !is_lost_) {
       os::signal_descendants(SIGKILL);
       is_killed_ = true;
       signal_ = signal;
       return;
     }
-    // At a terminal the command has got its own ^C, and decides itself.
+    // At a terminal the command has received the ^C itself, so SIGINT is not forwarded.
     if (child_.runs() && (signal != SIGINT || !os::is_terminal(stdin))) {
       os::signal_descendants(signal);
     }
     if (child_.runs()) return;
-    if (!is_joined_) std::_Exit(128 + signal);  // There is nothing to give back.
+    if (!is_joined_) std::_Exit(128 + signal);  // There is nothing to release.
     signal_ = signal;
     changed_.notify_all();
   }
 
-  // ---- Of the lock ----
+  // ---- clerk::RevokeHandler ----
 
   void revoke_begins(lock::LockName, lock::Mode) override {}
   Task<void> prepare_release(lock::LockName, lock::Mode) override { co_return; }
   void revoke_ended(lock::LockName, lock::Mode) override {}
   bool may_take(lock::LockName) override { return true; }  // unless it is pinned: in use
-  // The lease may be over soon, and others have the lock: nothing is done under it until we know.
+  // The lease may expire soon, and the lock pass to others. Stop the command until that is known.
   Task<void> suspended(TimePoint) override {
     if (is_in_command_) os::signal_descendants(SIGSTOP);
     co_return;
@@ -231,7 +232,7 @@ class Holder final : public clerk::RevokeHandler {
   std::uint64_t fence_ = 0;
   int signal_ = 0;
   bool is_joined_ = false, is_lost_ = false, is_killed_ = false;
-  bool is_in_command_ = false;  // from its start until it is known to have had the lock, or not
+  bool is_in_command_ = false;  // from its start until the lease is confirmed or lost after it
   TimerId kill_timer_{};
   TaskScope scope_;
 };

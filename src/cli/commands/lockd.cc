@@ -28,7 +28,7 @@ struct LockdArguments {
   LaunchOptions launch;
 };
 
-// 0.0.0.0 and [::] are where to listen, not where to be found.
+// 0.0.0.0 and [::] can be listened at, but clients cannot connect to them.
 bool is_any_address(const std::string& address) {
   const std::string host = address.substr(0, address.rfind(':'));
   return host == "0.0.0.0" || host == "[::]";
@@ -42,7 +42,7 @@ nlohmann::json status(const lockd::Member& member, const LockdArguments& argumen
           {"member", report(member.status())}};
 }
 
-// Start to stop.
+// Starts the lock server, serves until a stop is requested, and stops it.
 Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArguments& arguments,
                                Event& stop, const bool& stop_asked) {
   os::AsioTransport transport(
@@ -116,7 +116,7 @@ CLI::Validator address_check() {
 void add_lockd(CLI::App& app, Exit& exit) {
   auto arguments = std::make_shared<LockdArguments>();
   CLI::App* command =
-      app.add_subcommand("lockd", "Be one more lock server of a store that is served");
+      app.add_subcommand("lockd", "Run an additional lock server for a served store");
   command->footer(
       "Takes over its share of the locks from the server of the store, and the others like it.\n"
       "Mounts find it by themselves. Returns when it has its share, which is when every mount has\n"

@@ -19,7 +19,7 @@ namespace plumeria::cli {
 namespace {
 
 constexpr Duration list_timeout = 5s;
-// For a change of the lock servers to be over: a dead one is found out within three seconds.
+// How long to wait for a change of lock servers to finish. A dead one is detected within 3 s.
 constexpr Duration change_timeout = 4s, change_look_again = 100ms;
 
 Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
@@ -91,7 +91,8 @@ void add_locks(CLI::App& app, Exit& exit) {
 
 void add_who(CLI::App& app, Exit& exit) {
   auto arguments = std::make_shared<WhoArguments>();
-  CLI::App* command = app.add_subcommand("who", "Tell why one waits for a lock of programs");
+  CLI::App* command =
+      app.add_subcommand("who", "Show the holders and waiters of a lock of programs");
   command->footer(
       "Who holds it, who waits in which order, and for what the holders wait themselves.\n"
       "  plumeria who nightly-backup --store 192.0.2.1:7411\n" +

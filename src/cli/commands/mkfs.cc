@@ -20,7 +20,7 @@ struct MkfsArguments {
   double lease_seconds = 10;
 };
 
-// A number that no clerk or server ever gets: they count up from 1.
+// The lease number under which mkfs writes. No clerk or server gets it: theirs count up from 1.
 constexpr lock::LeaseNumber maker{~0ull};
 
 Task<Status> format(stores::DirectoryStore& disk, mount::FormatOptions options) {
@@ -50,10 +50,10 @@ Exit run_mkfs(const MkfsArguments& arguments) {
     stores::DirectoryStore::remove(arguments.store);
     return complain(made.error());
   }
-  const auto room = runtime.executor.run_until_done((*disk)->usage());
-  if (room && room->available < arguments.log_size) {
+  const auto space = runtime.executor.run_until_done((*disk)->usage());
+  if (space && space->available < arguments.log_size) {
     complain(absl::StrCat("warning: each mount needs ", arguments.log_size >> 20,
-                          " MiB for its log, and the disk has ", room->available >> 20,
+                          " MiB for its log, and the disk has ", space->available >> 20,
                           " free; make room before you mount it, or choose a smaller --log-size"));
   }
   std::printf("%s is a store now; mount it: plumeria mount %s DIR\n", arguments.store.c_str(),
@@ -97,7 +97,7 @@ void add_mkfs(CLI::App& app, Exit& exit) {
       ->default_str("4K");
   command
       ->add_option("--lease", arguments->lease_seconds,
-                   "how long a mount may be silent before it is given up, 1 to 3600")
+                   "how long a mount may be silent before its lease expires, 1 to 3600")
       ->check(seconds_between(lease_seconds_min, lease_seconds_max))
       ->type_name("SECONDS")
       ->capture_default_str();

@@ -36,7 +36,7 @@
 namespace plumeria::cli {
 namespace {
 
-// A signal to end while files are open detaches the mount; this long they can still be used.
+// If files are open, a signal detaches the mount. They remain usable for this long.
 constexpr Duration grace_for_open_files = 5s;
 constexpr Duration status_timeout = 2s;
 constexpr Duration sync_timeout = 24h;  // A server may be away.
@@ -64,12 +64,12 @@ struct MountArguments {
 struct Wanted {
   fuse::MountPoint point;
   bool over_files = false;  // the directory need not be empty
-  bool remount = false;     // what is mounted there gets other flags
+  bool remount = false;     // change the flags of the existing mount
   bool syncfs = true;       // sync(2) and syncfs(2) are to reach the daemon
   std::string snapshot;     // its name; empty: the store itself
 };
 
-// The options of mount(8) that have a meaning here; an empty text, or what is wrong.
+// Applies one -o option to `wanted`. Returns an error message, or an empty string.
 std::string apply_option(std::string_view option, Wanted& wanted) {
   if (fuse::apply_flag(option, wanted.point.flags)) return {};
   if (option == "remount") {
@@ -100,10 +100,10 @@ std::string apply_options(const std::vector<std::string>& lists, Wanted& wanted)
 
 // Everything that runs while the file system is mounted, in the order in which it is built.
 struct Mounted {
-  Mounted(Runtime& r, fuse::Watchdog& g, Target t, SnapshotPlace place, std::string name,
+  Mounted(Runtime& r, fuse::Watchdog& w, Target t, SnapshotPlace place, std::string name,
           fuse::MountPoint p)
       : runtime(r),
-        watchdog(g),
+        watchdog(w),
         target(std::move(t)),
         snapshot_place(std::move(place)),
         snapshot(std::move(name)),
@@ -146,7 +146,7 @@ struct Mounted {
   bool grace_is_over = false;
   int signals = 0;  // without SIGHUP
   bool ended = false;
-  bool writes_back = false;                        // already before it has ended
+  bool writes_back = false;                        // set when the grace period is over
   std::optional<std::uint64_t> losses_before_end;  // MountStatus::losses_of_changes
   int signals_after_end = 0;
   TaskScope tasks;
@@ -171,7 +171,7 @@ Task<nlohmann::json> answer_syncfs(Mounted& mounted) {
   co_return answer;
 }
 
-// Whether it holds a store of this machine.
+// Sets mounted.source. Returns whether the mount holds a local store, as an embedded mount does.
 Result<bool> open_source(Mounted& mounted) {
   SnapshotPlace place = mounted.snapshot_place;
   if (mounted.snapshot.empty()) {
@@ -226,7 +226,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   mounted.admin.answer_with("syncfs",
                             [&mounted](nlohmann::json) { return answer_syncfs(mounted); });
   if (!holds_store) co_return Status{};
-  // Whoever holds the store makes its snapshots, and shows them.
+  // The process that holds the store also creates, deletes and serves its snapshots.
   mount::Mount* const mount = mounted.mount.get();
   mounted.admin.answer_with("snapshot create", [mount](nlohmann::json question) {
     return answer_create(*mount, std::move(question));
@@ -242,7 +242,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   co_return Status{};
 }
 
-// After the first signal: unmounts, at once if nothing is open, else when the grace is over.
+// Unmounts after the first signal: at once if nothing is open, else after the grace period.
 Task<void> unmount_when_asked(Mounted& mounted) {
   while (!mounted.end_asked) co_await mounted.changed.next();
   mounted.begins_to_end();
@@ -267,10 +267,10 @@ Task<void> unmount_when_asked(Mounted& mounted) {
   if (!aborted) log_error(aborted.error().message());
 }
 
-// Writing back waits for as long as the server is away; who does not want to wait says so twice.
-void give_up_at_second_signal(Mounted& mounted) {
+// Write-back waits for as long as the server is down. A second signal during it abandons it.
+void exit_at_second_signal(Mounted& mounted) {
   if (++mounted.signals_after_end < 2) {
-    log_warning("still writing back; another signal gives up what is not written");
+    log_warning("still writing back; another signal abandons what is not written");
     return;
   }
   log_error(absl::StrCat(mounted.point.directory, ": gave up; not everything was written"));
@@ -301,10 +301,10 @@ Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, La
   co_return stopped;
 }
 
-// Nothing may be mounted there but what a daemon has left that died.
+// Fails if something is mounted at `directory`. The mount of a dead daemon is removed instead.
 Status check_mount_point(const std::string& directory, bool over_files) {
   if (fuse::is_mounted(directory)) {
-    // First the daemon itself is asked: what touches the mount may wait for a server that is away.
+    // Ask the daemon first, because touching the mount may block on a server that is down.
     if (ask(admin_address_of_mount(directory), "status", status_timeout) ||
         !fuse::is_dead_mount(directory)) {
       return fail(Errc::busy, absl::StrCat(directory, ": something is mounted here already"));
@@ -322,7 +322,7 @@ Status check_mount_point(const std::string& directory, bool over_files) {
   return {};
 }
 
-// What can be found wrong before anything starts.
+// Checks the arguments before the daemon starts, and resolves the target.
 Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   fuse::MountPoint& point = wanted.point;
   TRY_STATUS(fuse::check_proc());
@@ -337,13 +337,15 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   return target;
 }
 
-// The source of a snapshot ends with @NAME; but so may the path of a store.
+// Whether the mount can never be written, as a snapshot cannot. A snapshot's source ends with
+// @NAME, but so may the path of a store, so the daemon is asked first.
 bool is_unchangeable(const fuse::MountEntry& mount) {
   const auto status = ask(admin_address_of_connection(mount.connection), "status", status_timeout);
   return status ? status->contains("unchangeable") : absl::StrContains(mount.source, '@');
 }
 
-// mount(8) names the snapshot again that is mounted there.
+// Changes the flags of a mount. mount(8) repeats the snapshot option in a remount, so `snapshot`
+// must be empty or name the one that is mounted there.
 Status remount_at(const MountArguments& arguments, const std::string& snapshot) {
   TRY(const std::string directory, directory_path(arguments.directory));
   const auto present = fuse::find_mount(directory);
@@ -355,7 +357,8 @@ Status remount_at(const MountArguments& arguments, const std::string& snapshot) 
   TRY_STATUS(fuse::remount(directory, absl::StrJoin(arguments.options, ","), is_past));
   const auto now = fuse::find_mount(directory);
   if (is_past || !now || !now->options.starts_with("ro")) return {};
-  // It is what one does before the power goes, and the kernel does not tell every daemon.
+  // A read-only remount often precedes a power-off, and the kernel does not notify every daemon of
+  // it. So sync explicitly.
   const auto synced = ask(admin_address_of_mount(directory), "sync", sync_timeout);
   if (synced && !synced->contains("error")) return {};
   const std::string why = synced ? synced->value("error", "") : synced.error().message();
@@ -386,7 +389,7 @@ Exit run_mount(const MountArguments& arguments) {
     target->is_address = place->kind == SnapshotPlace::Kind::server;
     target->text = place->text;
     point.source = absl::StrCat(place->text, "@", wanted.snapshot);
-    // Its set-id programs may have been replaced since, and for good reasons.
+    // A snapshot may hold set-id programs that have since been replaced for security reasons.
     for (const char* flag : {"nosuid", "nodev"}) fuse::apply_flag(flag, point.flags);
     (void)apply_options(arguments.options, wanted);
     fuse::apply_flag("ro", point.flags);
@@ -412,7 +415,7 @@ Exit run_mount(const MountArguments& arguments) {
     mounted.end_asked = true;
     // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
     if (signal != SIGHUP) {
-      if (mounted.ended || mounted.writes_back) give_up_at_second_signal(mounted);
+      if (mounted.ended || mounted.writes_back) exit_at_second_signal(mounted);
       if (++mounted.signals >= 2) mounted.grace_is_over = true;
     }
     mounted.changed.notify_all();
@@ -423,7 +426,7 @@ Exit run_mount(const MountArguments& arguments) {
   return Exit::ok;
 }
 
-// What both commands have behind the thing to mount.
+// Adds the arguments that `mount` and `snapshot mount` take after the thing to mount.
 void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arguments) {
   command->add_option("DIR", arguments->directory, "the mount point, an existing directory")
       ->required()
@@ -440,7 +443,7 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->default_str("256M");
   command
       ->add_option("--name-cache", arguments->name_cache,
-                   "whether the kernel keeps names; never, if something is to be mounted inside")
+                   "whether the kernel caches dentries; use never if you mount something inside")
       ->check(CLI::IsMember(name_caches()).description(""))
       ->type_name("auto|always|never")
       ->capture_default_str();

@@ -5,7 +5,7 @@
 
 namespace plumeria::cli {
 
-// Adds `mount TARGET NAME DIR` to the commands about snapshots.
+// Adds the subcommand `mount TARGET NAME DIR` to `plumeria snapshot`.
 void add_mount_of_snapshot(CLI::App& snapshots, Exit& exit);
 
 }  // namespace plumeria::cli

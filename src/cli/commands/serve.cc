@@ -25,7 +25,7 @@
 namespace plumeria::cli {
 namespace {
 
-// Where the life of this process before was to be found, if its disk broke.
+// Passes the listening address on when the server restarts itself after a disk error.
 constexpr const char* address_variable = "PLUMERIA_SERVED_AT";
 
 struct ServeArguments {
@@ -112,8 +112,8 @@ Task<Status> announce_end(Service& service) {
   });
 }
 
-// Start to stop. An error of the start leaves the store unclean on purpose: what was not replayed
-// will be at the next start.
+// Starts the server, serves until a stop is requested, and stops it. A failed start leaves the
+// store marked unclean on purpose, so that the next start replays the remaining logs.
 Task<Status> serve_until_asked(Service& service, Launch& launch, std::string listen) {
   CO_TRY_STATUS(co_await service.server.start());
   const Status may_serve = check_may_serve(listen, /*is_reached_there=*/false);
@@ -155,8 +155,9 @@ Exit run_serve(const ServeArguments& arguments) {
       open_store(store_runtime, *path, /*read_only=*/false, /*had_broken=*/launch.is_again());
   if (!store) return failed(store.error());
   Service service(runtime, store_runtime, std::move(*store), arguments);
-  // Mounts then wait for the next server, to which they send again what no flush has covered; an
-  // error would make them lose it. All logs are replayed, as after a power cut.
+  // When the disk breaks, the server restarts instead of returning errors, which would make mounts
+  // lose data. They wait for the new server and resend what no flush has covered. All logs are
+  // replayed, as after a power cut.
   service.store.disk->on_broken([&launch, &service](const Error& error) {
     service.store_executor.pause_outer();
     const bool is_starting = service.address.empty() && !launch.is_again();
@@ -185,7 +186,7 @@ void add_serve(CLI::App& app, Exit& exit) {
       "serve", "Serve a store to mounts of this and other machines, and be their lock server");
   command->footer(
       "Returns when mounts can connect; the daemon stays. Stop it with SIGTERM: mounts then pause\n"
-      "and go on when it is back. Who connects over the network shows a certificate of the same\n"
+      "and go on when it is back. Clients on the network need a certificate of the same\n"
       "authority (plumeria cert); without any it serves only this machine.\n"
       "  plumeria serve /srv/store --tls /etc/plumeria/tls --listen 192.0.2.1:7411\n" +
       exit_codes());
@@ -207,8 +208,8 @@ void add_serve(CLI::App& app, Exit& exit) {
       "serve other machines without --tls: everybody who gets there reads and writes");
   command
       ->add_option("--lease", arguments->lease_seconds,
-                   "how long a mount may be silent before it is given up, 1 to 3600 (default: as "
-                   "mkfs was told)")
+                   "how long a mount may be silent before its lease expires, 1 to 3600 (default: "
+                   "as set by mkfs)")
       ->check(seconds_between(lease_seconds_min, lease_seconds_max))
       ->type_name("SECONDS");
   command

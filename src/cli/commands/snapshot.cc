@@ -43,19 +43,20 @@ struct SnapshotArguments {
   }
 };
 
-// What is done under a lease of its own.
-using Deed = std::function<Task<Result<nlohmann::json>>(World, clerk::Clerk&, disk::VirtualDisk&)>;
+// A snapshot operation, which the command runs under a lease of its own.
+using SnapshotAction =
+    std::function<Task<Result<nlohmann::json>>(World, clerk::Clerk&, disk::VirtualDisk&)>;
 
 Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Duration timeout,
-                                   const Deed& deed, bool& others_may_wait) {
+                                   const SnapshotAction& action, bool& others_may_wait) {
   CO_TRY_STATUS(co_await source.start(timeout, tell_terminal));
-  CO_TRY_STATUS(
-      co_await source.disk().usage());  // The disk tells an unprivileged client why he is refused.
+  // Ask the disk first: it tells an unprivileged client why it is refused.
+  CO_TRY_STATUS(co_await source.disk().usage());
   mount::Visit visit(runtime.world(), source.transport(), source.lock_server(),
                      absl::StrCat("snapshot command ", os::process_id()));
   CO_TRY_STATUS(co_await visit.begin(timeout));
   others_may_wait = true;
-  Result<nlohmann::json> result = co_await deed(runtime.world(), visit.clerk(), source.disk());
+  Result<nlohmann::json> result = co_await action(runtime.world(), visit.clerk(), source.disk());
   const Status left = co_await visit.end();
   others_may_wait = false;
   const Status stopped = co_await source.stop();
@@ -65,19 +66,21 @@ Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Durati
 }
 
 // A store that nobody holds is opened, and recovered if need be, as for a mount.
-Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration timeout, const Deed& deed) {
+Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration timeout,
+                             const SnapshotAction& action) {
   Runtime runtime;
   os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
   const Target target{place.kind == Kind::server,
                       place.kind == Kind::server ? place.address : place.text};
   TRY(const std::unique_ptr<MountSource> source, make_source(runtime, transport, target));
-  // Whoever ends in the middle keeps everybody waiting until his lease is over.
+  // Exiting in the middle would block everybody until the command's lease expires, so during the
+  // operation only a second signal ends the process.
   bool others_may_wait = false, was_asked = false;
   runtime.on_signal([&](int) {
     if (!others_may_wait || was_asked) std::_Exit(static_cast<int>(Exit::failed));
     was_asked = true;
   });
-  return runtime.executor.run_until_done(visit(runtime, *source, timeout, deed, others_may_wait));
+  return runtime.executor.run_until_done(visit(runtime, *source, timeout, action, others_may_wait));
 }
 
 Task<Result<std::vector<disk::Snapshot>>> list_remote(World world,
@@ -120,14 +123,14 @@ Result<nlohmann::json> create(const SnapshotArguments& arguments) {
       co_return report_made(made, name);
     }
   };
-  const Deed deed = [&](World world, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
+  const SnapshotAction action = [&](World world, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
     return Create::run(world, &clerk, &disk, arguments.name);
   };
-  return do_at(place, arguments.timeout(), deed);
+  return do_at(place, arguments.timeout(), action);
 }
 
-// There may be no space to replay logs before the snapshot is gone, so nothing is recovered: that
-// is left to whoever uses the store next.
+// Deletes a snapshot without recovering the store, because there may be no space to replay logs
+// until the snapshot is gone. The store's next user recovers it.
 Task<Status> remove_unrecovered(lockd::LockServer* locks, stores::DirectoryStore* disk,
                                 std::string name) {
   CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*disk, std::move(name)));
@@ -164,10 +167,10 @@ Result<nlohmann::json> remove(const SnapshotArguments& arguments) {
       co_return nlohmann::json::object();
     }
   };
-  const Deed deed = [&](World, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
+  const SnapshotAction action = [&](World, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
     return Remove::run(&clerk, &disk, arguments.name);
   };
-  return do_at(place, arguments.timeout(), deed);
+  return do_at(place, arguments.timeout(), action);
 }
 
 Exit run_create(const SnapshotArguments& arguments) {
@@ -233,7 +236,7 @@ void add_name(CLI::App& command, SnapshotArguments& arguments) {
 }  // namespace
 
 void add_snapshot(CLI::App& app, Exit& exit) {
-  CLI::App* group = app.add_subcommand("snapshot", "Keep the store as it is at a moment");
+  CLI::App* group = app.add_subcommand("snapshot", "Create, list, delete and mount snapshots");
   group->require_subcommand(1);
   group->footer(
       "A snapshot shows everything that was written on any mount when it was made. It takes no\n"

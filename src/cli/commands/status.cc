@@ -21,7 +21,7 @@ struct StatusArguments {
 
 constexpr Duration status_timeout = 5s;
 
-// A store that nobody serves or mounts on this machine: what it says itself.
+// Reads the status of an unused store from the store itself.
 Result<nlohmann::json> look_at_store(const std::string& path) {
   Runtime runtime;
   TRY(const OpenStore store, open_store(runtime, path, /*read_only=*/true));

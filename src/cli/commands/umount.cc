@@ -24,7 +24,7 @@ struct UmountArguments {
   double timeout_seconds = 60;
 };
 
-// Where it is mounted; empty if none is.
+// The mount point of a snapshot that is read through `mount`'s daemon, or empty if there is none.
 std::string snapshot_read_through(const fuse::MountEntry& mount) {
   for (const fuse::MountEntry& other : fuse::named_like_snapshots_of(mount)) {
     const auto status = ask(admin_address_of_connection(other.connection), "status", 5s);
@@ -41,7 +41,7 @@ Exit run_umount(const UmountArguments& arguments) {
     complain(absl::StrCat(*path, ": no Plumeria file system is mounted here"));
     return Exit::failed;
   }
-  const bool is_last = fuse::mounts_of(mount->connection).size() <= 1;  // that can be seen
+  const bool is_last = fuse::mounts_of(mount->connection).size() <= 1;  // in this namespace
   const std::string snapshot = is_last ? snapshot_read_through(*mount) : "";
   if (!snapshot.empty() && !fuse::is_dead_mount(*path)) {
     complain(absl::StrCat(*path, ": the snapshot at ", snapshot,
@@ -51,15 +51,16 @@ Exit run_umount(const UmountArguments& arguments) {
   bool was_dead = false, had_losses = false;
   const Duration timeout =
       std::chrono::milliseconds(static_cast<std::int64_t>(arguments.timeout_seconds * 1000));
-  // The daemon is asked first, so that its end cannot be missed, and so that no successor answers;
-  // if it does not answer there is nothing to wait for, unless it is of another version.
+  // Ask the daemon before unmounting, so that its exit cannot be missed and no successor answers in
+  // its place. If it does not answer, there is nothing to wait for, unless it speaks another
+  // protocol version.
   int error = -1;  // errno of the unmount, 0 for success
   const Duration unmount_timeout = arguments.lazy ? 1s : std::max<Duration>(timeout, 1s);
   const auto unmount = [&] {
     error = fuse::unmount_within(*path, arguments.lazy, unmount_timeout);
   };
   const std::string address = admin_address_of_connection(mount->connection);
-  std::optional<nlohmann::json> synced;  // in place of the end, if it is mounted elsewhere, too
+  std::optional<nlohmann::json> synced;  // replaces `ended` if other mount points remain
   auto ended = ask(address, "end", timeout, [&](const nlohmann::json& answer) {
     if (!answer.contains("waiting")) return false;
     AdminClient beside(address);

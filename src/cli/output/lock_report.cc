@@ -24,7 +24,7 @@ Json party_to_json(const lockd::ProgramParty& party) {
 Json holder_to_json(const lockd::ProgramParty& party) {
   Json one = party_to_json(party);
   one["asked"] = party.is_asked;
-  if (party.fence != 0) {  // A holder of a server before this one: neither is known.
+  if (party.fence != 0) {  // Both are unknown if an earlier server granted the lock.
     one["fence"] = party.fence;
     one["held_ms"] = whole_milliseconds(party.since);
   }
@@ -37,7 +37,7 @@ Json waiter_to_json(const lockd::ProgramParty& party) {
   return one;
 }
 
-// Of somebody else, so nothing about it is certain.
+// Reads a member of JSON that came from a peer, and so may be missing or of any type.
 std::string text_of(const Json& of, const char* member) {
   auto at = of.find(member);
   if (at == of.end()) return "";
@@ -48,7 +48,7 @@ std::optional<std::uint64_t> number_of(const Json& of, const char* member) {
   if (at == of.end() || !at->is_number_unsigned()) return std::nullopt;
   return at->get<std::uint64_t>();
 }
-// For a terminal: what somebody else has chosen must not control it.
+// Makes text from a peer safe to print, so that it cannot control the terminal.
 std::string visible(const std::string& text) {
   std::string out;
   for (const char c : text) {
@@ -89,7 +89,7 @@ void append_lock(std::string& text, const Json& lock, const std::string& indent)
   absl::StrAppend(&text, indent, name_of(lock), "\n");
   for (const Json& holder : list_of(lock, "holders")) {
     absl::StrAppend(&text, indent, "  ", party_text(holder, "held", "held_ms"),
-                    text_of(holder, "asked") == "true" ? ", asked to give it up" : "", "\n");
+                    text_of(holder, "asked") == "true" ? ", asked to release it" : "", "\n");
   }
   for (const Json& waiter : list_of(lock, "waiters")) {
     absl::StrAppend(&text, indent, "  ", party_text(waiter, "waits", "waits_ms"), "\n");
@@ -116,7 +116,7 @@ void append_chain(std::string& text, const Json& report, const Json& lock,
     return;
   }
   append_lock(text, lock, indent);
-  std::set<std::string> leases;  // One may hold several ranges.
+  std::set<std::string> leases;  // A lease may hold several ranges.
   for (const Json& holder : list_of(lock, "holders")) {
     const std::string lease = text_of(holder, "lease");
     if (!leases.insert(lease).second) continue;
@@ -129,7 +129,7 @@ void append_chain(std::string& text, const Json& report, const Json& lock,
 
 constexpr const char* kinds_of_parties[] = {"holders", "waiters"};
 
-// By table and name. Names that are no UTF-8 may look the same.
+// Locks by table and name. It is a multimap because names that are not UTF-8 may look the same.
 using Gathered = std::multimap<std::pair<std::string, std::string>, Json>;
 
 void gather_lock(const Json& lock, Gathered& all) {
@@ -178,7 +178,7 @@ Result<Json> status_of_coordinator(const AskServer& ask) {
 
 bool rebuilds(const Json& server) { return text_of(server, "rebuilding") == "true"; }
 
-// Whether that server had all of them.
+// Adds the locks of one lock server to `all`. Returns false if it was still rebuilding its state.
 Result<bool> gather_of_member(const AskServer& ask, const std::string& address,
                               const LockChoice& choice, Gathered& all) {
   const Result<Json> status = ask(address, Json{{"ask", "status"}});

@@ -19,7 +19,7 @@ ProgramParty party(std::uint64_t lease, lock::Mode mode, std::uint64_t fence = 0
   return one;
 }
 
-// Of a coordinator and one more lock server; each lock is on a page of its own.
+// The report from a coordinator and one more lock server. Each lock is on a page of its own.
 nlohmann::json gathered(const std::vector<ProgramLock>& of_coordinator,
                         const std::vector<ProgramLock>& of_other = {},
                         const std::string& table = "") {
@@ -38,7 +38,7 @@ nlohmann::json gathered(const std::vector<ProgramLock>& of_coordinator,
   return gather_locks(ask, {.table = table}).value();
 }
 
-// 3 waits for a, which 2 holds, who waits for b, which 1 holds.
+// Lease 3 waits for lock a. Lease 2 holds a and waits for b. Lease 1 holds b.
 nlohmann::json two_locks(const std::string& table = "") {
   const ProgramLock a{
       {"t", "a"}, {party(2, lock::Mode::shared, 8)}, {party(3, lock::Mode::exclusive)}};
@@ -107,7 +107,7 @@ TEST(LockReportTest, PagesThatGoInACircleAreAnError) {
   EXPECT_FALSE(gather_locks(ask, {}).has_value());
 }
 
-// Whoever answers may be anybody.
+// An answer may come from any peer, and contain anything.
 TEST(LockReportTest, NonsenseIsNoHarm) {
   for (const char* text : {"{}", "[]", "3", R"({"locks": 3})", R"({"locks": [[]]})",
                            R"({"locks": [{"holders": [{}], "waiters": {}}]})",

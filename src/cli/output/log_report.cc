@@ -20,7 +20,7 @@ namespace {
 
 using nlohmann::json;
 
-// Labels and messages may hold bytes that are no UTF-8.
+// Labels and messages may hold bytes that are not UTF-8.
 std::string to_line(const json& value) {
   return value.dump(-1, ' ', /*ensure_ascii=*/false, json::error_handler_t::replace);
 }
@@ -78,7 +78,7 @@ std::string count(const json& value, const char* noun) {
   return absl::StrCat(number_of(value), " ", noun, number_of(value) == 1 ? "" : "s");
 }
 
-// The same as text, as far as each of these has it.
+// The functions below render the JSON objects above as text.
 std::string header_text(const char* which, const json& header) {
   return absl::StrFormat(
       "  %s header: generation %d, %s, lease %d, from position %d and record %d on, durable to "
@@ -151,7 +151,7 @@ std::string end_text(const json& end) {
                       count(end["chunk_count"], "chunk"), "\n");
 }
 
-// Puts the parts together: one JSON object whose parts are never in memory together, or text.
+// Streams the output, as text or as one JSON object that is never in memory as a whole.
 class Printer {
  public:
   Printer(bool json_wanted, std::function<void(std::string_view)> print)
@@ -181,7 +181,7 @@ class Printer {
   }
 
  private:
-  // An object to which members are still to come.
+  // Serializes `object` without its closing brace, so that more members can follow.
   static std::string open(const json& object) {
     std::string line = to_line(object);
     line.pop_back();
@@ -214,7 +214,7 @@ class LogDump {
   }
 
  private:
-  // A view that is damaged is one more reason to look at the logs.
+  // A damaged view does not stop the dump: it is one more reason to look at the logs.
   Task<Status> read_view(json& store) {
     auto view = co_await disk_.read_register(lock::view_register);
     if (!view && view.error().code != Errc::corrupt) co_return fail(std::move(view).error());
@@ -280,7 +280,7 @@ class LogDump {
     }
   }
 
-  // What was visited of the log that is being read.
+  // How far the current log has been read.
   struct Seen {
     std::uint64_t records = 0, chunks = 0, damaged_records = 0;
     std::uint64_t position = 0;  // of the chunk
@@ -316,7 +316,7 @@ class LogDump {
     seen_.chunk = {};
   }
 
-  // Says how the log ended; damage is no error of ours, everything else is.
+  // Prints how the log ended. Damage is part of the output; any other error is returned.
   Status finish(std::uint32_t slot, std::optional<Error> error, wal::LogContents contents) {
     if (error && error->code != Errc::corrupt && error->code != Errc::version) {
       return fail(*std::move(error));

@@ -1,8 +1,9 @@
-// What the logs of a store say, for people and for programs: `plumeria logdump`.
+// Prints the logs of a store as text or JSON, for `plumeria logdump`.
 //
-// The store must be at rest: what is appended meanwhile would look like damage. Memory: the records
-// of one chunk (1 MiB), whatever the size of the log. Errors: those of reading the disk. Damage of
-// a log is part of the output, and the other logs are printed all the same.
+// Requires  Nobody uses the store. Records appended meanwhile would look like damage.
+// Memory    The records of one chunk (1 MiB), whatever the size of the log.
+// Errors    Those of reading the disk. A damaged log is no error: the damage is part of the
+//           output, and the other logs are still printed.
 #pragma once
 
 #include <cstdint>
@@ -29,7 +30,8 @@ struct BlockFilter {
     return id.segment == segment && (!number || *number == id.number);
   }
 };
-// "inode:17", "alloc-group:3", "directory:5" or "orphans:2" (the orphan list of a slot). Errc::invalid.
+// Parses "inode:17", "alloc-group:3", "directory:5" or "orphans:2" (the orphan list of a slot).
+// Anything else is Errc::invalid.
 Result<BlockFilter> parse_block_filter(const std::string& text);
 
 struct LogDumpOptions {
@@ -37,7 +39,7 @@ struct LogDumpOptions {
   std::optional<std::uint32_t> slot;  // only this log
   std::optional<BlockFilter> block;   // only records that change it, and only that change
   bool json = false;
-  bool ranges = false;  // with what deltas replace
+  bool ranges = false;  // also print the bytes that deltas replace
 };
 
 struct LogDumpReport {
@@ -45,7 +47,7 @@ struct LogDumpReport {
   std::uint64_t damaged = 0;  // logs with damage, of whatever kind
 };
 
-// Gives the text to `print`, allocation group by allocation group.
+// Passes the output to `print`, a part at a time.
 Task<Result<LogDumpReport>> dump_logs(World world, disk::VirtualDisk& disk,
                                       format::Superblock superblock, LogDumpOptions options,
                                       std::function<void(std::string_view)> print);

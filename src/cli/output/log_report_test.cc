@@ -51,7 +51,8 @@ class LogDumpTest : public testing::Test {
     return runtime.executor.run_until_done(std::move(task));
   }
 
-  // Three chunks: an image of an inode; a delta of it; a delta with an image of an allocation group.
+  // Writes three chunks: an image of an inode, a delta of it, and another delta together with an
+  // image of an allocation group.
   void write_log() {
     wal::Log log(runtime.world(), *store, slot, wal::log_size_min, lease);
     ASSERT_TRUE(run(log.start()));
@@ -105,8 +106,8 @@ class LogDumpTest : public testing::Test {
     record.add_delta(inode_17, before, inode);
   }
   void append(wal::Log& log, format::RecordBuilder& record) {
-    auto room = run(log.reserve(record.size()));
-    ASSERT_TRUE(log.append(record.take(), *room));
+    auto reservation = run(log.reserve(record.size()));
+    ASSERT_TRUE(log.append(record.take(), *reservation));
     ASSERT_TRUE(run(log.sync_all()));
   }
 };
@@ -133,7 +134,7 @@ TEST_F(LogDumpTest, EveryRecordAndChangeIsPrinted) {
   EXPECT_THAT(text, HasSubstr(R"(
     record 3: 93 bytes
       inode 17                 version 7        delta of 5 bytes
-      allocation group 2                  version 9        image of 32 bytes
+      allocation group 2       version 9        image of 32 bytes
   end at position 1536 after 3 records in 3 chunks
 )"));
 }

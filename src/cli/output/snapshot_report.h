@@ -1,4 +1,4 @@
-// What a daemon and the command `snapshot` say to each other, in JSON.
+// The JSON messages between the command `snapshot` and the daemon of an embedded mount.
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -11,10 +11,10 @@
 namespace plumeria::cli {
 
 nlohmann::json report_made(const mount::SnapshotMade& made, const std::string& name);
-// The error that an answer tells, if it does.
+// The error that `answer` reports, or success if it reports none.
 Status error_in(const nlohmann::json& answer);
 
-// The answers of a mount that holds its store.
+// An embedded mount's handlers for "snapshot create" and "snapshot delete".
 Task<nlohmann::json> answer_create(mount::Mount& mount, nlohmann::json question);
 Task<nlohmann::json> answer_delete(MountSource& source, nlohmann::json question);
 

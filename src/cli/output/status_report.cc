@@ -45,7 +45,7 @@ std::uint64_t number(const json& value) { return value.get<std::uint64_t>(); }
 std::string seconds(const json& milliseconds) {
   return absl::StrFormat("%.1f s", milliseconds.get<double>() / 1000);
 }
-// Labels are of other people's choosing, and must not steer the terminal.
+// Appends one line. Control characters are replaced, because labels come from other users.
 void line(std::string& text, const char* name, std::string value) {
   std::ranges::replace_if(value, absl::ascii_iscntrl, '?');
   absl::StrAppendFormat(&text, "%-12s %s\n", name, value);

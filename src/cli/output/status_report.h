@@ -1,7 +1,6 @@
-// What a daemon tells about itself: as JSON for programs, from it as text for people.
+// The status of a daemon as JSON, and the text that `plumeria status` makes from that JSON.
 //
-// The members of the JSON are documented in plumeria-status(1); bytes and milliseconds where the
-// name ends in nothing else.
+// plumeria-status(1) documents the members. Sizes are in bytes, and times in milliseconds.
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -22,11 +21,11 @@ nlohmann::json report(const lockd::MemberStatus& status);
 nlohmann::json report(const disk::RemoteDisk::Counters& counters);
 nlohmann::json report(const stores::DirectoryStore& store, const format::Superblock& superblock);
 
-// Of the report of a mount; false if its daemon is too old to tell.
+// Whether a mount's report says that changes were lost. False if its daemon is too old to say.
 bool has_lost_changes(const nlohmann::json& mount);
 
 std::string to_text(const nlohmann::json& report);
-// What --json prints, with the end of its last line. Bytes of names that are no UTF-8 are replaced.
+// What --json prints, with a final newline. Bytes that are not UTF-8 are replaced.
 std::string to_json_text(const nlohmann::json& report);
 
 }  // namespace plumeria::cli

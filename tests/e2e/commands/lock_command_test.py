@@ -197,7 +197,7 @@ class Locks(harness.Case):
         self.eventually(lambda: mark.exists() and mark.read_text().strip(), 10, "it runs")
         waiter = self.waiter("exclusive", "n", "true")
         self.assertIn("waits exclusive", self.who("n"))
-        self.assertIn("asked to give it up", self.who("n"))
+        self.assertIn("asked to release it", self.who("n"))
         holder.kill()
         began = time.monotonic()
         fence = int(waiter.stdout.readline())
