@@ -4,7 +4,8 @@
 _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
   case $1 in
-    "") echo "mkfs mount umount sync serve lockd snapshot status lock locks who cert fsck logdump bench version --version" ;;
+    "") echo "mkfs mount umount sync serve lockd snapshot status lock locks who cert fsck" \
+      "logdump bench version --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease" ;;
     mount) echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
@@ -28,7 +29,7 @@ _plumeria_options() {
   echo "--help -h"
 }
 
-# Sets COMPREPLY to what may follow an option, and succeeds if that has a value.
+# Sets COMPREPLY to the possible values of an option. Fails if the option takes no value.
 _plumeria_value() {
   local option=$1 current=$2 before=""
   case $option in
@@ -36,7 +37,8 @@ _plumeria_value() {
       [[ $current == *,* ]] && before=${current%,*},
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
-        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=" -- "${current##*,}")
+        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=" \
+        -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames
@@ -48,12 +50,13 @@ _plumeria_value() {
       ;;
     --block)
       compopt -o nospace
-      mapfile -t COMPREPLY < <(compgen -W "inode: alloc_group: directory: orphans:" -- "$current")
+      mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")
       ;;
     --name-cache) mapfile -t COMPREPLY < <(compgen -W "auto always never" -- "$current") ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
-    --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | --address | --table | --findings | --snapshot | --slot | \
-      --files | --size | --threads | --count | --days | --range | --revoke-deadline) ;;
+    --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | \
+      --address | --table | --findings | --snapshot | --slot | --files | --size | --threads | \
+      --count | --days | --range | --revoke-deadline) ;;
     *) return 1 ;;
   esac
 }
@@ -91,7 +94,8 @@ _plumeria() {
     compopt -o filenames
     IFS=$'\n'
     mapfile -t COMPREPLY < <(compgen -W \
-      "$(awk '$3 ~ /^fuse(blk)?[.]plumeria$/ { gsub(/\\040/, " ", $2); print $2 }' /proc/self/mounts)" -- "$current")
+      "$(awk '$3 ~ /^fuse(blk)?[.]plumeria$/ { gsub(/\\040/, " ", $2); print $2 }' \
+        /proc/self/mounts)" -- "$current")
   elif [[ $command == lock && ${COMP_WORDS[COMP_CWORD - 1]} == lock ]]; then
     mapfile -t COMPREPLY < <(compgen -W "exclusive shared" -- "$current")
   elif [[ $command == lock && " ${COMP_WORDS[*]:0:COMP_CWORD} " == *" -- "* ]]; then
