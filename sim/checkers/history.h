@@ -1,17 +1,17 @@
-// Checks that what applications saw is explained by one order of their operations.
+// Checks that what applications saw is linearizable (Herlihy & Wing, TOPLAS 1990).
 //
-// A history is a list of operations on one key (a cell of a file, a file's size, a list of appended
-// records, a name in a directory), each with the time when it was called, when it returned, what it
-// wanted and what it answered. It is linearizable if the operations can be put into one order that
-// respects real time (whoever returned before another was called comes first) and in which each
-// answer is right. Herlihy & Wing, TOPLAS 1990.
+// A history is a list of operations on one key: a cell of a file, a file's size, a list of appended
+// records, or a name in a directory. Each operation has its call time, return time, arguments and
+// result. The history is linearizable if the operations have an order in which every result is
+// right and which respects real time: an operation that returned before another was called comes
+// first.
 //
-// Loss       A mount that dies or loses its lease may take with it what it had not made durable and
-//            nobody else had seen. So a key's state has, besides its value, the chain of values
-//            that only one mount knows, and the value below them; `crash` may fall back to any of
-//            these. `sync`, and any other mount that looks, make the value firm.
-// Unknown    An operation whose answer never came has no end: it happened at any time, or not at
-//            all.
+// Loss     A mount that dies or loses its lease may lose what it had not made durable and no other
+//          mount had seen. So besides its value, a key's state has the chain of values that only
+//          one mount knows, and the value below them; `crash` may fall back to any of these.
+//          `sync`, or a read by another mount, makes the value firm: it can no longer be lost.
+// Unknown  An operation that never returned may have taken effect at any time after its call, or
+//          not at all.
 #pragma once
 
 #include <cstdint>

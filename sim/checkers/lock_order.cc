@@ -10,8 +10,8 @@
 namespace plumeria::sim {
 namespace {
 
-// "fs::Rename::rename (src/fs/namespace/rename.cc:48)". A coroutine's own name stands before its first
-// parenthesis, too, behind a type.
+// "fs::Rename::rename (src/fs/namespace/rename.cc:48)". A coroutine's own name stands before
+// its first parenthesis, too, behind a type.
 std::string place(std::source_location by) {
   std::string_view name = by.function_name();
   name = name.substr(0, name.find('('));

@@ -1,29 +1,32 @@
-// Checks the rules by which operations never wait for each other, and by which each is one step to
-// all others (docs/protocol.md, "Order"):
+// Checks the locking rules that prevent deadlock and make each operation atomic (docs/protocol.md,
+// "Order"):
 //
-//   - It waits for locks only in the order of lock/name.h. What is looked at is every call that may
-//     wait, not only those that do, so a run in which nobody is in the way shows as much as a
-//     deadlock.
-//   - What an inode's lock covers is changed only by who has pinned it exclusively.
-//   - Who has changed something under an inode's lock, and has dropped that, takes no further lock
-//     before it has dropped all (two-phase).
+//   - An operation waits for locks only in the order of lock/name.h. Every call that may wait is
+//     checked, whether it does or not, so a run without contention reveals a possible deadlock too.
+//   - Only an operation that has pinned an inode's lock exclusively changes what the lock covers.
+//   - An operation that has changed something under an inode's lock, and has dropped that pin,
+//     takes no further lock until it has dropped all its pins (two-phase locking).
 //
-// An operation is a task context (base/task_context.h) while it holds a pin. While a lock is given up, the
-// task context that does it counts as a holder. Not seen is what waits on a task context's behalf in tasks of
-// their own (gather()).
+// An operation is a task context (base/task_context.h) for as long as it holds a pin. While a lock
+// is being released, the task context that releases it counts as a holder. The checker does not see
+// waits in separate tasks that work for a task context (gather()).
 //
-// Exempt from the order  Open locks that are held shared: who wants one exclusively, to reclaim the
-//                        file, tries and never waits, so nobody ever waits for a holder. They stay
-//                        with an open file until it is closed, whatever else is locked meanwhile.
-//                        A mount has the lock of its slot as long as it lives; others try, or wait
-//                        for it before they have any other.
-//                        Who makes a snapshot takes the lock that prepares it, snapshot:1, before
-//                        the barrier, snapshot:0. Nobody who has the barrier waits for the other
-//                        one.
-// Exempt from two-phase  Allocation groups. A large directory or file is freed in several records, each of
-//                        which leaves everything whole, and others see nothing of what is free.
+// Exempt from the order:
 //
-// Ownership: outlives the clerk and its pins. Threads: the simulation's.
+//   - Open locks that are held shared. They stay with an open file until it is closed, whatever
+//     else is locked meanwhile. A mount that wants one exclusively, to reclaim the file, only
+//     tries, so nothing ever waits for a holder.
+//   - The lock of a mount's slot, which the mount holds all its life. Other mounts only try it, or
+//     wait for it before they hold any other lock.
+//   - The lock that prepares a snapshot, snapshot:1, which is taken before the freeze lock,
+//     snapshot:0. No holder of the freeze lock waits for it.
+//
+// The locks of allocation groups are exempt from two-phase locking. A large directory or file is
+// freed in several log records. Each leaves the file system consistent, and free space is not
+// visible to other operations.
+//
+// Ownership  The checker outlives the clerk and its pins.
+// Threads    The simulation's.
 #pragma once
 
 #include <functional>

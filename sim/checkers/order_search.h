@@ -1,19 +1,21 @@
-// The search for one order of operations that explains what was seen: Wing & Gong's, with the
-// memory of Lowe.
+// Searches for an order of operations that explains their results: Wing & Gong's algorithm, with
+// Lowe's memoization. The template parameter Model provides:
 //
-// Model   State        of what the operations are about; a value-initialized one is the start
-//         Operation    has `called`, a Duration, and `returned`, an optional one: nothing if it may
-//                      have happened at any time since, or not at all; it may have `failed`, too,
-//                      an optional time: if it has happened, then before that
-//         apply()      the states to which an operation can lead with this answer; empty: it cannot
-//                      come now
-//         only_looks() the operation has an answer and no other effect: as soon as it can come, and
-//                      leaves the state as it is, it may come
-//         is_unchanged() whether it does, if not everything that is equal matters
-//         under_way()  if there is one: is told which operations can come in a state, before any
-//                      does, and notes in it what they may have done on their way
-//         remember()   writes what tells states apart
-//         describe()   an operation, for people
+// State           What the operations act on. The search starts from a value-initialized one.
+// Operation       Has `called`, a Duration, and `returned`, an optional one. If `returned` is
+//                 empty, the operation may have happened at any time since its call, or not at all.
+//                 It may also have `failed`, an optional time: if it happened, it did so before
+//                 then.
+// apply()         The states to which an operation with this result can lead. Empty if the
+//                 operation cannot come next.
+// only_looks()    Whether the operation has a result and no other effect. Such an operation is
+//                 placed as soon as it can come and leaves the state unchanged.
+// is_unchanged()  Whether a state counts as unchanged, for models in which plain equality is not
+//                 the right test.
+// under_way()     Optional. Receives the operations that can come next in a state, before any is
+//                 applied, and notes in the state what they may have done so far.
+// remember()      Writes what distinguishes a state from others.
+// describe()      An operation as text, for reports.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>

@@ -1,11 +1,12 @@
-// What POSIX says, in memory: the file system against which others are compared.
+// A POSIX file system in memory: the reference with which the real one is compared.
 //
-// Every operation is complete when it is called; no caches, no waiting. Replies have no
-// pins, so a Kernel above it caches nothing. The clock stands at zero, so only times that were set
-// tell something. Not modelled: permission checks (as in fs::Operations), blocks, sizes of
-// directories.
+// Every operation completes within its call, without caches or waiting. Replies carry no pins, so a
+// Kernel above it caches nothing. The clock stays at zero, so only times that were set explicitly
+// are meaningful. It does not model permission checks (as in fs::Operations), blocks, or the sizes
+// of directories.
 //
-// Threads: one. Ownership: none of others.
+// Ownership  Borrows nothing.
+// Threads    One.
 #pragma once
 
 #include <map>

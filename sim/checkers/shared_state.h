@@ -1,10 +1,11 @@
-// Places that all mounts see alike, for models that judge histories in which mounts are lost: what
-// has a value now, and what would be taken back if a mount died.
+// State that all mounts share, for models that check histories in which mounts are lost. It holds
+// the current value of each place, and what would be undone if a mount died.
 //
-// Names and attributes are changed by records, and the records of one mount are one row in its log:
-// it loses the last ones, from some point on, each wholly. Who looks at a place is given it
-// durably, with all that its last changer did before. So the changes that can still be lost of
-// different mounts never touch the same place.
+// Names and attributes are changed by log records, and the records of one mount form a sequence. A
+// mount that dies loses a suffix of that sequence, in whole records. When another mount reads a
+// place, the place becomes durable, together with everything that its last writer did before.
+//
+// Invariant  Changes of different mounts that can still be lost never touch the same place.
 #pragma once
 
 #include <cstdint>

@@ -205,7 +205,7 @@ class Judge {
         if (!exists() || tree_.is_directory(object_) || to_.object != nothing) return std::nullopt;
         return Changes{{to_.place, object_},
                        {place_of(object_, Of::links), tree_.links(object_) + 1}};
-      // What has lost its last name may be found for a while by who was on his way to it.
+      // A path walk that was in progress may still reach an inode that has lost its last name.
       case Kind::set_mode:
         return exists() ? Changes{{place_of(object_, Of::mode), call_.mode}} : Changes();
       case Kind::set_attribute:
@@ -497,7 +497,7 @@ CheckResult check_tree(std::vector<TreeCall> calls) {
   for (const TreeCall& call : calls) {
     if (call.kind == Kind::crash || call.kind == Kind::death) model.losers.insert(call.mount);
   }
-  // Who only looked, and never had an answer, says nothing.
+  // A read-only call that never returned constrains nothing.
   std::erase_if(calls,
                 [](const TreeCall& call) { return TreeModel::only_looks(call) && !call.returned; });
   for (std::size_t i = 0; i < calls.size(); ++i) calls[i].number = static_cast<std::uint32_t>(i);

@@ -1,12 +1,13 @@
-// One order for all calls on names and attributes below two directories: files, directories and
-// symbolic links that are made, linked, moved within and between them, over others, and removed.
+// Checks that one order explains all calls on names and attributes below two directories. The calls
+// create, link, rename (within and between the directories, also over other entries) and remove
+// files, directories and symbolic links.
 //
-// Paths   A call takes effect at one moment. Until then the kernel walks along its paths, one name
-//         after the other, each at some moment since the call began, and goes on from what it has
-//         found, whatever has become of the names meanwhile.
-// Errors  An error is right if what it says is true at one such moment, even if there were other
+// Paths   A call takes effect at one moment. Before that the kernel resolves its paths component by
+//         component, each at some moment since the call began. It goes on from what it has found,
+//         even if those entries have changed meanwhile.
+// Errors  An error is right if its condition held at one such moment, even if the call had other
 //         reasons to fail.
-// Loss    As sim/checkers/whole_history.h says of names.
+// Loss    A mount loses operations as sim/checkers/whole_history.h describes for names.
 #pragma once
 
 #include <cstdint>

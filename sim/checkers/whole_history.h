@@ -1,12 +1,12 @@
-// One order for everything that happened to a whole file, or to a whole set of names: stronger than
-// sim/checkers/history.h, where each cell and each name has an order of its own. A write of several cells, a
-// truncation and a rename are one operation here.
+// Checks that one order explains everything that happened to a whole file, or to a whole set of
+// names. This is stronger than sim/checkers/history.h, where each cell and each name has an order
+// of its own. Here a write of several cells, a truncation and a rename are each one operation.
 //
-// Loss   A mount that dies or loses its lease takes with it what it had not made durable and nobody
-//        else had looked at. Of names these are its last operations, from some point on, and what
-//        is left has one order without them. Contents are written back in any order, sector by
-//        sector, so of a file each cell, and the size, may fall back to any value since the last
-//        that was firm; that one is kept in mind until somebody looks.
+// Loss  A mount that dies or loses its lease loses what it had not made durable and no other mount
+//       had read. For names it loses a suffix of its operations, and the rest must have an order
+//       without them. File contents are written back sector by sector in any order, so each cell,
+//       and the size, may fall back to any value since the last firm one. The checker remembers
+//       that value until the next read.
 #pragma once
 
 #include <cstdint>

@@ -412,7 +412,7 @@ std::vector<std::string> Cluster::check_after_imagined_power_cut(std::uint64_t s
 }
 
 void Cluster::check_grant(std::size_t mount, lock::LockName name, lock::Mode mode) {
-  // Who was stopped past his lease finds a grant of that time, and cannot use it.
+  // A mount that was paused past its lease may receive an old grant, which it cannot use.
   if (!lock::covers(mounts_[mount].process->mount->may_use(name), mode)) return;
   for (std::size_t other = 0; other < mounts_.size(); ++other) {
     const MountSlot& slot = mounts_[other];

@@ -6,13 +6,13 @@
 //   lock server i    SimTransport ── lockd::Member
 //   embedded         SimDisk ── serve::Server ── net::Loopback ── mount::Mount ── Kernel
 //
-// Processes die by crash (kill -9), by power cuts of the server's machine, or stop in peace; what
-// is down can be started again, as a new process on the same node. Kernel and descriptors die with
-// their mount.
+// A process can crash (kill -9), die in a power cut of the server's machine, or stop cleanly. It
+// can then be restarted, as a new process on the same node. A mount's Kernel and file descriptors
+// die with it.
 //
 // Ownership  The cluster owns everything; applications are tasks that run in a mount's process
 //            (spawn) and are destroyed with it.
-// Errors     A cluster that does not come up in time is the simulation's failure.
+// Errors     A cluster that does not come up in time fails the simulation.
 #pragma once
 
 #include <cstdint>
@@ -77,16 +77,16 @@ class Cluster {
   // Why its process ended instead of coming up; nothing if it has not.
   std::optional<Error> start_error(std::size_t mount) const;
   Kernel& kernel(std::size_t mount);  // Requires: is_up.
-  // Of its present process, or of the one that has just died; none if it never had one.
+  // The lease of the current process, or of the one that just died; none if it never had one.
   lock::LeaseNumber lease_of(std::size_t mount) const;
   mount::Mount& mount(std::size_t mount);
   Node& node(std::size_t mount) { return *mounts_[mount].node; }
   std::uint64_t life(std::size_t mount) const { return mounts_[mount].node->life(); }
-  // When it last went on after a pause.
+  // When the mount last resumed after a pause.
   Duration resumed_at(std::size_t mount) const { return mounts_[mount].resumed_at; }
   void crash_mount(std::size_t mount);
   void start_mount(std::size_t mount);   // Requires: down. Returns at once.
-  Status stop_mount(std::size_t mount);  // In peace; it is down afterwards.
+  Status stop_mount(std::size_t mount);  // Cleanly; it is down afterwards.
   void pause_mount(std::size_t mount);
   void resume_mount(std::size_t mount);
   // Runs in the mount's process until it ends or the process dies. Requires: is_up.
@@ -133,9 +133,8 @@ class Cluster {
  private:
   struct MountProcess;
   struct ServerProcess;
-  // No two mounts may use a lock in conflicting modes, and no kernel caches what a lock of another
-  // mount covers exclusively: looked at whenever a lock is granted. Locks are waited for in order:
-  // looked at whenever an operation asks for one.
+  // Checks at every grant that no two mounts use a lock in conflicting modes, and that no kernel
+  // caches what another mount has locked exclusively. Checks the lock order at every request.
   struct LockChecker;
   struct MountSlot {
     Node* node = nullptr;

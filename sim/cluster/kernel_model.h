@@ -1,22 +1,25 @@
-// A model of the kernel above one mount, with the part of the daemon that talks to it: what an
-// application's system calls become when the kernel caches as much as the replies allow.
+// A model of the kernel above one mount, including the part of the daemon that talks to it. It
+// turns an application's system calls into requests, and caches as much as the replies allow.
 //
-// Caches without time limit: names (present and absent), attributes, directory listings, data
-// pages. What is cached is served without asking the mount, so an invalidation that the mount
-// leaves out, or gives too early, shows as a stale answer. Pages behave as in Linux with FUSE and
-// write-through: a page that a READ fills is in the cache the moment the reply is there; a WRITE
-// changes cached pages before the mount has ordered it; a shared mapping changes a cached page
-// without any message, and the dirty page is written when the kernel likes, at msync or fsync, or
-// at the latest when the mount wants the pages dropped. Changes of one directory, and writes of one
-// file, come one after the other (the inode's i_rwsem).
+// It caches dentries (positive and negative), attributes, directory listings and data pages,
+// without a time limit. Cached items are served without asking the mount, so an invalidation that
+// is missing or too early shows as a stale result. Pages behave as in Linux with FUSE and
+// write-through:
 //
-// As mount::KernelCache it keeps back READs, WRITEs and truncations between hold() and release(),
-// writes dirty pages under the lock still held, and answers kept requests under it, as chance has
-// it; docs/kernel.md has the protocol that this stands for.
+//   - A page that a READ fills is in the cache as soon as the reply arrives.
+//   - A WRITE changes cached pages before the mount has ordered it.
+//   - A shared mapping changes a cached page without any request. The dirty page is written at any
+//     time, at msync or fsync, or at the latest when the mount invalidates the pages.
+//   - Changes of one directory, and writes of one file, are serialized (the inode's i_rwsem).
 //
-// Coverage   A reply is cached if its pins cover it (a pin of that inode's lock).
+// As a mount::KernelCache it holds back READs, WRITEs and truncations between hold() and release().
+// It writes dirty pages under the lock that is still held, and decides at random whether to answer
+// held requests under it. docs/kernel.md describes the real protocol.
+//
+// Coverage   A reply is cached only if it carries a pin of that inode's lock.
 // Ownership  Borrows the operations, which are set before the first call and outlive the last one.
-// Threads    The node's executor. One Kernel a life of a mount: when its process dies, so does it.
+// Threads    The node's executor. Each life of a mount has its own Kernel, which dies with the
+//            process.
 // Errors     What an application would see; Errc::io for a mount that lost its lease.
 #pragma once
 
@@ -134,7 +137,7 @@ class Kernel final : public mount::KernelCache {
   Task<Result<bool>> could_lock_bytes(Descriptor descriptor, std::uint64_t first,
                                       std::uint64_t last, lock::Mode mode);
 
-  // Memory pressure: clean pages, attributes and names go, as chance has it.
+  // Memory pressure: evicts clean pages, attributes and dentries at random.
   void shrink();
   InodeNumber inode_of(Descriptor descriptor) const;
   // For checkers: "attributes", "pages", … that would be served without asking the mount; empty if

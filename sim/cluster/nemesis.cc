@@ -198,8 +198,8 @@ void Nemesis::partition_one_way_then_the_other(const std::string& mount,
 }
 
 // The answer to a renewal is held up, and nothing gets to the server any more; then the answer
-// comes through, the last thing to do so. Who counts a lease from the answer believes in it for too
-// long.
+// comes through, the last thing to do so. A mount that counts a lease from the answer believes in
+// it for too long.
 void Nemesis::hold_answer_up() {
   const std::string& mount = cluster_.node(any_mount()).name();
   const std::string& server = cluster_.server_node().name();

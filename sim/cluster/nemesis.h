@@ -1,7 +1,10 @@
-// Faults, drawn from the seed, that strike a cluster while a workload runs, and their end.
+// Injects faults, drawn from the seed, into a cluster while a workload runs, and heals them.
 //
-// Tells the workload what a mount may have lost: at its crash, and when it had to join again.
-// Ownership: borrows cluster and workload. Threads: one; acts outside of all nodes.
+// It notifies the workload when a mount may have lost changes: when the mount crashes, and when it
+// had to join again.
+//
+// Ownership  Borrows the cluster and the workload.
+// Threads    One; acts outside of all nodes.
 #pragma once
 
 #include <map>
@@ -23,7 +26,7 @@ enum class Trouble {
   crash,      // kill -9 of a mount
   restart,    // kill -9 of the server
   power,      // power cut of the server's machine
-  calm,       // what no mount may lose anything by: network, short pauses, restart, power
+  calm,       // faults that must cause no loss: network, short pauses, restart, power
   all,
   disk,         // errors of reads, writes and flushes, some or all, for a while; only by its name
   held_answer,  // a renewal's answer is the last thing that gets through; only by its name
@@ -35,7 +38,7 @@ std::vector<Trouble> all_troubles();  // of which a seed draws one
 
 class Nemesis {
  public:
-  // `workload` may be null: nobody wants to know what was lost.
+  // `workload` may be null; losses are then not reported.
   Nemesis(Cluster& cluster, Workload* workload, Trouble trouble, RandomStream random,
           Duration lease);
   ~Nemesis();

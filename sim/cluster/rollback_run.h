@@ -5,8 +5,8 @@
 // a snapshot of the host's disk), how often it is served elsewhere first, and in which order the
 // mounts and lock servers come back. Every mount has seen a durable file that the copy lacks.
 //
-// Verdict  Each mount notices, sends no change to the copy, has its kernel forget the file, fails
-//          calls, and can be unmounted. The other lock servers take part again. New mounts see what
+// Verdict  Each mount notices, sends no change to the copy, invalidates the file in its kernel,
+//          fails calls, and can be unmounted. The other lock servers rejoin. New mounts see what
 //          was durable when the copy was made, and can write. The caller then checks the store.
 #pragma once
 

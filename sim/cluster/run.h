@@ -4,11 +4,15 @@
 //             operations     the same with every operation on names and attributes, in one tree
 //             tree           one call after the other, alternating between mounts, compared with
 //                            sim/checkers/reference.h call by call and as a whole tree at the end
-// Verdict     What the workload saw is right; no two mounts ever had a lock in conflicting modes,
-//             no operation took locks out of order, no kernel cached what another mount changed,
-//             no change of a fenced lease reached the disk; had all power failed at any of many
-//             moments, fsck would have found nothing after the replay; once healed, all clients
-//             come to their end in bounded time; every mount stops in peace; fsck finds nothing.
+//
+// A run passes if:
+//   - everything that the workload saw is right;
+//   - no two mounts ever held a lock in conflicting modes, and no operation broke the lock order;
+//   - no kernel cached what another mount changed;
+//   - no change under a fenced lease reached the disk;
+//   - after a power cut at any of many moments, fsck would have found nothing after the replay;
+//   - once the faults are healed, all clients finish in bounded time;
+//   - every mount stops cleanly, and fsck finds nothing.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What a snapshot shows, seen by production code that mounts it, in a simulation of its own.
+// Reads the contents of a snapshot by mounting it with production code in a separate simulation.
 #pragma once
 
 #include <string>

@@ -133,7 +133,7 @@ TEST(LoggedDataTest, AFailedFlushBeforeDataAreWrittenOverLosesNothing) {
     EXPECT_EQ(cluster.run(0, read_all(&cluster.kernel(0), "file")).value_or(Bytes{}),
               Bytes(file_size, std::byte{'a'}))
         << errors;
-    // Who syncs next may be told of the loss once more.
+    // The next sync may report the loss once more.
     (void)cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'c'}));
     ASSERT_TRUE(cluster.run(0, carry_out(&cluster.kernel(0), {"file", 'c'})));
     cluster.power_cut();
@@ -264,8 +264,8 @@ TEST(LoggedDataTest, AMountEndsWhileAnotherTakesItsFiles) {
   }
 }
 
-// Who gives up an allocation group must tell the log something, also when those who wait for the allocation group have
-// taken all of its room.
+// Releasing an allocation group needs a log record, even when the operations that wait for that
+// allocation group have reserved all of the log.
 TEST(LoggedDataTest, AFullLogDoesNotKeepLocksFromBeingGivenUp) {
   constexpr int files = 40, writers = 24;
   const auto fill = [](Kernel* kernel, int who, int* done) -> Task<void> {
@@ -297,8 +297,8 @@ TEST(LoggedDataTest, AFullLogDoesNotKeepLocksFromBeingGivenUp) {
   }
 }
 
-// In an allocation group that is almost full, with free blocks that wait for settle(): who finds none when it
-// is his turn goes to another allocation group.
+// The allocation group is almost full, and its free blocks wait for settle(). A writer that finds
+// no block when its turn comes must move to another allocation group.
 TEST(LoggedDataTest, AFullAllocGroupIsNotAFullDisk) {
   constexpr std::uint64_t large = 16 * 4096, small = 4 * 4096;  // 16 and 4 blocks
   constexpr int files = 1017, removed = 12, writers = 12;       // of 1024 times 16 blocks

@@ -1,4 +1,4 @@
-// Who reads a directory that another mount has filled does not wait for each file.
+// Reading a directory that another mount has filled does not wait for each file.
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 
@@ -83,7 +83,7 @@ TEST(LookAheadTest, ADiskThatFailsMeanwhileLeavesNothingWrong) {
   EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, files)), sum);
 }
 
-// The other mount hangs while it gives up what is fetched.
+// The other mount hangs while it releases the locks that are being fetched.
 TEST(LookAheadTest, AMountThatEndsDoesNotWaitForWhatItFetches) {
   Cluster cluster({.mounts = 2, .lease = 10s});
   cluster.start();

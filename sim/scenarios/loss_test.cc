@@ -200,7 +200,7 @@ TEST(LossTest, PagesStoredIntoUnderALostLeaseAreNotWrittenUnderTheNext) {
   cluster.simulation().run_for(5s);
 
   EXPECT_EQ(cluster.run(1, read_file(&cluster.kernel(1), "file", 9000)), filled(9000, 'b'));
-  // Who stored is told, until he closes the file.
+  // The writer gets the error until it closes the file.
   EXPECT_EQ(cluster.run(0, kernel.fsync(*file)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, kernel.pread(*file, 0, 10)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, kernel.fstat(*file)).error().code, Errc::io);
@@ -489,7 +489,7 @@ TEST(LossTest, AFileThatLostItsContentIsNotPutInPlaceOfAnother) {
 
   EXPECT_EQ(cluster.run(0, kernel.rename("new", "file", 0)).error().code, Errc::io);
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 200)), filled(100, 'a'));
-  EXPECT_TRUE(cluster.run(0, kernel.rename("new", "file", 0)));  // He was told.
+  EXPECT_TRUE(cluster.run(0, kernel.rename("new", "file", 0)));  // The loss was reported.
   EXPECT_EQ(cluster.run(0, read_file(&kernel, "file", 200)), Bytes());
 }
 

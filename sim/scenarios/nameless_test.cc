@@ -93,7 +93,7 @@ TEST_F(NamelessTest, GoesWhenItsMountDies) {
   expect_clean();
 }
 
-// Who reclaims a file needs a place in the list for its segment, also after it has waited.
+// Reclaiming a file needs a place in the list for its segment, also after a wait.
 TEST_F(NamelessTest, TheyMayFillTheListWhileAFileIsReclaimed) {
   Kernel& kernel = cluster_.kernel(0);
   ASSERT_TRUE(

@@ -330,7 +330,7 @@ TEST_P(PowerCutTest, AnErrorOfTheDiskAtAnyPointLeavesOneOfTheTwoTrees) {
   }
 }
 
-// The first allocation group is with mount 1, so the first file of mount 0 takes another one into use.
+// Mount 1 holds the first allocation group, so the first file of mount 0 starts a new one.
 class NewAllocGroupTest : public PowerCutTest {
  protected:
   static void prepare_by_the_other(Cluster& cluster) {

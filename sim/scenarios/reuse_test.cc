@@ -421,9 +421,9 @@ TEST(ReuseTest, NoAllocGroupIsPassedOverForThoseWhoWantItAtOnce) {
             2 * format::units_per_alloc_group(format::Unit::inode));
 }
 
-// Whose numbers are free, but whose locks stay with the mount that removed them. To fetch all
-// others of the allocation group before one of them is found would take a second where both work in one
-// directory.
+// The numbers of removed inodes are free, but their locks stay with the mount that removed them.
+// Where both mounts work in one directory, it would take a second to fetch all other locks of the
+// allocation group before one of these is found.
 TEST(ReuseTest, InodesThatOthersRemovedAreNotInTheWay) {
   constexpr int removed = 200;
   ClusterOptions options;
@@ -463,8 +463,8 @@ TEST(ReuseTest, InodesThatOthersRemovedComeBackManyAtATime) {
   EXPECT_LT(after.messages_sent - before.messages_sent, files / 20);
 }
 
-// Else they take the allocation group from each other for each file, and the locks of its free inodes too,
-// again and again before either has used one.
+// Otherwise the allocation group's lock would bounce between the mounts for each file, and so would
+// the locks of its free inodes, before either mount has used one.
 TEST(ReuseTest, TwoMountsThatTakeFromOneAllocGroupPart) {
   constexpr std::uint64_t per_alloc_group = format::units_per_alloc_group(format::Unit::inode),
                           count = 500;

@@ -1,5 +1,5 @@
 // Snapshots of simulated stores: exact while the store goes on, whole or not there after a power
-// cut at any change, and a barrier that stops all mounts.
+// cut at any change, and a freeze lock that stops all mounts.
 #include <absl/strings/str_cat.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -199,7 +199,7 @@ TEST_P(SnapshotTest, IsWholeOrNotThereAfterAnErrorOfTheDiskAtAnyPoint) {
       EXPECT_FALSE(deleted);
       EXPECT_EQ(look(cluster, left.id).tree, before);
     }
-    // Nobody is left behind the barrier.
+    // No operation is left waiting for the freeze lock.
     expect_ok(cluster.run(last(cluster), destroy_tree(&cluster.kernel(last(cluster)))));
     EXPECT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("second")));
     expect_clean(cluster);
@@ -307,7 +307,8 @@ INSTANTIATE_TEST_SUITE_P(Stores, SnapshotTest, testing::Values(true, false),
                            return std::string(param_info.param ? "Embedded" : "Served");
                          });
 
-// Who waits for the barrier keeps his room in the log, and the barrier waits for the file.
+// Operations that wait for the freeze lock keep their log reservations, while the snapshot that
+// wants the lock waits for the file.
 TEST(SnapshotFreezeTest, AnFsyncDoesNotWaitForRoomBehindThoseWhoWaitForIt) {
   constexpr int changes = 20;  // more than the log has room for
   Cluster cluster({.mounts = 1, .lease = 60s});
@@ -324,9 +325,9 @@ TEST(SnapshotFreezeTest, AnFsyncDoesNotWaitForRoomBehindThoseWhoWaitForIt) {
   const auto change = [&] {
     cluster.spawn(0, count_success(operations.setxattr(busy, "user.a", {}, 0, false, {}), &done));
   };
-  change();  // It has the barrier, and waits for that pin.
+  change();  // It holds the freeze lock, and waits for that pin.
   cluster.spawn(0, count_success(cluster.mount(0).create_snapshot("one"), &done));
-  for (int tried = 0; written == tried; ++tried) {  // until the barrier is wanted
+  for (int tried = 0; written == tried; ++tried) {  // until the freeze lock is wanted
     cluster.spawn(0, count_success(operations.write(dirty, 0, SharedBytes(filled(1, 1)), false,
                                                     nullptr, false, fs::Access::normal),
                                    &written));

@@ -1,5 +1,5 @@
-// For tests: a store with one of everything whose blocks are then damaged, and what applications
-// see on it.
+// For tests: builds a store with one block of every kind, damages its blocks, and records what
+// applications then see.
 #pragma once
 
 #include <absl/strings/str_cat.h>

@@ -1,4 +1,4 @@
-// For tests: a store as a program made it that did not know a feature yet.
+// For tests: a store as an older program, which lacked a feature, would have made it.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// A whole file through the simulated kernel, for tests.
+// For tests: writes a whole file through the simulated kernel.
 #pragma once
 
 #include <string>

@@ -198,7 +198,8 @@ ClusterOptions with_room_for_dirty_files() {
   return {.mounts = 2, .lease = 20s, .cache_size = 256u << 20};
 }
 
-// Files "grows0" and so on of mount 0 become 10,000 bytes long, and dead mount 1 has their allocation group.
+// Files "grows0" and so on of mount 0 become 10,000 bytes long, and dead mount 1 has their
+// allocation group.
 void let_files_wait_for_a_dead_mount(Cluster& cluster, int waiting) {
   cluster.start();
   Kernel& kernel = cluster.kernel(0);

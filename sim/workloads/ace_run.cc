@@ -378,7 +378,7 @@ class Run {
     return now->value.blocks;
   }
 
-  // One more cut, at a change of the disk that chance picks out of those of the whole run.
+  // Plans one more power cut, at a disk change picked at random from the whole run.
   void plan_cut_at_any_moment(std::size_t steps) {
     if (cuts_ == Cuts::one && !random_.with_probability(1, 4)) return;
     changes_left_ = random_.below(6 * steps);

@@ -1,18 +1,18 @@
-// One generated sequence on a simulated mount, power cuts at each of its calls like fsync, and
-// whether what comes back is what was promised.
+// Runs one generated sequence on a simulated mount, cuts the power at its sync calls (fsync and the
+// like), and checks what survives:
 //
-// The promise
-//   Names       Every operation on names and attributes is in the mount's log, in order. fsync of
-//               anything (a file, a directory, all) makes everything durable that came before in
-//               the log. So after a power cut the tree (names, kinds, links, modes, extended
-//               attributes) is the one after some operation at or after the last such call.
-//   Contents    of a file are at least as new as the last fsync of that file, or of everything:
-//               its size is one that it had since, and each byte within it one that the file had
-//               there since. (Two writes that were not fsynced can survive in part and in any
-//               order; bytes that the file never had at that place never show.)
-//   Space       What was fsynced last has the space then that it had before the cut (st_blocks).
-//   The store   has nothing wrong for fsck, before it is mounted again and after.
-// And without any cut every operation has the effect that it has on the reference.
+// Names     Every operation on names and attributes is in the mount's log, in order. An fsync of a
+//           file, a directory or everything makes all earlier records durable. So after a power cut
+//           the tree (names, kinds, links, modes, extended attributes) is as it was after some
+//           operation at or after the last sync call.
+// Contents  A file is at least as new as at the last fsync of that file, or of everything. Its size
+//           is one that it has had since, and so is each byte within that size. Two writes that
+//           were not fsynced can survive in part and in any order, but a byte that the file never
+//           had at that offset never appears.
+// Space     What was fsynced last occupies as much space (st_blocks) as before the cut.
+// Store     fsck finds nothing, both before and after the store is mounted again.
+//
+// Without a power cut, every operation must have the same effect as on the reference.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +30,7 @@ struct Outcome {
 
 enum class Cuts {
   one,   // after the last step, of a kind that the seed decides; now and then one at any moment
-  many,  // after each call like fsync all unflushed writes dropped, all kept, two by chance; and
+  many,  // after each call like fsync all unflushed writes dropped, all kept, two at random; and
          // one at any moment
 };
 

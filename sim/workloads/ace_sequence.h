@@ -1,13 +1,14 @@
-// Sequences of file-system operations with calls like fsync between them, generated exhaustively
-// (the ACE of CrashMonkey, OSDI'18): the small workloads that find most crash bugs.
+// Generates all short sequences of file-system operations with sync calls (fsync and the like)
+// between them. This is the ACE of CrashMonkey (OSDI'18): such small workloads find most crash
+// bugs.
 //
-// The files: foo, bar in the root, the same in A and B; the directories A, B, A/C, C. An operation
-// has fixed arguments out of them. What it needs is made first: outside of the sequence, durably,
-// if nothing before has touched it, else within it, right before the operation and not durably.
-// Files that are made in that way have sizes by their names (nominal_size): foo lies in its inode,
-// bar in small blocks, A/foo and B/foo have data segments.
+// Operations take fixed arguments from the files foo and bar (in the root, in A and in B) and the
+// directories A, B, A/C and C. What an operation needs is created first. If no earlier operation
+// has touched it, it is created durably before the sequence; otherwise right before the operation,
+// and not durably. The size of such a file depends on its name (nominal_size): foo fits in its
+// inode, bar is in small blocks, and A/foo and B/foo have data segments.
 //
-// Pure values and functions.
+// Everything here is a value or a pure function.
 #pragma once
 
 #include <cstdint>
@@ -73,8 +74,8 @@ std::uint64_t count(std::size_t length);
 // Nothing if an earlier operation leaves what makes a later one impossible.
 std::optional<Sequence> sequence(std::size_t length, std::uint64_t number);
 
-// Combinations of operations of a length, whatever call comes after each; and a sequence of one of
-// them, whose calls chance picks.
+// combinations() counts the combinations of `length` operations, regardless of the sync calls
+// between them. pick() returns a sequence for one combination, with random sync calls.
 std::uint64_t combinations(std::size_t length);
 std::uint64_t pick(std::size_t length, std::uint64_t combination, RandomStream& random);
 

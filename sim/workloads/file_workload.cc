@@ -103,7 +103,7 @@ class FileWorkload final : public Workload {
     histories_[file].push_back(std::move(operation));
   }
 
-  // Who uses a file on one mount now. A writer is alone: applications on one mount share the
+  // The users of a file on one mount now. A writer is alone: applications on one mount share the
   // kernel's pages, which show a write before it is ordered against other mounts.
   struct Use {
     int readers = 0, writers = 0;

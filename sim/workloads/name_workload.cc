@@ -190,7 +190,7 @@ class NameWorkload final : public Workload {
     }
   }
 
-  // Only who loses a lease may lose an open file. That he lost it is known later.
+  // Only a mount that loses its lease may lose an open file. Whether it did is known only later.
   void note_error(std::size_t mount, const Error& error) {
     errors_of_open_files_.emplace(
         identity(mount), absl::StrCat("an open file cannot be used on mount", mount, " at ",

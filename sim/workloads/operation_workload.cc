@@ -159,7 +159,7 @@ class OperationWorkload final : public Workload {
     if (!status && is_known) call.error = status.error().code;
     note(mount, text_of(call), status);
   }
-  // Only who loses a lease may be told that something is wrong. That he lost it is known later.
+  // Only a mount that loses its lease may see such an error. Whether it did is known only later.
   void note(std::size_t mount, const std::string& what, const Status& status) {
     if (status || is_answer(status.error().code) || status.error().code == Errc::stale) return;
     errors_.emplace(identity(mount), absl::StrCat(what, " fails on mount", mount, " at ",

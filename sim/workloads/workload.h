@@ -1,10 +1,11 @@
 // What applications do in a simulated run, and what must be true of what they saw.
 //
 // A workload runs clients on each mount's kernel. A client is a coroutine that dies with its
-// mount's process; the calls that it had under way then have an unknown outcome. Verdicts come from
-// the recorded calls alone, not from the code under test.
+// mount's process, and its calls in flight then have an unknown outcome. Verdicts rest on the
+// recorded calls only, not on the code under test.
 //
-// Ownership: borrows the cluster. Threads: one.
+// Ownership  Borrows the cluster.
+// Threads    One.
 #pragma once
 
 #include <cstdint>
@@ -50,7 +51,8 @@ class Recorder {
 
   // The first key whose calls no order explains; empty if there is none.
   std::string check() const;
-  // `history`, of sim/checkers/whole_history.h and about `key`, with what its mounts lost and made durable.
+  // `history`, of sim/checkers/whole_history.h and about `key`, with what its mounts lost and made
+  // durable.
   template <class Operation>
   std::vector<Operation> with_losses(std::vector<Operation> history, const std::string& key) const;
   std::size_t size() const { return size_; }
@@ -114,13 +116,14 @@ class Workload {
 
   // A mount lost its lease with what only it knew, and goes on.
   void lost(std::size_t mount, Duration from, Duration until);
-  // The present life of a mount has ended; who it was, for recovered().
+  // Records that a mount's process has died. Returns its identity, for recovered().
   std::uint32_t died(std::size_t mount, Duration from);
-  // What is left of it is on the disk now, and nothing else of it can happen any more.
+  // Records that the dead mount `who` has been recovered: none of its changes can still take
+  // effect.
   void recovered(std::uint32_t who) { recorder_.recovered(who); }
   void stop() { stopping_ = true; }
-  // While calls fail at once they are to be rare: each may have happened, which is a question more
-  // for the judge.
+  // Makes calls rare while the disk fails them at once. Each failed call may have taken effect,
+  // which multiplies the orders that the checker must try.
   void disk_fails(bool fails) {
     disk_fails_ = fails;
     disk_has_failed_ = true;
@@ -140,7 +143,7 @@ class Workload {
     bool ended = false;
     std::string doing;  // its latest call, for messages
   };
-  // Who one life of a mount is in the history.
+  // The number that stands for the mount's current life in the history.
   std::uint32_t identity(std::size_t mount) const {
     return static_cast<std::uint32_t>(mount * 1000 + cluster_.life(mount));
   }
@@ -151,8 +154,8 @@ class Workload {
   // Between two calls; a client of a mount that was stopped lets its daemon go first.
   Task<void> pause_between_calls(const Client& client);
   void violate(std::string what);
-  // Of a search for an order of all that was seen of `what`. Empty: there is one, or it cannot be
-  // told because somebody has lost something: far more orders are possible then.
+  // Turns the result of a search for an order of the calls on `what` into a message. Empty if there
+  // is an order, or if the search was inconclusive after a loss, which allows far more orders.
   std::string verdict(const CheckResult& result, const std::string& what) const;
 
   Cluster& cluster_;

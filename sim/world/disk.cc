@@ -152,7 +152,7 @@ Status SimDisk::by_plan_or_at_random(DiskOperation kind) {
   if (kind == DiskOperation::write) rate = options_.write_errors;
   if (kind == DiskOperation::flush) rate = options_.flush_errors;
   if (rate == 0 || !random_.with_probability(rate, million)) return {};
-  return fail(Errc::io, absl::StrCat(name_, ": error by chance"));
+  return fail(Errc::io, absl::StrCat(name_, ": random error"));
 }
 
 void SimDisk::fail_next(DiskOperation kind, Errc code, std::uint32_t times) {

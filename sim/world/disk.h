@@ -1,14 +1,15 @@
-// The simulated virtual disk: what disk/disk.h promises, and nothing more than that.
+// The simulated virtual disk: it gives the guarantees of disk/disk.h and no others.
 //
-// Operations take time and end in any order. Large writes become visible in two steps. What was
-// acknowledged is visible; what no flush covers is kept apart, and at a power cut each unflushed
-// write or discard is kept, dropped or torn at 512 bytes, in any order, as the seed decides.
-// Registers, snapshots, leases admitted and fenced are durable once acknowledged.
+// Operations take time and complete in any order. Large writes become visible in two steps. An
+// acknowledged write is visible, but not durable until a flush covers it. At a power cut each
+// unflushed write or discard is kept, dropped or torn at 512 bytes, in any order, as the seed
+// decides. Registers, snapshots, and the admission and fencing of leases are durable once
+// acknowledged.
 //
-// One SimDisk is the medium; open() gives a process its handle. When a node crashes, what it had in
-// flight is done, half done or not done, at once, and its handles' operations never complete. A
-// power cut crashes all nodes that have a handle of Attachment::machine (they are in the machine
-// that lost its power); operations begun before power_on() never complete.
+// A SimDisk is the medium, and open() gives a process a handle to it. When a node crashes, each of
+// its operations in flight is at once applied, half applied or dropped, and never completes. A
+// power cut crashes all nodes that have a handle of Attachment::machine, because they run on the
+// machine that lost its power. Operations begun before power_on() never complete.
 //
 // Ownership  The SimDisk outlives its handles and the simulation's last event.
 // Threads    One, like all of sim.
@@ -41,7 +42,7 @@ struct DiskOptions {
   Duration write_time_max = 100us;
   Duration flush_time_min = 50us;
   Duration flush_time_max = 2ms;
-  // Errors that come by chance, in a million operations of that kind.
+  // Random errors per million operations of that kind.
   std::uint32_t read_errors = 0, write_errors = 0, flush_errors = 0;
 };
 
@@ -84,8 +85,8 @@ class SimDisk {
   void power_cut();
   void power_on();
   bool power_is_on() const { return power_is_on_; }
-  // Cuts the power at change number `changes` + 1 from now (a write, a discard or a register
-  // update, a snapshot made or deleted) of those in `place`; 0 is: at the next one.
+  // Lets `changes` more changes in `place` pass, and cuts the power at the next. A change is a
+  // write, a discard, a register update, or the creation or deletion of a snapshot.
   void cut_power_after(std::uint64_t changes, Place place = Place::anywhere);
   void never_cut_power() { planned_cut_.reset(); }
   bool power_was_cut() const { return power_cuts_ > 0; }
@@ -96,12 +97,12 @@ class SimDisk {
 
   // The next `times` operations of this kind fail with `code` and have happened in part at most.
   void fail_next(DiskOperation kind, Errc code, std::uint32_t times = 1);
-  // After `operations` more, of whatever kind, one fails with Errc::io. `done`: it has been made
-  // all the same, unless it is a flush or a preallocation.
+  // Lets `operations` more operations of any kind pass, and fails the next with Errc::io. With
+  // `done` it takes effect all the same, unless it is a flush or a preallocation.
   void fail_after(std::uint64_t operations, bool done) { planned_failure_ = {operations, done}; }
-  // That has not happened yet, and will not any more.
+  // Cancels the failure planned by fail_after(). Returns whether it was still to come.
   bool call_failure_off() { return std::exchange(planned_failure_, {}).has_value(); }
-  // The rates of errors by chance; to be zeroed to let a run heal.
+  // Sets the rates of random errors, per million operations. Zero them to let a run heal.
   void set_error_rates(std::uint32_t reads, std::uint32_t writes, std::uint32_t flushes);
   void set_capacity(std::uint64_t bytes) { options_.capacity = bytes; }
 
@@ -111,8 +112,8 @@ class SimDisk {
   void poke(Address to, ByteView data);                          // damage; durable at once
   // Holds what `other` holds, durably: blocks, registers, leases. Requires: nothing is under way.
   void become_copy_of(const SimDisk& other);
-  // The same, as a power cut at this moment would leave it (our own seed decides); the other one
-  // may be in the middle of anything.
+  // Becomes what a power cut at this moment would leave of `other`, as this disk's seed decides.
+  // `other` may have operations in flight.
   void become_copy_after_power_cut(const SimDisk& other,
                                    Unflushed unflushed = Unflushed::at_random);
   std::optional<disk::Register> peek_register(std::string_view name) const;
@@ -145,7 +146,7 @@ class SimDisk {
     std::uint64_t length = 0;
     SharedBytes data;  // empty: a discard
   };
-  // An operation is a row of steps that run one after the other, some time apart. It ends early by
+  // An operation is a list of steps that run one after the other, some time apart. It ends early by
   // finish(). A crash of its node runs some of the steps that are left and forgets the rest.
   using Step = absl::AnyInvocable<void(std::uint64_t operation)>;
   struct InFlight {

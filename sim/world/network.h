@@ -1,14 +1,14 @@
-// The simulated network: connections between named nodes whose messages are lost, delayed, doubled
-// and reordered as the seed and the options decide.
+// The simulated network: connections between named nodes whose messages are lost, delayed,
+// duplicated and reordered as the seed and the options decide.
 //
-// Without faults a connection behaves like TCP: in order, nothing lost until it breaks. Each end
-// notices a break by itself, so that a message of an old connection can still be handled after the
-// other end has given it up. What is sent into a partition stays on its way until the partition
-// heals or the connection breaks, as TCP's repetitions would have it.
+// Without faults a connection behaves like TCP: messages arrive in order, and none is lost until it
+// breaks. Each end notices a break independently, so a message of an old connection can still be
+// handled after the other end has abandoned it. A message sent into a partition stays in flight
+// until the partition heals or the connection breaks, as with TCP's retransmissions.
 //
-// A SimTransport belongs to one life of its node; it listens under the node's name. When the node
-// crashes its peers notice soon (the process was killed) or not before their keep-alive time (the
-// machine lost its power), as chance has it.
+// A SimTransport belongs to one life of its node and listens under the node's name. When the node
+// crashes, it is decided at random whether its peers notice soon (the process was killed) or only
+// after their keep-alive time (the machine lost its power).
 //
 // Ownership  The SimNetwork outlives its transports and the simulation's last event.
 #pragma once
@@ -56,10 +56,10 @@ class SimNetwork {
   void set_options(NetworkOptions options) { options_ = options; }
   const NetworkOptions& options() const { return options_; }
 
-  // Nothing goes from one node to the other (the other way is a cut of its own).
+  // Blocks messages from `from` to `to`. The opposite direction needs a cut of its own.
   void cut(const std::string& from, const std::string& to);
   void cut_both(const std::string& a, const std::string& b);
-  // All cuts are mended; what was under way goes on.
+  // Removes all cuts. Messages that they held up are delivered.
   void heal();
   bool is_cut(const std::string& from, const std::string& to) const {
     return !cuts_.empty() && cuts_.contains({from, to});

@@ -1,5 +1,5 @@
-// The history of a simulated disk: what store/directory/history_file.h promises, and nothing more. A value, so
-// that it is copied with its disk.
+// The history of a simulated disk: it gives the guarantees of store/directory/history_file.h and no
+// others. It is a value, so that it is copied with its disk.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What every failure is told with, so that it can be repeated.
+// Identifies the current run (seed and commit). Failures print this, so that they can be replayed.
 #pragma once
 
 #include <cstdint>

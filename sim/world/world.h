@@ -1,20 +1,18 @@
-// The simulated world: virtual time, chance and executors for a whole cluster, in one thread.
+// The simulated world: virtual time, randomness and executors for a whole cluster, in one thread.
 //
-// Everything that happens in a run follows from its seed: one queue of events, ordered by virtual
-// time and then by the order in which they were scheduled; for each purpose a random stream of its
-// own, split from the seed by name. Each event is mixed into a trace hash, so two runs of one seed
-// can be compared.
+// A Node is one machine with one process. It has an executor, a clock with its own speed and
+// offset, and a random stream. Its callbacks run one at a time in the order in which they were
+// posted. Each takes some virtual time, so time advances even in a loop of yields.
 //
-// A Node is one machine with one process on it: an executor, a clock with a speed and an offset of
-// its own, a random stream. Its callbacks run one at a time in the order they were posted, and each
-// takes some virtual time, so no loop of yields stands still.
-//
-// Ownership  The Simulation owns its nodes and outlives all that runs on them. After crash() the
-//            node's objects are destroyed by their owner (nothing can resume them any more, as
-//            TaskScope asks), then start() opens the next life of the node.
-// Errors     fail() prints what happened with the seed and ends the program: a simulated run either
-//            goes as expected or is to be replayed. An endless loop ends that way too (event
-//            budget).
+// Invariant  The seed determines everything in a run. There is one queue of events, ordered by
+//            virtual time and then by the order of scheduling. Each purpose has its own random
+//            stream, split from the seed by name. Each event is mixed into a trace hash, so two
+//            runs of one seed can be compared.
+// Ownership  The Simulation owns its nodes and outlives all that runs on them. After crash()
+//            nothing can resume the node's objects (as TaskScope requires) and their owner destroys
+//            them. Then start() begins the node's next life.
+// Errors     fail() prints what happened, with the seed, and ends the program. An endless loop ends
+//            the same way, when it exceeds the event budget.
 #pragma once
 
 #include <array>
@@ -52,7 +50,7 @@ class RandomStream final : public Random {
     return Duration(static_cast<Duration::rep>(between(static_cast<std::uint64_t>(low.count()),
                                                        static_cast<std::uint64_t>(high.count()))));
   }
-  // True `times` times in `of`.
+  // Returns true with the probability `times` / `of`.
   bool with_probability(std::uint64_t times, std::uint64_t of) { return below(of) < times; }
 
  private:
@@ -88,13 +86,13 @@ class Node {
   // SIGSTOP and SIGCONT: timers run out and messages arrive meanwhile, but are handled afterwards.
   void pause();
   void resume();
-  // kill -9: all that is queued is dropped, and what is posted from now on as well. Not to be
-  // followed by the destruction of the node's objects while one of its callbacks is on the stack.
+  // kill -9: drops all queued callbacks, and those posted from now on. The node's objects must not
+  // be destroyed while one of its callbacks is on the stack.
   void crash();
   // The next life. Requires: crashed, and the objects of the life before are destroyed.
   void start();
-  // Told at each crash, after the queue was dropped; for the parts of the world outside the node
-  // (disk, network). They outlive the simulation's last event.
+  // Calls `hook` at each crash, after the queue was dropped. It is meant for the disk and the
+  // network, which outlive the simulation's last event.
   void on_crash(std::function<void()> hook) { crash_hooks_.push_back(std::move(hook)); }
 
   // From outside: runs `callback` on the node, unless life `life` is over by then.
@@ -197,15 +195,15 @@ class Simulation {
 
   bool step();  // Runs the next event; false: there is none.
   void run_for(Duration duration);
-  // Runs until `done()`, at most for `limit` of virtual time; whether it came true.
+  // Runs until `done()`, at most for `limit` of virtual time. False if the time ran out.
   bool run_until(const std::function<bool()>& done, Duration limit);
 
-  // Runs `task` on `node` to its end. Nothing when the node crashed meanwhile (the task's frame is
-  // destroyed then). Longer than `limit` of virtual time is a failure.
+  // Runs `task` on `node` to its end. If the node crashes meanwhile, destroys the task's frame and
+  // returns nothing. Taking longer than `limit` of virtual time fails the simulation.
   template <class T>
   std::optional<T> try_run(Node& node, Task<T> task, Duration limit = run_limit);
   bool try_run(Node& node, Task<void> task, Duration limit = run_limit);
-  // The same where a crash is a failure as well.
+  // Runs `task` to its end. A crash of the node fails the simulation, as does a timeout.
   template <class T>
   T run(Node& node, Task<T> task, Duration limit = run_limit);
   void run(Node& node, Task<void> task, Duration limit = run_limit);
@@ -215,14 +213,14 @@ class Simulation {
   std::uint64_t trace_hash() const { return trace_hash_; }
   std::uint64_t events() const { return events_; }
   void mix(std::uint64_t value);
-  // Lines for people, with `--trace`; `text` is only called if somebody listens.
+  // The readable trace of `--trace`. `text` is called only if a sink is set.
   void trace_to(std::function<void(std::string_view)> sink) { trace_sink_ = std::move(sink); }
   bool tracing() const { return static_cast<bool>(trace_sink_); }
   void trace(std::string_view where, std::string_view what);
 
   [[noreturn]] void fail(std::string_view what) const;
 
-  // A checker of the world saw what must never happen; the run goes on. The first one counts.
+  // Records that a checker saw a violation. The run goes on, and only the first one is kept.
   void violate(std::string_view what);
   const std::string& violation() const { return violation_; }
 
@@ -251,10 +249,10 @@ class Simulation {
   std::uint64_t last_order_ = 0;
   std::uint64_t events_ = 0;
   std::uint64_t trace_hash_ = 0;
-  // One order in three queues, by how far off an event was when it was scheduled: most are due at
-  // once, and are not sorted through all that wait for long.
+  // The events are split into three queues by their delay when they were scheduled. Most are due at
+  // once, and need not be sorted among those that wait long.
   std::array<Queue, 3> queues_;
-  // They stay where they are while the queues are sorted.
+  // The callbacks of events. They are kept apart so that sorting the queues does not move them.
   std::vector<Callback> callbacks_;
   std::vector<std::size_t> free_places_;  // in callbacks_
   std::vector<std::unique_ptr<Node>> nodes_;
@@ -264,7 +262,7 @@ class Simulation {
   friend class Node;
 };
 
-// Told when the program is about to end because of fail(): which run to repeat. Set by main().
+// Sets the text that fail() prints to say how to repeat the run. Called by main().
 void set_replay_hint(std::string hint);
 const std::string& replay_hint();
 
