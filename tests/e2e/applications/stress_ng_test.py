@@ -52,7 +52,8 @@ class StressNg(harness.Case):
         """Side by side, in all directories. Returns what was printed."""
         output = ""
         for _ in range(TRIES):
-            running = [start(stressors, directory, self.world.directory) for directory in directories]
+            running = [start(stressors, directory, self.world.directory)
+                       for directory in directories]
             output += "".join(one.communicate(timeout=SECONDS + 60)[0] for one in running)
             codes = {one.returncode for one in running}
             self.assertNotIn("fail:", output)

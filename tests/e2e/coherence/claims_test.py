@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Two mounts make the same rename at once, as workers do that claim a job: one of them succeeds
+"""Two mounts make the same rename at once, like workers that claim a job. Exactly one succeeds
 (docs/kernel.md, "Two renames")."""
 import contextlib
 import ctypes

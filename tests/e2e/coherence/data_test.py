@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Bytes and sizes on two mounts: one acts and returns, only then the other looks. What it sees is
-what is, through names, held descriptors and mappings, whatever its kernel had cached."""
+"""Coherence of data and sizes. After a call has returned on one mount, the other mount must see its
+effect by path, open descriptor and mapping, whatever its kernel had cached."""
 import errno
 import mmap
 import os

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""File locks across three mounts: flock and fcntl exclude as on one machine, go with their owner,
-and who has one sees everything that was done under it before."""
+"""File locks across three mounts. flock and fcntl locks exclude as on one machine and are released
+with their owner. A holder sees everything that was done under the lock before."""
 import errno
 import fcntl
 import mmap

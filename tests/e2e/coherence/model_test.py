@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Random calls, each on one of two mounts and on a twin, a directory of the local file system:
-the same results, the same errors, the same trees. PLUMERIA_SEED repeats a run."""
+"""Random calls, each made on one of two mounts and on a twin directory in the local file system.
+Results, errors and trees must be the same. PLUMERIA_SEED repeats a run."""
 import mmap
 import os
 import random

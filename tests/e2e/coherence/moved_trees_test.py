@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Two mounts take turns at moving directories about that both kernels know, and use paths that
-begin at open ones and go up and down. Each call ends as it does in a plain directory, but for one
-known refusal."""
+"""Two mounts take turns at renaming directories that both kernels have cached, using paths relative
+to open directories that go up and down. Each call must end as it does in a local directory, except
+for one known refusal."""
 import contextlib
 import errno
 import os
@@ -78,7 +78,8 @@ class MovedTrees(harness.SharedCase):
     def test_calls_in_turns(self):
         dice = harness.seeded()
         for number in range(TREES):
-            tops = [directory / str(number) for directory in (self.world.directory / "plain", *self.sides)]
+            tops = [directory / str(number)
+                    for directory in (self.world.directory / "plain", *self.sides)]
             with contextlib.closing(Trees(tops, dice)) as trees:
                 for step in range(STEPS):
                     call = dice.choice([*CALLS, *MOVES * 4])

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""What an epoch does to names that are in use and have not changed, and how seldom it comes to one
-(docs/kernel.md, "Names"). Needs Linux 6.16: before it no name is cached."""
+"""What a new epoch does to unchanged dentries that are in use, and how rarely one is needed
+(docs/kernel.md, "Names"). Needs Linux 6.16: on older kernels no dentry is cached."""
 import errno
 import os
 import re

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Names and attributes on two mounts: one acts and returns, only then the other looks. What it
-sees is what is, whatever it had seen before."""
+"""Coherence of names and attributes. After a call has returned on one mount, the other mount must
+see its effect, whatever it had cached."""
 import collections
 import contextlib
 import ctypes
@@ -88,7 +88,7 @@ def use_again_and_again(path, flags, seconds):
 def make_and_remove_again_and_again(path, seconds, uid):
     """open(2) with O_CREAT finds the file or makes it, whoever else does the same. How often, and
     how often it was not allowed to."""
-    os.chdir(path.parent)  # What is above it need not let him pass.
+    os.chdir(path.parent)  # The user may lack search permission above it.
     path = path.name
     os.setgroups([])
     os.setgid(uid)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The order in which several mounts see what happens at once: one order for all of them, in which
-whatever has returned comes before whatever begins later."""
+"""Linearizability: all mounts see concurrent calls in one order, in which a call that has returned
+comes before any call that begins later."""
 import bisect
 import errno
 import mmap
@@ -434,7 +434,8 @@ class Order(harness.SharedCase):
             (self.a / f"r{i}").touch()
         self.race(lambda _, directory, i: os.unlink(directory / f"f{i}"))
         self.race(lambda _, directory, i: os.rmdir(directory / f"d{i}"))
-        self.race(lambda side, directory, i: os.rename(directory / f"r{i}", directory / f"to{side}-{i}"))
+        self.race(lambda side, directory, i: os.rename(directory / f"r{i}",
+                                                       directory / f"to{side}-{i}"))
         self.assertEqual(len(os.listdir(self.c)), 100)
 
     def test_a_directory_is_removed_or_filled(self):

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Two processes of one mount, whose replies the kernel may take in the other order than they were
-sent. When all is quiet, what it has cached is what is (docs/kernel.md, "Attributes", "Names")."""
+"""Two processes use one mount, and the kernel may process their replies out of order. Once both are
+done, the kernel's cache must be right (docs/kernel.md, "Attributes", "Names")."""
 import ctypes
 import mmap
 import os

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Processes of two mounts make one call each, at the same moment, on the same few names. What they
-are told and what is left must be what a plain directory gives for some order of those calls.
+"""Processes on two mounts make one call each, at the same moment, on the same few names. The
+results and the final tree must be what a local directory gives for some order of those calls.
 
-The simulator decides this for the file system. Here the real kernel takes part, which answers
-much by itself, from what it has looked up a moment before."""
+The simulator checks this for the file system itself. Here the real kernel takes part, which answers
+many calls from what it has looked up a moment before.
+"""
 import ctypes
 import errno
 import itertools

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Two processes, each on a mount of its own, at one file or directory: nothing stale, all there."""
+"""Two processes, each on its own mount, share a file or a directory. Nothing may be stale or lost.
+"""
 import fcntl
 import mmap
 import os

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Linux clears what lies behind the end that it knows. Another mount has moved that end, and the
-calls here are lined up so that this would hit bytes of the file (docs/kernel.md, "Writers")."""
+"""Linux zeroes cached bytes beyond the file size that it knows. These tests let another mount
+change the size, and time the calls so that the zeroing would hit real data (docs/kernel.md,
+"Writers")."""
 import concurrent.futures
 import contextlib
 import ctypes

@@ -177,8 +177,9 @@ class Progress(harness.Case):
         store = self.world.mkfs()
         self.assertRegex(self.shown_by("fsck", store), r"\r[\w ]+: \d+.*\r\033\[K$")
         self.assertEqual(run(PLUMERIA, "fsck", store).stderr, "")
-        self.assertRegex(self.shown_by("bench", self.world.directory, "--files", "40", "--size", "1M"),
-                         r", \d+ %.*\r\033\[K$")
+        self.assertRegex(
+            self.shown_by("bench", self.world.directory, "--files", "40", "--size", "1M"),
+            r", \d+ %.*\r\033\[K$")
 
     def test_a_check_can_be_stopped(self):
         store = self.world.mkfs()

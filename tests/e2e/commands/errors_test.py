@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the world may hand us: wrong arguments, foreign stores, garbage on the port, a full disk."""
+"""Errors from outside: wrong arguments, foreign stores, garbage on the port, a full disk."""
 import errno
 import multiprocessing
 import os

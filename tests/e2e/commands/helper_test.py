@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""What makes mounts and servers start with the system: the helpers of mount(8) and umount(8) for
-the type fuse.plumeria (share/mount.fuse.plumeria), and the unit of the server."""
+"""Starting mounts and servers at boot: the mount(8) and umount(8) helpers for the type
+fuse.plumeria (share/mount.fuse.plumeria), and the systemd unit of the server."""
 import contextlib
 import json
 import os

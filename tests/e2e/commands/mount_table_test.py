@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""What administrators do to a mount beside its daemon: they bind, move, detach and remount it, and
-mount other things in its place."""
+"""Changes to the mount table that bypass the daemon: an administrator binds, moves, detaches or
+remounts a mount, or mounts something else in its place."""
 import fcntl
 import os
 import signal

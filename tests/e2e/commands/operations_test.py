@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What docs/operations.md and README.md say, statement by statement, where no other test does."""
+"""Checks the statements of docs/operations.md and README.md that no other test covers."""
 import ctypes
 import errno
 import json

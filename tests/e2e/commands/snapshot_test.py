@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Snapshots: what they show, how they are made while everybody works, what is left of a crash."""
+"""Snapshots: their contents, their creation under load, and what a crash leaves of them."""
 import errno
 import hashlib
 import json
@@ -196,11 +196,12 @@ class Snapshots(harness.Case):
         # A single file is brought back, beside the store in use.
         directory = self.world.directory / "past"
         directory.mkdir()
-        snapshot("mount", mount.path, "monday", directory, "--log", self.world.directory / "past.log")
+        snapshot("mount", mount.path, "monday", directory,
+                 "--log", self.world.directory / "past.log")
         shutil.copy(directory / "also large", mount / "back")
         self.assertEqual((mount / "back").read_bytes(), (directory / "also large").read_bytes())
-        for change in (lambda: (directory / "large").write_bytes(b"x"), (directory / "large").unlink,
-                       (directory / "x").mkdir):
+        for change in (lambda: (directory / "large").write_bytes(b"x"),
+                       (directory / "large").unlink, (directory / "x").mkdir):
             with self.assertRaises(OSError) as caught:
                 change()
             self.assertEqual(caught.exception.errno, errno.EROFS)
@@ -537,7 +538,7 @@ class Snapshots(harness.Case):
         self.pause_with_a_full_dirty_cache(self.world.serve(self.world.mkfs()), "served")
 
     def pause_with_a_full_dirty_cache(self, store, kind):
-        """Somebody writes as fast as he can, so that the cache is always full of dirty data."""
+        """A process writes as fast as it can, so that the cache is always full of dirty data."""
         mount = self.world.mount(store, "m")
         longest = fork.RawValue("d", 0)
 

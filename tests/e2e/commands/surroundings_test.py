@@ -82,7 +82,8 @@ class Surroundings(harness.Case):
         log = self.open(point / "log", os.O_CREAT)
         run(PLUMERIA, "mount", self.world.mkfs("covers"), point, "--log", point / "log",
             "--pid-file", pid, "-o", "nonempty")
-        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.world.directory / "run"))
+        self.world.cleanups.append(
+            lambda: harness.clean_up_after_death(self.world.directory / "run"))
         os.kill(int(pid.read_text()), signal.SIGHUP)
         self.eventually(lambda: b"info signal" in os.pread(log, 9999, 0), 20, "it goes on")
         self.assertIn(b"is not opened again", os.pread(log, 9999, 0))
@@ -167,19 +168,19 @@ class Surroundings(harness.Case):
         resource.prlimit(a.popen.pid, resource.RLIMIT_AS, before)
         self.assertEqual(reader.result(), b"data")
 
-    def test_a_lister_whose_buffer_does_not_come_holds_nobody_up(self):
+    def test_a_readdir_whose_buffer_does_not_come_holds_nobody_up(self):
         _, a, b = self.world.served_pair()
         os.mkdir(b / "d")
-        lister, others = self.hands(), self.hands()
-        place = pathlib.Path(f"/proc/{lister.do(os.getpid)}/stack")
-        lister.begin(list_into_a_page_that_never_comes, a / "d")
+        reader, others = self.hands(), self.hands()
+        place = pathlib.Path(f"/proc/{reader.do(os.getpid)}/stack")
+        reader.begin(list_into_a_page_that_never_comes, a / "d")
         self.eventually(lambda: "handle_userfault" in place.read_text(), 10, "it waits")
         names = {str(number) for number in range(100)}  # more than there are threads
         for name in names:
             others.begin(os.mkdir, b / "d" / name)
             others.result(5)
             self.assertTrue(others.do(os.path.isdir, a / "d" / name))
-        lister.kill()
+        reader.kill()
         self.assertEqual(set(others.do(os.listdir, a / "d")), names)
 
     @harness.stops_daemons

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Mounts and servers that die, stop or come back: what was fsynced is there, the others go on."""
+"""Mounts and servers die, stop or restart. Fsynced data survives, and the other mounts go on."""
 import io
 import multiprocessing
 import os
 import pathlib
 import random
-import shutil
 import signal
 import subprocess
 import tarfile
@@ -55,7 +54,7 @@ class Load:
         raise NotImplementedError
 
     def check(self, directory):
-        """Everything whose fsync returned is there, seen from `directory`. Returns how much it is."""
+        """Checks that `directory` has everything whose fsync returned. Returns how much that is."""
         raise NotImplementedError
 
     def stop(self):
@@ -92,8 +91,8 @@ class FsyncLoad(Load):
 
 
 class ReplaceLoad(Load):
-    """Replaces one file as editors do: new content aside, fsync, rename over it, fsync the directory;
-    and each time writes into one that stays."""
+    """Replaces one file as editors do: new content aside, fsync, rename over it, fsync the
+    directory. Each time it also writes into one that stays."""
 
     @staticmethod
     def content(i):
@@ -225,7 +224,7 @@ class Crash(harness.Case):
         self.eventually(recovered, TIMEOUT, "the log of the dead mount is replayed")
 
     def rounds(self, one_round, served=True):
-        """one_round(chance) a few times, or many with PLUMERIA_LONG, each with a seed and a new
+        """one_round(rng) a few times, or many with PLUMERIA_LONG, each with a seed and a new
         store."""
         for number, seed in enumerate(harness.seeds(ROUNDS)):
             print(f"round {number}, PLUMERIA_SEED={seed}", flush=True)

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Damage in the store, through the real program: an error that names it, or the right answer.
+"""A damaged store must give either the right answer or an error that names the damage.
 
-The simulator does this hundreds of times for each kind of block (sim/scenarios/damage_test.cc); here it goes
-through a real directory, fsck, a mount and the kernel, and also to the store's own files.
+The simulator checks this hundreds of times for each kind of block (sim/scenarios/damage_test.cc).
+Here it goes through a real directory, fsck, a mount and the kernel, and the store's own files are
+damaged too.
 """
 import errno
 import os
@@ -17,8 +18,8 @@ import harness
 from harness import PLUMERIA, run
 
 MAGIC = b"PLMB"  # docs/format.md, "Block header"
-KINDS = {1: "superblock", 2: "allocation group", 3: "inode", 4: "directory leaf", 5: "directory inner block",
-         6: "orphan list", 7: "log header", 8: "extended attributes"}
+KINDS = {1: "superblock", 2: "allocation group", 3: "inode", 4: "directory leaf",
+         5: "directory inner block", 6: "orphan list", 7: "log header", 8: "extended attributes"}
 BLOCK = 4096
 OWN_FILES = ("store", "state", "leases", "registers/view", "registers/server")
 NAMES = 300  # of 200 bytes: more than one leaf, so there is an inner block

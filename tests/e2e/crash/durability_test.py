@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Whoever asked for it, and by whichever call: what is durable when the call returns is there,
-though the mount dies at that moment."""
+"""What a call promises to make durable survives if the mount dies as soon as the call returns,
+whichever call it was and whichever process made it."""
 import mmap
 import os
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""System calls on the files of a store that fail; strace(1) makes them."""
+"""System calls on a store's files fail, with errors that strace(1) injects."""
 import contextlib
 import ctypes
 import mmap

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""A mount that is frozen past its lease, with everything dirty that can be: none of it ever lands,
-what is lost is said, the rest goes on. A server that stays away for longer than a lease: the mounts
-wait, and nothing is lost."""
+"""A mount is frozen past its lease with every kind of dirty state. None of that state may reach the
+disk, the loss is reported, and the other work goes on. If instead the server is away for longer
+than a lease, the mounts wait and nothing is lost."""
 import ctypes
 import errno
 import fcntl

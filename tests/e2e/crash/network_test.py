@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Machines that are cut off, stop and die while others want their locks: nobody works under a lock
-that somebody else has, and those that are left go on. How long they had to wait is printed.
+"""Machines are cut off, stop and die while others want their locks. No machine may work under a
+lock that another one holds, and the survivors go on. The tests print how long they had to wait.
 
     network_test.py --client NAME HISTORY LOCK  one of the programs (PLUMERIA_STORE is the server)
 """
@@ -215,7 +215,7 @@ class ProgramsCase(NetworkCase):
         for (_, number, fence), (_, next_number, next_fence) in itertools.pairwise(entries):
             self.assertIn(next_number, (number, number + 1))
             self.assertLessEqual(fence, next_fence)
-        # Whoever was refused had lost the lock after he last made sure, not before.
+        # A client that was refused had lost the lock after it last checked, not before.
         fences = [fence for *_, fence in entries]
         for who, held_at, fence in Counter(self.history.path).refused.read():
             taken_at, *_ = entries[bisect.bisect_right(fences, int(fence))]

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The machine that has the store loses its power, and with it the host's page cache: what was
-promised is there, in files and in snapshots."""
+"""The store's machine loses power, and with it the host's page cache. Everything that was promised
+to be durable must survive, in files and in snapshots."""
 import contextlib
 import json
 import os

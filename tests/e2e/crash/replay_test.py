@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A mount dies with as much in its log as there can be that is not in its place: what the replay
-costs at the next mount."""
+"""Measures the replay at the next mount, after a mount has died with a log that is full of changes
+that were not yet written back."""
 import os
 import time
 

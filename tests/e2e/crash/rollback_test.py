@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A store that has gone back in time: who used its later state notices, and leaves the copy alone.
-And "Restoring a backup" of docs/operations.md, with the commands that stand there."""
+"""A store has gone back in time. Clients that used its later state must notice, and must not change
+the copy. Also runs the commands of "Restoring a backup" in docs/operations.md."""
 import contextlib
 import errno
 import os

@@ -1,21 +1,25 @@
-"""Real processes for the end-to-end tests: stores, servers, mounts, and the certainty that they go.
+"""The harness of the end-to-end tests: starts real servers and mounts, and always cleans up.
 
-A test derives from Case and uses self.world. Whatever happens, at its end every process that it
-started is gone, every mount is unmounted (a hung one by aborting its FUSE connection) and its
-directory is removed. A watchdog does the same when a test takes too long, so that a hang in the kernel
-is a failure and not the end of the machine. If the test program itself is killed, a second process
-that waits for its end (the janitor) does it.
+A test derives from Case and uses self.world. At the end of a test, however it ends, its processes
+are killed, its mounts are unmounted (a hung one by aborting its FUSE connection), and its directory
+is removed. A watchdog ends the processes and mounts of a test that takes too long, so a hang in the
+kernel fails the test and does not block the machine. If the test program itself is killed, a second
+process, the janitor, cleans up.
 
-Test programs run side by side, each with mounts and a loopback network of its own. A test says by
-a decorator what else it needs: see slow(), timed() and alone().
+Test programs run in parallel, each in its own mount and network namespace. A test declares further
+needs with the decorators slow(), timed() and alone().
 
-Environment: PLUMERIA (the program; else the release build's), PLUMERIA_QUICK=1 (the first tier of
-./test: no slow tests, shorter loads, and time limits that only catch hangs), PLUMERIA_TIMED (1:
-only the tests that need the machine for themselves; 0: only the others),
-PLUMERIA_LONG=1 (longer loads, and other random choices each time), PLUMERIA_SEED (that of one run,
-to repeat it), PLUMERIA_KEEP=1 (keep directories of failed tests), PLUMERIA_NAME_CACHE (`--name-cache`
-of the mounts of a SharedCase, in turns; else "auto,always": with auto a directory that keeps
-changing hands has no cached names).
+Environment:
+  PLUMERIA             The program to test. The default is that of the release build.
+  PLUMERIA_QUICK=1     The first tier of ./test: no slow tests, shorter loads, and time limits that
+                       only catch hangs.
+  PLUMERIA_TIMED       1: only the tests that need an idle machine. 0: only the others.
+  PLUMERIA_LONG=1      Longer loads, and different seeds each time.
+  PLUMERIA_SEED        Repeats the run with this seed.
+  PLUMERIA_KEEP=1      Keeps the directories of failed tests.
+  PLUMERIA_NAME_CACHE  The values of `--name-cache` that the mounts of a SharedCase get in turn. The
+                       default is "auto,always", because with auto a directory whose lock keeps
+                       moving between mounts has no cached dentries.
 """
 import contextlib
 import ctypes
@@ -46,7 +50,8 @@ LOOPBACK = "127.0.0.1"
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 fork = multiprocessing.get_context("fork")
-# All directories of this program lie below it, and each command that it starts has it in PLUMERIA_RUN.
+# All directories of this program lie below base_directory. Each command that it starts has a path
+# below it in PLUMERIA_RUN.
 base_directory = None
 
 
@@ -79,7 +84,7 @@ def limit(seconds):
 
 
 def wait_until(condition, seconds, what):
-    """Asks `condition` again and again; returns its first true value and how long it took."""
+    """Polls `condition`. Returns its first true value and the seconds taken, or raises Hung."""
     seconds = limit(seconds)
     start = time.monotonic()
     while True:
@@ -104,7 +109,7 @@ def run(*command, timeout=60, check=True, **options):
 
 
 def seeds(rounds=1):
-    """For so many runs that choose at random."""
+    """The seeds for `rounds` randomized runs, or only PLUMERIA_SEED if that is set."""
     if "PLUMERIA_SEED" in os.environ:
         return [int(os.environ["PLUMERIA_SEED"])]
     return [random.randrange(10**6) if LONG else number for number in range(rounds)]
@@ -124,7 +129,7 @@ def free_port():
 
 
 def listen_at(address):
-    """The options for it. Others than this machine are let in without certificates."""
+    """The options to listen at `address`. Other machines are admitted without certificates."""
     return ["--listen", address, *([] if address.startswith(LOOPBACK) else ["--insecure"])]
 
 
@@ -158,7 +163,7 @@ def abort_connection(connection):
 
 
 def unmount_below(directory):
-    """Takes everything that is mounted below a directory out of the tree; nothing of it can hang."""
+    """Detaches all mounts below a directory. Aborts their FUSE connections, so it cannot hang."""
     for point, kind, connection in reversed(mounts_below(directory)):
         if kind in MOUNT_TYPES:
             abort_connection(connection)
@@ -166,7 +171,7 @@ def unmount_below(directory):
 
 
 def processes_of(directory):
-    """Those that were started with PLUMERIA_RUN at or below this directory."""
+    """The IDs of the processes that were started with PLUMERIA_RUN at or below this directory."""
     mark = f"PLUMERIA_RUN={directory}".encode()
     found = []
     for name in os.listdir("/proc"):
@@ -207,7 +212,7 @@ def be_janitor(directory, test):
 
 
 def start_janitor():
-    """Returns its process, when it watches."""
+    """Starts the janitor and returns its process once it is watching."""
     global base_directory
     base_directory = tempfile.mkdtemp(prefix="plumeria-e2e-")
     janitor = subprocess.Popen(
@@ -332,7 +337,7 @@ class Mount(Process):
         return self.world.status(self.path)
 
     def replies(self):
-        """So far, and whatever else its daemon has written."""
+        """Counts the daemon's write calls so far: its FUSE replies, and any other writes."""
         with open(f"/proc/{self.popen.pid}/io", encoding="ascii") as counts:
             return next(int(line.split()[1]) for line in counts if line.startswith("syscw"))
 
@@ -375,7 +380,7 @@ class World:
         self.watch(seconds)
 
     def watch(self, seconds):
-        """From now on there are so many seconds."""
+        """Restarts the watchdog with a timeout of `seconds`."""
         if self.watchdog:
             self.watchdog.cancel()
         self.watchdog = threading.Timer(seconds, self.give_up)
@@ -427,7 +432,7 @@ class World:
                 subprocess.run(["umount", "-l", point], check=False, capture_output=True)
 
     def end_round(self):
-        """Everything of this world goes, and it can be used again."""
+        """Removes all processes, mounts and subdirectories, so that the world can be reused."""
         self.end_processes()
         for process in self.processes:
             process.popen.wait(20)
@@ -455,7 +460,7 @@ class World:
 
 
 def together(work, *arguments, count=2, seconds=90):
-    """Runs work(side, …) in so many processes at once; all must end well."""
+    """Runs work(side, …) in `count` processes at once; all must succeed."""
     barrier = fork.Barrier(count)
 
     def one(side):
@@ -486,7 +491,7 @@ NOBODY = 65534  # a user, and a group
 
 @contextlib.contextmanager
 def nobody():
-    """This process has no rights."""
+    """Runs the block as the unprivileged user nobody."""
     groups = os.getgroups()
     os.setgroups([])
     os.setegid(NOBODY)
@@ -500,7 +505,7 @@ def nobody():
 
 
 class Hands:
-    """A process that does what it is told: for what belongs to a process (file locks, the working
+    """A child process that runs calls on request: for per-process state (file locks, the working
     directory, mappings), and for calls that could hang the test itself."""
 
     def __init__(self):
@@ -569,8 +574,8 @@ class AnyCase(unittest.TestCase):
 
 
 class SharedCase(AnyCase):
-    """Tests that share a store, its server and its mounts, each in a directory of its own. `seconds`
-    is the watchdog's, for one test. At the end all is unmounted, and the store is whole."""
+    """Tests that share a store, its server and its mounts, each in a directory of its own.
+    `seconds` is the timeout of one test. At the end all is unmounted, and fsck must pass."""
     mount_count = 2
     seconds = 90
 
@@ -608,7 +613,7 @@ class SharedCase(AnyCase):
 
 
 class Case(AnyCase):
-    """One world a test. `seconds` is the watchdog's."""
+    """Each test gets a World of its own. `seconds` is the timeout of one test."""
     seconds = 120
 
     def setUp(self):
@@ -629,7 +634,7 @@ class Case(AnyCase):
 
 
 class Loader(unittest.TestLoader):
-    """Takes those tests of a class that the environment asks for."""
+    """Selects the tests of a class by PLUMERIA_QUICK and PLUMERIA_TIMED."""
 
     def getTestCaseNames(self, testCaseClass):
         def is_wanted(name):

@@ -28,13 +28,14 @@ class EndedEarly(unittest.TestCase):
         for number in (signal.SIGKILL, signal.SIGTERM):
             test = subprocess.Popen([sys.executable, program, "Crash.test_kill_the_server"],
                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            directory, _ = harness.wait_until(lambda: directory_of(test.pid), 60, "a test that runs")
+            directory, _ = harness.wait_until(lambda: directory_of(test.pid), 60, "a running test")
             harness.wait_until(lambda: len(harness.mounts_below(directory)) == 2, 60, "two mounts")
             test.send_signal(number)
             test.wait(20)
             harness.wait_until(lambda: not os.path.exists(directory) and
                                not harness.mounts_below(directory) and
-                               not harness.processes_of(directory), 30, f"nothing is left in {directory}")
+                               not harness.processes_of(directory), 30,
+                               f"nothing is left in {directory}")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Machines that lose each other: network namespaces of one kernel, each with a link to a switch.
+"""Machines that can be partitioned: network namespaces, each with a link to a switch.
 
     network = Network()
     server = network.machine()

@@ -1,7 +1,7 @@
-"""Calls on a tree of files that remember what they were told, so that file systems can be compared.
+"""Records the results of calls on a tree of files, so that file systems can be compared.
 
-A script is a function of a Tree. It runs on a plain directory and on a mount, and must be told the
-same: results, errors, attributes, and whose times a call has changed.
+A script is a function of a Tree. It runs on a local directory and on a mount, and both records must
+be equal: results, errors, attributes, and which timestamps each call changed.
 """
 import contextlib
 import ctypes
@@ -199,7 +199,7 @@ class Tree:
 
     @contextlib.contextmanager
     def user(self, uid, gid, *groups):
-        """Who calls: without any rights if not 0."""
+        """The calling user, who has no privileges unless it is 0."""
         old_groups = os.getgroups()
         os.setgroups(groups)
         os.setegid(gid)

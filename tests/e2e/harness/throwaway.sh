@@ -2,13 +2,13 @@
 # throwaway.sh DIRECTORY TREE: makes this process the first of a machine that can be spoiled; see
 # throwaway.py. To be run in namespaces of its own (mounts, network, processes).
 #
-# DIRECTORY/root is the machine's root: this machine's, and the source tree, each with a layer of
-# memory over it. What has changed is in DIRECTORY/upper and DIRECTORY/tree. Says "ready", and ends with
-# its input.
+# DIRECTORY/root is the new root: the host's root and the source tree, each under a tmpfs overlay.
+# Changes are in DIRECTORY/upper and DIRECTORY/tree. Prints "ready", and exits when its input ends.
 set -eu
 directory=$1 tree=$2
 mount -t tmpfs tmpfs "$directory"
-mkdir "$directory/root" "$directory/upper" "$directory/upper.work" "$directory/tree" "$directory/tree.work"
+mkdir "$directory/root" "$directory/upper" "$directory/upper.work" \
+  "$directory/tree" "$directory/tree.work"
 mount -t overlay overlay "$directory/root" \
   -o "lowerdir=/,upperdir=$directory/upper,workdir=$directory/upper.work"
 # What somebody may have there is not in the way.

@@ -9,7 +9,6 @@ import re
 import signal
 import stat
 import threading
-import unittest
 
 import harness
 

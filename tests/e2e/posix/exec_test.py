@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A mount looks at the threads that it has answered. In Linux 6.x such a look waits while execve(2)
-closes files; 7.3 closes them before it takes that lock."""
+"""A mount inspects the threads that it has replied to. In Linux 6.x that inspection blocks while
+execve(2) closes files; 7.3 closes them before it takes the lock in question."""
 import ctypes
 import os
 import pathlib
@@ -10,7 +10,8 @@ import harness
 
 
 def list_first_part(directory):
-    ctypes.CDLL(None).getdents64(os.open(directory, os.O_RDONLY), ctypes.create_string_buffer(99), 99)
+    ctypes.CDLL(None).getdents64(os.open(directory, os.O_RDONLY),
+                                 ctypes.create_string_buffer(99), 99)
 
 
 @harness.stops_daemons

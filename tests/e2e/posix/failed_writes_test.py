@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A change of a file's data that fails, or whose caller is killed: afterwards its own mount shows
-what the other does, and nobody else's bytes are gone (docs/kernel.md, "Writes that fail")."""
+"""A change of a file's data fails, or its caller is killed. Afterwards both mounts must show the
+same contents, and no other writer's bytes may be lost (docs/kernel.md, "Writes that fail")."""
 import contextlib
 import ctypes
 import errno

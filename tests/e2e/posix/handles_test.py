@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""File handles (name_to_handle_at(2)), as NFS servers keep them: what they name is found on every
-mount, under whatever name it has by then, also after the mount was made anew."""
+"""File handles (name_to_handle_at(2)), as NFS servers use them. A handle finds its file on every
+mount, also after a rename and after mounting again."""
 import ctypes
 import errno
 import os
@@ -105,7 +105,7 @@ class Handles(harness.SharedCase):
 
 
     def test_no_other_file_gets_a_number_that_the_kernel_knows(self):
-        """Who has looked up a path, and not opened it yet, must not open what was made since."""
+        """An open(2) that has already looked up its path must not open a file created since."""
         (self.a / "f").write_bytes(b"old")
         fd = self.open(self.a / "f", os.O_PATH)
         number = os.stat(self.a / "f").st_ino
@@ -139,7 +139,7 @@ class Handles(harness.SharedCase):
             os.chmod(self.a / new, 0o600 + i)
             self.assertEqual(os.stat(self.b / new).st_mode & 0o777, 0o600 + i)
             (self.a / new).write_text(str(i))
-        self.assertLess(time.monotonic() - begin, 10)  # Who does not give up loses his lease.
+        self.assertLess(time.monotonic() - begin, 10)  # No lease had to expire.
 
 
 class Root(harness.Case):

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A new file is written past the kernel's cache, which is given it when it is closed
-(docs/kernel.md, "New files"). Nobody sees bytes that are out of date."""
+"""Writes to a new file bypass the kernel's page cache, which is filled when the file is closed
+(docs/kernel.md, "New files"). No reader may see stale bytes."""
 import contextlib
 import mmap
 import os

@@ -150,7 +150,7 @@ def owners(t):
 
 
 def set_ids_and_changes(t):
-    """Who changes the contents clears them, if he has no right to them."""
+    """An unprivileged change of the contents clears the set-ID bits."""
     for mode in (0o6777, 0o2757, 0o4755, 0o2777, 0o2666):
         for user, *groups in ((0,), (STRANGER,), (OWNER,), (MEMBER, OWNER)):
             for change in ("write", "append", "direct", "truncate", "ftruncate", "fallocate",

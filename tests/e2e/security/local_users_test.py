@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""What ordinary users of a machine can do to the stores, servers and mounts of its root."""
+"""What unprivileged users can do to the stores, servers and mounts that root runs on their machine.
+"""
 import errno
 import os
 import pathlib
@@ -15,7 +16,7 @@ AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-group
 
 
 def race_for_a_name(side, directories, seconds):
-    """Nobody moves his file to a name and back, and root makes a file of that name whenever it is
+    """User nobody moves its file to a name and back. Root creates a file of that name when it is
     free."""
     os.chdir(directories[side])
     end = time.monotonic() + seconds
@@ -43,9 +44,9 @@ class LocalUsers(harness.Case):
         self.addCleanup(os.umask, os.umask(0o022))
         for directory in (self.world.directory.parent, self.world.directory):
             directory.chmod(0o755)
-        self.his_plumeria = [*AS_NOBODY, shutil.copy(PLUMERIA, self.world.directory)]
+        self.user_plumeria = [*AS_NOBODY, shutil.copy(PLUMERIA, self.world.directory)]
 
-    def test_he_can_open_no_file_of_a_store(self):
+    def test_a_user_can_open_no_file_of_a_store(self):
         (self.world.directory / "store").mkdir()
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
@@ -60,48 +61,48 @@ class LocalUsers(harness.Case):
         run("chmod", "-R", "a+rX", store)
         self.assertIn(f"chmod 700 {store}", self.world.mount(store, "m").messages())
 
-    def test_of_a_server_on_loopback_he_gets_locks_and_not_the_disk(self):
+    def test_of_a_server_on_loopback_a_user_gets_locks_and_not_the_disk(self):
         server = self.world.serve(self.world.mkfs())
         run(PLUMERIA, "snapshot", "create", server.address, "monday")
         for command in (["snapshot", "delete", server.address, "monday"],
                         ["fsck", "--snapshot", "monday", server.address]):
-            done = run(*self.his_plumeria, *command, check=False)
+            done = run(*self.user_plumeria, *command, check=False)
             self.assertNotEqual(done.returncode, 0)
             self.assertIn("for root and the server's user", done.stderr)
             self.assertIn("not permitted", done.stderr)
-        done = run(*self.his_plumeria, "locks", "--store", server.store, check=False,
+        done = run(*self.user_plumeria, "locks", "--store", server.store, check=False,
                    env={"PATH": os.environ["PATH"]})
         self.assertIn("HOST:PORT", done.stderr)
-        run(*self.his_plumeria, "lock", "exclusive", "n", "--store", server.address, "--", "true")
-        run(*self.his_plumeria, "status", server.address)
-        done = run(*self.his_plumeria, "lockd", "--store", server.address, "--foreground",
+        run(*self.user_plumeria, "lock", "exclusive", "n", "--store", server.address, "--", "true")
+        run(*self.user_plumeria, "status", server.address)
+        done = run(*self.user_plumeria, "lockd", "--store", server.address, "--foreground",
                    "--listen", "127.0.0.1:0", "--timeout", 1, check=False, timeout=20)
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("may only take locks of programs", server.messages())
 
-    def test_he_is_told_from_root_over_ipv6_too(self):
+    def test_a_user_is_told_from_root_over_ipv6_too(self):
         address = f"[::1]:{harness.free_port()}"
         harness.Process(self.world, "serve", "serve", self.world.mkfs(), "--foreground",
                         "--listen", address)
         run(PLUMERIA, "snapshot", "list", address)  # It waits for the server.
-        done = run(*self.his_plumeria, "snapshot", "list", address, check=False)
+        done = run(*self.user_plumeria, "snapshot", "list", address, check=False)
         self.assertIn("for root and the server's user", done.stderr)
 
     def test_unless_it_is_told_to_be_insecure(self):
         server = self.world.serve(self.world.mkfs(), options=["--insecure"])
-        run(*self.his_plumeria, "snapshot", "create", server.address, "monday")
+        run(*self.user_plumeria, "snapshot", "create", server.address, "monday")
 
-    def test_he_cannot_take_the_place_of_a_server_that_is_away(self):
+    def test_a_user_cannot_take_the_place_of_a_server_that_is_away(self):
         server = self.world.serve(self.world.mkfs())
         mount = self.world.mount(server, "m")
         server.stop()
         run("chown", "-R", NOBODY, server.store)
-        impostor = subprocess.Popen([*self.his_plumeria, "serve", server.store, "--foreground",
+        impostor = subprocess.Popen([*self.user_plumeria, "serve", server.store, "--foreground",
                                      "--listen", server.address], stderr=subprocess.DEVNULL)
         self.addCleanup(impostor.wait, 20)
         self.addCleanup(impostor.kill)
         self.eventually(lambda: "another user than before" in mount.messages(), 20, "it refuses")
-        run(*self.his_plumeria, "snapshot", "list", server.address)  # His own server trusts him.
+        run(*self.user_plumeria, "snapshot", "list", server.address)  # The user's server allows it.
 
     def test_the_sticky_bit_protects_a_file_that_another_mount_has_just_made(self):
         _, a, b = self.world.served_pair()
@@ -130,7 +131,7 @@ class LocalUsers(harness.Case):
             os.fchmod(given, 0o2755)
         self.assertEqual(os.stat(b / "given").st_mode & 0o7777, 0o755)
 
-    def test_the_root_of_a_container_has_his_rights(self):
+    def test_the_root_of_a_container_has_the_privileges_of_its_user(self):
         mount = self.world.mount(self.world.serve(self.world.mkfs()), "m")
         mount.path.chmod(0o1777)
         script = "echo; read _; setpriv --reuid=0 --regid=0 --clear-groups sh -ec '%s'" % (
@@ -143,7 +144,7 @@ class LocalUsers(harness.Case):
             self.assertEqual(container.communicate(b"\n", 20)[0], b"2755\n")
         self.assertEqual(container.returncode, 0)
 
-    def test_old_programs_of_a_snapshot_give_him_no_rights(self):
+    def test_old_programs_of_a_snapshot_give_a_user_no_privileges(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         run(PLUMERIA, "snapshot", "create", mount.path, "monday")
         both = os.ST_NOSUID | os.ST_NODEV

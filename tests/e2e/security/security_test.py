@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Certificates between real processes: who may connect, and what the others are told."""
+"""Certificates between real processes: which peers may connect, and what error the others get."""
 import errno
 import os
 import pathlib
@@ -139,7 +139,8 @@ class Security(harness.Case):
     def test_a_certificate_near_its_end_is_told(self):
         self.assertNotIn("expire", self.serve().messages())
         self.issue("ca", "brief", "127.0.0.1", "--days", "29")
-        server = self.world.serve(self.world.mkfs("other"), options=("--tls", self.directory("brief")))
+        server = self.world.serve(self.world.mkfs("other"),
+                                  options=("--tls", self.directory("brief")))
         self.assertIn("expires within 30 days", server.messages())
 
     def test_another_lock_server(self):
