@@ -1,7 +1,7 @@
 # One library per directory; what it links is what it may include (tests/lint checks the includes).
 
-# Which tests this build directory has. The product's own ("") has all of them; asan those of code that
-# needs no kernel; tsan those of directories with threads.
+# Which tests this build directory has. The release build ("") has all of them, asan those of code
+# that needs no kernel, and tsan those of the layers with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
 set(PLUMERIA_LAYERS_WITH_THREADS os store bench disk diskd fuse cli)
 
@@ -21,7 +21,7 @@ function(add_layer name)
   endif()
 endfunction()
 
-# runs_briefly(TARGET…): to optimize them takes far longer than their tests run, so it is not done.
+# runs_briefly(TARGET…): builds them unoptimized; optimizing takes longer than their tests run.
 function(runs_briefly)
   foreach(target ${ARGN})
     target_compile_options(${target} PRIVATE -O0)

@@ -8,8 +8,8 @@
 // --only: the parts to run; else all but `late`, whose process would starve beside the others, and
 // `small`, which needs the CPUs for itself to find anything.
 // --first: end at the first violation or stall, without waiting for anybody.
-// --disk: a directory on the disk below the file system. While that stands still, nothing is a stall
-// that ends within five seconds (watch.h).
+// --disk: a directory on the disk below the file system. While that stands still, nothing is a
+// stall that ends within five seconds (watch.h).
 // --hangs-only: a call is a stall only after 20 seconds. For a machine that has other work.
 //
 // Exit code: 0 nothing found; 1 a violation, that is, a wrong answer (printed); 2 wrong use; 3 a

@@ -1,5 +1,5 @@
 // Locks for the file system in memory that the kernel protocol is tried on: one lock an inode, held
-// by mounts, pinned by operations, given up in exactly the steps that clerk/clerk.h promises.
+// by mounts, pinned by operations, released in exactly the steps that clerk/clerk.h promises.
 //
 // Every mount's part and the server's part live in one process and on one executor; messages
 // between them take a random time, so that things meet.

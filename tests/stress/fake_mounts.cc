@@ -1,6 +1,6 @@
 // plumeria-fake-mounts DIR... [--latency-us N] [--fault NAME]: mounts one file system in memory at
-// each of the directories, for tests of the kernel protocol. Says "ready" when it is mounted, ends when
-// all are unmounted or at SIGTERM.
+// each of the directories, for tests of the kernel protocol. Says "ready" when it is mounted, ends
+// when all are unmounted or at SIGTERM.
 #include <signal.h>
 #include <sys/resource.h>
 

@@ -57,8 +57,8 @@ void halves_reader(const std::string& path, Versions* versions, int mount) {
   }
 }
 
-// Takes the page away from whoever maps it, once for each write: oftener he might never get to copy
-// from it.
+// Invalidates the page for the process that maps it, once for each write. If that happened more
+// often, the process might never manage to copy from it.
 void halves_disturber(const std::string& source, const Versions* versions) {
   const int fd = open_file(source, O_RDWR);
   std::uint64_t last = ~0ull;

@@ -23,7 +23,7 @@
 namespace plumeria::stress {
 
 using Moment = std::uint64_t;
-using Word = std::uint64_t;  // who in the highest 8 bits, and the number of what he did
+using Word = std::uint64_t;  // the writer in the highest 8 bits, then its change's number
 
 class History {
  public:

@@ -63,7 +63,7 @@ void late_occupy(Late* late, int cpu) {
   for (std::uint64_t number = 1; late_wait(late->asked_for, number); ++number) {
     for (const std::uint64_t end = now_ms() + kept_waiting_ms; now_ms() < end;) {
     }
-    schedule_as(late->looker, SCHED_OTHER);  // Others could keep him waiting for seconds.
+    schedule_as(late->looker, SCHED_OTHER);  // Others could keep it waiting for seconds.
     late->let_go = number;
   }
 }

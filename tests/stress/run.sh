@@ -110,7 +110,7 @@ sleeping() {
   ps -o pid=,stat=,comm= --sid "$session" 2>/dev/null | awk '$2 ~ /^D/'
   ps -L -o lwp=,stat=,comm= -p "$host" 2>/dev/null | awk '$2 ~ /^D/'
 }
-# Who is left asleep is seen at every look. Others are for a moment: umount(2) sleeps, for one.
+# A process that is stuck shows up in every sample. Others, such as umount(2), sleep only briefly.
 for _ in $(seq 20); do
   asleep=$(sleeping)
   [ -z "$asleep" ] && break

@@ -22,8 +22,8 @@
 namespace plumeria::stress {
 namespace {
 
-// The second bounds what can be excused: half a lease. While the machine is away for longer, mounts
-// lose theirs.
+// whole_limit_ms, half a lease, bounds a call including the time in which the machine stood still.
+// If the machine stands still for longer, mounts lose their leases.
 constexpr std::uint64_t stall_limit_ms = 1000, whole_limit_ms = 5000;
 constexpr std::uint64_t hang_limit_ms = 20000;
 
@@ -58,8 +58,8 @@ void show_stack(const Running& worker) {
   }
 }
 
-// Only who goes before the file system's daemons can tell a machine that is away from a daemon that
-// is busy; who may not, excuses nothing.
+// Only a thread with a higher priority than the file system's daemons can tell a machine that
+// stands still from a busy daemon. Without that priority, no time is discounted.
 bool go_first() {
   sched_param first{};
   first.sched_priority = 1;

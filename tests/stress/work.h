@@ -43,7 +43,7 @@ struct Shared {
   std::atomic<int> failures;    // calls that failed, processes that ended: no answer at all
   std::atomic<std::uint64_t> checks;
   std::atomic<int> cpus;
-  // Of each CPU: time in which it did not even run who goes before everybody else.
+  // Of each CPU: time in which it did not even run the thread of the highest priority.
   std::atomic<std::uint64_t> away_ms[cpus_max];
   // Time in which the disk below the file system kept somebody else waiting, too.
   std::atomic<std::uint64_t> disk_away_ms;
