@@ -1,6 +1,6 @@
 // plumeria-ceiling DIR: a file system that does next to nothing, to measure what FUSE itself costs.
 //
-// It has the kernel cache what a served mount has it cache, so it is sent the same requests, and
+// It lets the kernel cache the same things as a served mount does, so it gets the same requests. It
 // answers them on one thread from maps in memory: no locks, no log, no disk, no time stamps. It
 // knows directories and regular files, as far as the benchmarks need them, and ends when unmounted.
 #include <fcntl.h>
@@ -27,7 +27,7 @@ struct Node {
   fs::Attributes attributes;
   Bytes data;
   std::unordered_map<std::string, std::uint64_t> inodes;  // of a directory, by name
-  std::map<std::uint64_t, std::string> names;             // the same, in the order of a listing
+  std::map<std::uint64_t, std::string> names;             // of a directory, in readdir order
   bool is_being_filled = false;                           // docs/kernel.md, "New files"
 
   void resize(std::uint64_t size) {
@@ -39,7 +39,7 @@ struct Node {
     inodes[name] = inode;
     names[inode] = name;
   }
-  // Its inode, or 0.
+  // Returns the inode that the name referred to, or 0 if there was none.
   std::uint64_t remove(const std::string& name) {
     const auto entry = inodes.extract(name);
     if (entry.empty()) return 0;
@@ -212,7 +212,7 @@ class Ceiling {
   std::uint64_t unique_ = 0;  // of the request that is being answered
 };
 
-// As a mount does, it goes first and looks for the next request for a while before it sleeps.
+// Like a mount's daemon, the loop raises its priority and polls for a while before it sleeps.
 void serve(Device& device) {
   using Time = std::chrono::steady_clock;
   (void)::setpriority(PRIO_PROCESS, 0, -10);

@@ -18,14 +18,14 @@ CALLERS = 16
 
 
 def seconds(call, *arguments):
-    """That it takes."""
+    """How long the call takes."""
     began = time.monotonic()
     call(*arguments)
     return time.monotonic() - began
 
 
 def search(here, there):
-    """A warm tree, before and after the other mount has made a name in a directory beside it."""
+    """Times grep in a cached tree, before and after the other mount creates a file beside it."""
     subprocess.run(["cp", "-r", "/usr/include", here / "tree"], check=True)
     grep = ["grep", "-r", "no such line", here / "tree"]
     before, after = [], []
@@ -41,13 +41,13 @@ def search(here, there):
 
 
 def open_for_ever(path):
-    """Three requests each time."""
+    """Keeps the mount busy: each open and close sends it three requests."""
     while True:
         os.close(os.open(path, os.O_RDONLY))
 
 
 def sync_beside_callers(here):
-    """One byte is written and synced, again and again."""
+    """Times writing and fsyncing one byte while other processes keep the mount busy."""
     (here / "opened").touch()
     callers = [multiprocessing.Process(target=open_for_ever, args=(here / "opened",), daemon=True)
                for _ in range(CALLERS)]
@@ -64,11 +64,10 @@ def sync_beside_callers(here):
     for caller in callers:
         caller.kill()
         caller.join()
-    print(f"fsync beside {CALLERS} who open a file: {100 / statistics.median(times):.0f} a second")
+    print(f"fsync beside {CALLERS} busy processes: {100 / statistics.median(times):.0f} a second")
 
 
 def main():
-    """See above."""
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     here = pathlib.Path(tempfile.mkdtemp(dir=sys.argv[1]))

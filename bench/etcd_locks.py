@@ -22,12 +22,12 @@ import time
 
 TREE = pathlib.Path(__file__).resolve().parents[1]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
-TOGETHER = (16, 64, 256)  # clients of etcd at once; the best of them counts
-WANTING = (2, 4, 8)  # likewise, of one lock
+TOGETHER = (16, 64, 256)  # numbers of concurrent etcd clients; the best result counts
+WANTING = (2, 4, 8)  # numbers of etcd clients that want one lock; the best result counts
 ONE, MANY = "free locks, one at a time", "free locks, many at a time"
 HANDED_OVER = "one lock, handed over"
-# What `plumeria bench lock` calls them, and how many of ours one of its makes: it counts a lock
-# that comes back, which has changed hands twice.
+# For each part: its name in `plumeria bench lock`, and a factor for its rate. That command counts
+# a contended lock once when it comes back, by which time it has changed hands twice.
 PARTS = {ONE: ("a free lock, one at a time", 1), MANY: ("free locks, 256 requests at a time", 1),
          HANDED_OVER: ("one lock, wanted by two processes", 2)}
 
@@ -40,7 +40,7 @@ def free_port():
 
 @contextlib.contextmanager
 def running(port, *command):
-    """A server that answers at this port; ended in the end."""
+    """Starts a server, waits until it answers at the port, and stops it afterwards."""
     with subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL,
                           stderr=subprocess.DEVNULL) as server:
         try:
@@ -109,8 +109,8 @@ class Etcd:
         return base64.b64encode(b"free-%d" % self.names).decode()
 
     def per_second(self, client, count, seconds):
-        """What `count` clients take within that time, from the first lock to the last."""
-        taken = []  # when
+        """The locks a second that `count` clients take, timed from the first lock to the last."""
+        taken = []  # the time of each grant
         until = time.monotonic() + seconds
         self.drive([client(taken, until) for _ in range(count)])
         return (len(taken) - 1) / (taken[-1] - taken[0])

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""What the memory of a mount's daemon comes to when it has made many files.
+"""Measures the memory of a mount's daemon while it creates many files.
 
-    bench/memory.py [PROGRAM [FILES [BYTES]]]      the release build, a million, of no bytes
+    bench/memory.py [PROGRAM [FILES [BYTES]]]      defaults: the release build, a million, 0
 
-An embedded mount of a new store in a temporary directory, files in directories of a thousand; root.
-Prints the resident memory (MiB) of the daemon, which has the lock server in it, and what of that is
-beyond --cache-size. Exits 1 if that reaches 150 MB with no more than a million files.
+Makes an embedded mount of a new store in a temporary directory, which needs root, and creates the
+files in directories of a thousand. Prints the resident memory (MiB) of the daemon, which includes
+the lock server, and the part of it beyond --cache-size. Exits 1 if that part reaches 150 MB with a
+million files or fewer.
 """
 import pathlib
 import subprocess
@@ -19,7 +20,7 @@ PROGRAM = pathlib.Path(__file__).parent.parent / "build/release/plumeria"
 
 
 def resident(process):
-    """MiB."""
+    """The resident memory of a process, in MiB."""
     text = pathlib.Path(f"/proc/{process.pid}/status").read_text(encoding="utf-8")
     kibibytes, = [line.split()[1] for line in text.splitlines() if line.startswith("VmRSS:")]
     return int(kibibytes) >> 10
@@ -52,7 +53,6 @@ def measure(program, files, content, directory):
 
 
 def main():
-    """See above."""
     program = sys.argv[1] if len(sys.argv) > 1 else PROGRAM
     files = int(sys.argv[2]) if len(sys.argv) > 2 else 1_000_000
     content = bytes(int(sys.argv[3]) if len(sys.argv) > 3 else 0)

@@ -1,29 +1,49 @@
 #!/usr/bin/env python3
-"""Bars of some figures of the benchmark harness, one for each file system, as text.
+"""Draws results of the benchmark harness as bar charts, and prints them as one SVG image.
 
-    bench/plot.py OUT.jsonl...      medians, if there are several runs
+    bench/plot.py bench/results.jsonl >docs/benchmarks.svg
 
-A bar that ends in an arrow is longer than all others together could show.
+Each line of the input is a JSON object with fs, workload, metric and value. Where several lines
+give the same figure, their median is drawn. bench/results.jsonl holds the plotted rows of the table
+"All workloads" in docs/benchmarks.md.
 """
 import collections
 import json
 import statistics
 import sys
 
-WIDTH = 40  # characters, of the longest bar without an arrow
-BEYOND = 3  # times the second longest: then a bar ends in an arrow
-FIGURES = [
-    ("meta", "t1.create", "files created a second"),
-    ("metafsync", "t1.create+write+fsync", "files of 4 KiB made and fsynced a second"),
-    ("meta4k", "t1.read", "files of 4 KiB opened and read a second"),
-    ("meta", "t1.stat", "files looked at (stat) a second"),
-    ("samedir", "samedir.two_mounts.create", "files created a second by two mounts, one directory"),
-    ("andrew", "total", "seconds to unpack, copy, list, search and compile a source tree"),
+# The background is transparent, so these colours must be readable on both white and black.
+TEXT, OURS, PEER, LOCAL = "#777e87", "#e0457b", "#3d86c6", "#9aa0a8"
+FILE_SYSTEMS = [  # name in the results, label, colour
+    ("plumeria", "Plumeria", OURS),
+    ("moosefs", "MooseFS", PEER),
+    ("cephfs-strict", "CephFS, strict", PEER),
+    ("passthrough", "bare FUSE", LOCAL),
+    ("ext4", "ext4", LOCAL),
 ]
+CHARTS = [  # workload, metric, title
+    ("meta", "t1.create", "Create empty files (per second)"),
+    ("metafsync", "t1.create+write+fsync", "Create and fsync 4 KiB files (per second)"),
+    ("meta4k", "t1.read", "Open and read 4 KiB files (per second)"),
+    ("meta", "t1.stat", "Stat files (per second)"),
+    ("seq", "write_1M_fsync", "Write and fsync a large file (MB/s)"),
+    ("andrew", "total", "Source tree workload (seconds; less is better)"),
+    ("samedir", "samedir.two_mounts.create", "Two mounts create in one directory (per second)"),
+    ("pingpong", "pingpong_open.roundtrips", "Two mounts take turns at a file (round trips/s)"),
+]
+NOTES = [
+    "MooseFS and CephFS keep two copies of the data, Plumeria one. A broken bar is cut short.",
+    "Bare FUSE (libfuse's passthrough) and ext4 are local; two bare FUSE mounts are not coherent.",
+]
+# A bar is cut short if it is more than this many times as long as the second longest.
+OUTLIER = 3
+# The layout, in pixels.
+COLUMNS, MARGIN, CHART_WIDTH, CHART_HEIGHT = 2, 10, 420, 136
+LABEL_WIDTH, BAR_WIDTH, CUT_EXTRA, LINE_HEIGHT, BAR_HEIGHT = 100, 210, 30, 19, 13
 
 
 def read(paths):
-    """(workload, metric): {file system: median}"""
+    """Returns {(workload, metric): {file system: median}}."""
     values = collections.defaultdict(lambda: collections.defaultdict(list))
     for path in paths:
         with open(path, encoding="utf-8") as lines:
@@ -36,29 +56,61 @@ def read(paths):
 
 
 def number(value):
-    """As it is shown."""
+    """Formats a figure for display."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
 
 
-def bars(title, by_name):
-    """The lines of one figure."""
-    *others, longest = sorted(by_name.values())
-    scale = others[-1] if others and longest > BEYOND * others[-1] else longest
-    yield title
-    for name, value in by_name.items():
-        length = round(WIDTH * value / scale) if value <= scale else WIDTH + 2
-        bar = "█" * max(1, min(length, WIDTH + 2)) + ("▶" if value > scale else "")
-        yield f"  {name:<18}{bar} {number(value)}"
+def text(x, y, words, attributes=""):
+    return f'<text x="{x:.0f}" y="{y}"{attributes}>{words}</text>'
+
+
+def rectangle(x, y, width, colour):
+    return f'<rect x="{x}" y="{y}" width="{width:.1f}" height="{BAR_HEIGHT}" fill="{colour}"/>'
+
+
+def chart(left, top, title, by_name):
+    """Yields the SVG elements of one chart, with a bar for each file system that has a figure."""
+    rows = [(label, colour, by_name[name])
+            for name, label, colour in FILE_SYSTEMS if name in by_name]
+    *others, longest = sorted(value for _, _, value in rows)
+    scale = others[-1] if others and longest > OUTLIER * others[-1] > 0 else longest
+    yield text(left, top + BAR_HEIGHT, title, ' font-weight="bold"')
+    x = left + LABEL_WIDTH
+    for row, (label, colour, value) in enumerate(rows, 1):
+        y = top + 3 + row * LINE_HEIGHT
+        baseline = y + BAR_HEIGHT - 2
+        yield text(x - 6, baseline, label, ' text-anchor="end"')
+        width = BAR_WIDTH * min(value / scale, 1) if value else 0
+        yield rectangle(x, y, width, colour)
+        if value > scale:
+            for offset in range(4, CUT_EXTRA, 10):
+                yield rectangle(x + BAR_WIDTH + offset, y, 6, colour)
+            width += CUT_EXTRA
+        yield text(x + width + 5, baseline, number(value))
+
+
+def image(medians):
+    """Yields the lines of the SVG image."""
+    charts = [(title, medians[workload, metric]) for workload, metric, title in CHARTS
+              if (workload, metric) in medians]
+    notes_top = MARGIN + (len(charts) + COLUMNS - 1) // COLUMNS * CHART_HEIGHT
+    width = 2 * MARGIN + COLUMNS * CHART_WIDTH
+    height = notes_top + len(NOTES) * LINE_HEIGHT + MARGIN
+    yield (f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
+           f'viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="13" fill="{TEXT}">')
+    yield "<title>Plumeria beside other file systems</title>"
+    for index, (title, by_name) in enumerate(charts):
+        row, column = divmod(index, COLUMNS)
+        yield from chart(MARGIN + column * CHART_WIDTH, MARGIN + row * CHART_HEIGHT, title, by_name)
+    for index, note in enumerate(NOTES):
+        yield text(MARGIN, notes_top + BAR_HEIGHT + index * LINE_HEIGHT, note)
+    yield "</svg>"
 
 
 def main():
-    """See above."""
     if len(sys.argv) < 2:
         sys.exit(__doc__)
-    medians = read(sys.argv[1:])
-    found = [(title, medians[workload, metric]) for workload, metric, title in FIGURES
-             if (workload, metric) in medians]
-    print("\n\n".join("\n".join(bars(*figure)) for figure in found))
+    print("\n".join(image(read(sys.argv[1:]))))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""How near one mount comes to the speed that it is to have, as a Markdown table.
+"""Prints a Markdown table that compares the speed of one mount with its targets.
 
     bench/targets.py OUT.jsonl...      of plumeria-embedded, plumeria, ceiling, passthrough, ext4
 
@@ -37,12 +37,12 @@ TIMES = {"andrew"}  # Less is better.
 
 
 def waits_for_disk(metric):
-    """Of which the ceiling has none."""
+    """Whether the metric depends on a disk. The ceiling has no disk, so it has no such figure."""
     return any(word in metric for word in ("sync", "cold", "throughput"))
 
 
 def cells(target, by_name):
-    """Of one row."""
+    """The cells of one row of the table."""
     workload, metric, factor, peer = target
     yield f"{workload} {metric}"
     yield from (plot.number(by_name[name]) for name in COLUMNS)
@@ -63,11 +63,10 @@ def cells(target, by_name):
 
 
 def main():
-    """See above."""
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     medians = plot.read(sys.argv[1:])
-    print("| | embedded | served | passthrough | ext4 | wanted | embedded | served | ceiling "
+    print("| | embedded | served | passthrough | ext4 | target | embedded | served | ceiling "
           "| % of it |")
     print("|---|---:|---:|---:|---:|---|---:|---:|---:|---:|")
     for target in TARGETS:
