@@ -20,7 +20,8 @@ foreach(helper mount.fuse.plumeria umount.fuse.plumeria
     mount.fuseblk.plumeria umount.fuseblk.plumeria)
   install(PROGRAMS share/mount.fuse.plumeria RENAME ${helper} DESTINATION ${CMAKE_INSTALL_SBINDIR})
 endforeach()
-install(FILES README.md docs/operations.md share/example.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(FILES README.md docs/glossary.md docs/limits.md docs/operations.md docs/tutorial.md
+  share/example.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES LICENSE RENAME copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 set(CPACK_GENERATOR DEB)

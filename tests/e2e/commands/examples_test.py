@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What --help, the manual pages and README.md tell to type, typed on machines to be thrown away."""
+"""Runs the examples of --help, the manual pages and docs/tutorial.md on throwaway machines."""
 import re
 
 import harness
@@ -85,9 +85,10 @@ class Examples(harness.Case):
             for example in examples_of(help_of(command)):
                 self.assertIn(re.split(" +#", example)[0], shown, page)
 
-    def test_of_the_readme(self):
-        # What it builds and installs first, and the library, are tests/install/package_test.py's.
-        _, one, several, snapshots, locks, _, closer = blocks(section("Use it"))
+    def test_of_the_tutorial(self):
+        # tests/install/package_test.py covers the two skipped blocks: installing, and the library.
+        examples = blocks(section("docs/tutorial.md", "Use it"))
+        _, one, several, snapshots, locks, _, closer = examples
         self.assertIn("cert issue ca server", several)
         machine = Machine(self.world)
         said = machine.sh("\n".join((

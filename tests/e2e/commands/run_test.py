@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""./run and the tour of README.md, to the letter, on a machine to be thrown away."""
+"""Runs ./run and the tours of README.md and docs/tutorial.md on a throwaway machine."""
 import re
 
 import harness
@@ -7,7 +7,7 @@ from harness import TREE
 from harness.throwaway import Machine, blocks, section
 
 DEMO = "/var/tmp/plumeria-demo"
-LEASE, REPLAY = 10, 10  # seconds; the second one is timeout with a busy machine
+LEASE, REPLAY = 10, 10  # seconds; REPLAY allows for a busy machine
 # The build, what plumeria(1) names under FILES, and what mount(8) has for itself.
 STAYS = (f"{TREE}/build/", "/run/plumeria", "/var/log/plumeria.log", "/run/mount")
 
@@ -36,7 +36,9 @@ class Run(harness.Case):
         self.run_it()
         self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons, "left alone")
 
-        self.take_the_tour()
+        self.take_the_tour_of_the_readme()
+        self.assertEqual(sorted(self.mounts()), ["a", "b"])
+        self.take_the_tour_of_the_tutorial()
         self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
 
         self.run_it()
@@ -81,12 +83,21 @@ class Run(harness.Case):
         self.run_it("--clean", place=place)
         self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons)
 
-    def take_the_tour(self):
-        tour = section("A tour")
+    def type_the_tour(self, document):
+        """Runs the section "A tour" of a document; returns the output of each of its blocks."""
+        tour = section(document, "A tour")
         path = re.search(r"`(PATH=.*?)`", tour)[1]
         typed = [f"cd {TREE}; {path}\n", *blocks(tour)]
         said = self.machine.sh("echo; echo =====\n".join(typed), timeout=120).split("\n=====\n")
-        together, snapshots, death, end = said[1:]
+        return said[1:]
+
+    def take_the_tour_of_the_readme(self):
+        said, = self.type_the_tour("README.md")
+        self.assertRegex(said, r"(?ms)\Ahello\nhello\nagain\nb waited for the lock\n"
+                               r".*^hello\nagain\n.*^safe$")
+
+    def take_the_tour_of_the_tutorial(self):
+        together, snapshots, death, end = self.type_the_tour("docs/tutorial.md")
         self.assertRegex(together, rf"(?s)^hello\nhello\nmore\n.*\n{DEMO}/b/moved\n"
                                    "after four seconds\n")
         self.assertRegex(snapshots, r"(?m)^file$")

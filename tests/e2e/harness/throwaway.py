@@ -19,16 +19,16 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SHELL = ["bash", "-ec", """trap 'echo "failed: $BASH_COMMAND"' ERR; cd; eval "$(cat)" """]
 EMPTY = ("/mnt", "/run", "/srv", "/var/tmp")  # at first
 SETUP = pathlib.Path(__file__).with_suffix(".sh")
-README = (TREE / "README.md").read_text(encoding="utf-8")
 
 
-def section(title):
-    """Of README.md."""
-    return re.search(rf"(?ms)^## {title}\n(.*?)^## ", README)[1]
+def section(document, title):
+    """The text below a "## " heading of a document in the tree, up to the next such heading."""
+    text = (TREE / document).read_text(encoding="utf-8")
+    return re.search(rf"(?ms)^## {title}\n(.*?)^## ", text)[1]
 
 
 def blocks(text):
-    """Its indented parts: what a reader types."""
+    """The indented blocks of a text: the commands that a reader types."""
     return [re.sub("(?m)^    ", "", block) for block in re.findall(r"(?m)(?:^    .*\n)+", text)]
 
 
@@ -37,8 +37,9 @@ class Machine:
         self.directory = world.directory / name
         self.directory.mkdir()
         self.first = subprocess.Popen(
-            ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", SETUP, self.directory,
-             TREE], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+            ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", SETUP,
+             self.directory, TREE],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         world.cleanups.append(self.close)
         assert self.first.stdout.readline() == b"ready\n"
         children = f"/proc/{self.first.pid}/task/{self.first.pid}/children"
@@ -70,7 +71,8 @@ class Machine:
 
     def changes(self):
         """Files that are there but not outside, or are not what they are outside."""
-        roots = {str(self.directory / "upper"): pathlib.Path("/"), str(self.directory / "tree"): TREE}
+        roots = {str(self.directory / "upper"): pathlib.Path("/"),
+                 str(self.directory / "tree"): TREE}
         roots |= {f"{self.directory}/root{path}": pathlib.Path(path) for path in EMPTY}
         listed = subprocess.run(
             ["nsenter", "--target", self.pid, "--mount", "find", *roots, "-xdev", "-mindepth", "1",
