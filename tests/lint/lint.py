@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
 """Rules about the source that no compiler checks. Prints one line for each breach; exits 1 if any.
 
-    lint.py [--root DIR] [RULE...]       RULE: levels seams words layout width (default: all)
+    lint.py [--root DIR] [RULE...]       (default: all rules)
 
-levels   no include points upwards or sideways (table in ARCHITECTURE.md)
-seams    no clock, chance, sleep, thread, mutex, socket or file call outside os and fuse
-words    no forbidden word, nothing that is left for later
-layout   clang-format would change nothing
-width    no line over 100 columns, no trailing space, no tab
+levels     no include points upwards or sideways (ARCHITECTURE.md has the map), and the product
+           includes no helper of the tests
+seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse
+contracts  a header that another directory includes opens with a comment
+names      no two files of a layer have names that differ only by underscores
+words      no retired word, and nothing that is left for later
+layout     clang-format would change nothing
+width      no line of code or prose over 100 columns, no trailing space, no tab
 """
 import argparse
 import pathlib
@@ -31,8 +34,8 @@ LEVELS = {
 }
 # Directories whose business is the operating system.
 WORLDLY = {"os", "store", "fuse", "tests"}
-# Directories that put parts together for a real process. They alone may include `os` besides, and these
-# headers; they make no call of their own. Their unit tests run in the real world, as tests/ does.
+# Directories that put parts together for a real process. They may include `os`, `store` and these
+# headers, but make no system call themselves. Their unit tests run in the real world.
 PROGRAMS = {
     "cli": {"CLI/CLI.hpp", "nlohmann/json.hpp", "absl/time/time.h"},
     "library": {"plumeria/lock.h"},
@@ -75,8 +78,25 @@ WORDS = [
     (r"\bDISABLED" + r"_|\bGTEST" + r"_SKIP\b", "no disabled tests"),
     (r"\b(RULES|DESIGN)\s*(§|\d)", "cite a section of docs/ by its title"),
 ]
+# Words that the project once used in a sense of its own, and what to say instead. They are found in
+# any case, and as parts of identifiers.
+RETIRED = {
+    "pieces?": "allocation group", "patience": "timeout", "errands?": "task context",
+    "census": "inode scan", "inventory": "salvage table", "condemn(s|ed)?": "evict",
+    "excused": "grace period", "guardians?": "watchdog", "guests?": "unprivileged client",
+    "habits?": "access history", "witness(es|ed)?": "durable-LSN marker",
+    "dismiss(es|ed|al)?": "remove", "folders?": "directory", "processors?": "CPU",
+    "chances?": "random", "untaken": "in flight", "listers?": "caller of readdir",
+    "he|him|his|himself": "it, or the caller",
+}
+ANY_RETIRED = re.compile(rf"\b({'|'.join(RETIRED)})\b")
+OTHERS_WORDS = re.compile(r"\bPROCESSORS\b|_SC_NPROCESSORS_ONLN")  # of ctest and the C library
+# The kernel layer has its own words and wide lines. The others have to name the retired words.
+KERNEL_LAYER = ("src/fuse/", "docs/kernel.md")
+NAMES_RETIRED_WORDS = ("CHANGELOG.md", "tests/lint/lint_test.py")
 SOURCE = {".cc", ".h"}
-TEXT = {".cc", ".h", ".py", ".sh", ".md", ".cmake", ".txt", ".1", ".json", ""}
+TEXT = {".c", ".cc", ".h", ".hpp", ".py", ".sh", ".md", ".cmake", ".txt", ".1", ".3", ".8", ".json",
+        ".pml", ".bash", ""}
 
 
 def tree(root):
@@ -126,6 +146,10 @@ def own_include(root, line):
     return name if is_own else None
 
 
+def is_for_tests(path):
+    return path.name.startswith("test_") or path.stem.endswith("_test")
+
+
 def check_levels(root, files):
     for path in files:
         directory = directory_of(root, path)
@@ -144,7 +168,10 @@ def check_levels(root, files):
                     yield f"{where}:{number}: include by its path from src/"
                 continue
             to = included.split("/")[0]
-            if to not in LEVELS:
+            if where.parts[0] == "src" and not is_for_tests(path) \
+                    and is_for_tests(pathlib.Path(included)):
+                yield f"{where}:{number}: the product includes {included}, which is for tests"
+            elif to not in LEVELS:
                 yield f"{where}:{number}: includes unknown directory {to}"
             elif to != directory and LEVELS[to] >= LEVELS[directory]:
                 yield (f"{where}:{number}: {directory} (level {LEVELS[directory]}) includes "
@@ -167,13 +194,44 @@ def check_seams(root, files):
             if header and header[1] in PROGRAMS.get(directory, ()):
                 continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
-                yield (f"{path.relative_to(root)}:{number}: header outside os and fuse: "
+                yield (f"{path.relative_to(root)}:{number}: header outside os, store and fuse: "
                        f"<{header[1]}>, which tests/lint/lint.py does not know as harmless")
             for pattern, what in rules:
                 found = re.search(pattern, line)
                 if found:
-                    yield (f"{path.relative_to(root)}:{number}: {what} outside os and fuse: "
+                    yield (f"{path.relative_to(root)}:{number}: {what} outside os, store and fuse: "
                            f"{found.group(0).strip()}")
+
+
+def check_contracts(root, files):
+    shared = set()
+    for path in files:
+        if path.suffix in SOURCE:
+            for line in path.read_text().splitlines():
+                included = own_include(root, line)
+                headers = [root / "src" / included, root / included] if included else []
+                shared |= {h for h in headers if h.is_file() and h.parent != path.parent}
+    for header in sorted(shared):
+        if not header.read_text().startswith(("//", "/*")):
+            yield f"{header.relative_to(root)}:1: begin with its contract: others include it"
+
+
+def check_names(root, files):
+    seen = {}
+    for path in files:
+        other = seen.setdefault((directory_of(root, path), path.name.replace("_", "")), path)
+        if other.name != path.name:
+            yield f"{path.relative_to(root)}:1: too much like {other.relative_to(root)}"
+
+
+def retired_words(line):
+    """Yields (word, what to say instead)."""
+    words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", OTHERS_WORDS.sub("", line))
+    text = " ".join(words).lower()
+    if ANY_RETIRED.search(text):
+        for pattern, instead in RETIRED.items():
+            if found := re.search(rf"\b({pattern})\b", text):
+                yield found[0], instead
 
 
 def check_words(root, files):
@@ -186,10 +244,26 @@ def check_words(root, files):
                 found = re.search(pattern, line)
                 if found:
                     yield f"{where}:{number}: '{found.group(0)}': {what}"
+            if not str(where).startswith(KERNEL_LAYER + NAMES_RETIRED_WORDS):
+                for word, instead in retired_words(line):
+                    yield f"{where}:{number}: '{word}': say {instead}"
+
+
+def prose_lines(text):
+    """Yields (number, line) of Markdown, but for what cannot be wrapped: tables, code and links."""
+    in_code = False
+    for number, line in enumerate(text.splitlines(), 1):
+        in_code ^= line.lstrip().startswith("```")
+        if not in_code and not line.startswith(("|", "    ", "![")) and "://" not in line:
+            yield number, line
 
 
 def check_width(root, files):
     for path in files:
+        if path.suffix == ".md" and not str(path.relative_to(root)).startswith(KERNEL_LAYER):
+            for number, line in prose_lines(path.read_text()):
+                if len(line) > 100:
+                    yield f"{path.relative_to(root)}:{number}: {len(line)} columns"
         if path.suffix not in SOURCE | {".py", ".sh", ".cmake"}:
             continue
         for number, line in enumerate(path.read_text(errors="replace").splitlines(), 1):
@@ -208,8 +282,8 @@ def check_layout(root, files):
             yield line.replace(str(root) + "/", "").split(": ")[0] + ": clang-format -i this file"
 
 
-RULES = {"levels": check_levels, "seams": check_seams, "words": check_words,
-         "width": check_width, "layout": check_layout}
+RULES = {"levels": check_levels, "seams": check_seams, "contracts": check_contracts,
+         "names": check_names, "words": check_words, "width": check_width, "layout": check_layout}
 
 
 def main():

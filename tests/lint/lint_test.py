@@ -24,9 +24,14 @@ BREACHES = [
     ("levels", "src/wal/a.cc", '#include "os/loop/real_world.h"'),
     ("levels", "src/cache/a.cc", "#include <os/loop/real_world.h>"),
     ("levels", "src/recovery/a_test.cc", '#include "os/loop/real_world.h"'),
-    ("levels", "src/check/a.cc", '#include "os/loop/real_world.h"'),
+    ("levels", "src/fsck/scan/a.cc", '#include "os/loop/real_world.h"'),
     ("levels", "src/serve/a.cc", '#include "os/loop/real_world.h"'),
     ("levels", "sim/a.cc", '#include "os/loop/real_world.h"'),
+    ("levels", "src/mount/a.cc", '#include "store/directory/directory_store.h"'),
+    ("levels", "src/os/net/a.cc", '#include "store/directory/directory_store.h"'),
+    ("levels", "src/fs/data/a.h", '#include "wal/test_disk.h"'),
+    ("contracts", "src/fs/inode.h", "#pragma once"),
+    ("names", "src/fs/real/inode_.h", ""),
     *(("seams", "src/fs/a.cc", text) for text in (
         "#include <asio.hpp>", "#include <thread>", "#include <iostream>", "#include <unistd.h>",
         "#include <sys/socket.h>", "#include <absl/synchronization/mutex.h>",
@@ -38,7 +43,7 @@ BREACHES = [
         "const auto t = std::chrono::steady_clock::now();", "absl::SleepFor(x);",
         "std::thread worker(run);", "std::lock_guard<std::mutex> guard(m);",
         "std::this_thread::yield();", "std::ifstream file(path);",
-        "absl::Mutex mutex;", "std::random_device chance;", "int x = rand();", "std::mt19937 r(1);",
+        "absl::Mutex mutex;", "std::random_device rng;", "int x = rand();", "std::mt19937 r(1);",
     )),
     ("seams", "src/wal/a_test.cc", "::fsync(f);"),
     ("seams", "sim/a.cc", "usleep(5);"),
@@ -50,13 +55,20 @@ BREACHES = [
     ("words", "README.md", "a to" + "ken"),
     ("words", "src/fs/a.cc", "// TO" + "DO: more"),
     ("words", "src/fs/a_test.cc", "TEST(A, DISABLED" + "_B) {}"),
+    *(("words", "src/fs/a.cc", text) for text in (
+        "int piece_of();", "class PinnedPiece;", "PATIENCE = 1", "// He waits.", "// two folders")),
+    ("width", "docs/a.md", "word " * 21),
     ("width", "src/fs/a.cc", "//" + "x" * 99),
     ("width", "tests/a.py", "a = 1 "),
     ("width", "src/fs/a.cc", "\tint a;"),
     ("layout", "src/fs/a.cc", "int  a;"),
 ]
 CLEAN = {
-    "src/fs/inode.h": "#pragma once\n",
+    "src/fs/inode.h": "// An inode.\n#pragma once\n",
+    "src/fs/data/user.cc": '#include "fs/inode.h"\n',
+    "src/fs/data/user_test.cc": '#include "wal/test_disk.h"\n',
+    "src/fuse/spared.cc": "int patience;\n",
+    "docs/clean.md": "The history of this cache.\n\n| " + "cell " * 30 + "|\n",
     "src/fs/clean.cc": """#include <absl/strings/str_cat.h>
 #include <fcntl.h>
 
@@ -74,13 +86,14 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
   co_return co_await connect(inode.time());
 }
 """,
-    "src/fs/clean_test.cc": "#include <random>\n\nstd::mt19937 chance(1);\n",
+    "src/fs/clean_test.cc": "#include <random>\n\nstd::mt19937 rng(1);\n",
     "src/os/world.cc": "#include <sys/socket.h>\n\n#include <thread>\n\nint s = ::socket(1, 2);\n",
-    "src/cli/command.h": '#pragma once\n#include "fuse/session.h"\n#include "os/loop/real_world.h"\n',
+    "src/cli/command.h": '// A command.\n#pragma once\n#include "fuse/session.h"\n'
+                         '#include "os/loop/real_world.h"\n',
     "src/cli/main.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
     "src/cli/real_test.cc": "#include <thread>\n",
     "src/library/client.cc": '#include "os/loop/real_world.h"\n',
-    "src/os/loop/real_world.h": "#pragma once\n",
+    "src/os/loop/real_world.h": "// The real world.\n#pragma once\n",
     "sim/world/world.cc": '#include "sim/world/world.h"\n\n#include "mount/mount.h"\n',
     ".clang-format": (TREE / ".clang-format").read_text(encoding="utf-8"),
 }
@@ -115,6 +128,12 @@ class Lint(unittest.TestCase):
                     tree(CLEAN | {name: text + "\n"}) as root:
                 said = list(lint.RULES[rule](root, lint.tree(root)))
                 self.assertEqual({line.split(":")[0] for line in said}, {name}, said)
+
+    def test_the_formatter_leaves_the_table_of_a_contract_alone(self):
+        table = f"// Threads   {'word ' * 20}end\n// Errors    None.\n"
+        formatted = subprocess.run(["clang-format-14", f"--assume-filename={TREE}/a.h"],
+                                   input=table, capture_output=True, text=True, check=True).stdout
+        self.assertEqual(formatted, table)
 
     def test_the_exit_code_tells(self):
         for files, code in ((CLEAN, 0), (CLEAN | {"src/fs/a.cc": "::fsync(f);\n"}, 1)):
