@@ -84,16 +84,18 @@ function(add_program_test)
 endfunction()
 
 # add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target] [TIER tier]
-#                [ALONE] [BUILDS target…] …): a Python program on tests/e2e/harness. Its tests
-# that are marked `timed` or `alone` become a second test, NAME.timed, which runs alone. Other
-# arguments are those of add_program_test().
+#                [ALONE] [BUILDS …] [LABELS …] [VARIANTS …]):
+# a Python program on tests/e2e/harness. Its tests that are marked `timed` or `alone` become a
+# second test, NAME.timed, which runs alone. Other arguments are as for add_program_test().
 function(add_mount_test)
-  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER" "ENVIRONMENT;BUILDS" ${ARGN})
+  cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER"
+    "ENVIRONMENT;BUILDS;LABELS;VARIANTS" ${ARGN})
   if(NOT ARG_PROGRAM)
     set(ARG_PROGRAM plumeria)
   endif()
   cmake_path(ABSOLUTE_PATH ARG_SCRIPT)
-  set(common BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} TIMEOUT 14400 ${ARG_UNPARSED_ARGUMENTS}
+  set(common BUILDS ${ARG_PROGRAM} ${ARG_BUILDS} TIMEOUT 14400
+    LABELS ${ARG_LABELS} VARIANTS ${ARG_VARIANTS}
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
     PYTHONPATH=${CMAKE_SOURCE_DIR}/tests/e2e ${ARG_ENVIRONMENT})
   if(ARG_ALONE)
