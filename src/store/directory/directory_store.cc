@@ -153,6 +153,11 @@ Status DirectoryStore::State::break_down(Error error) {
   return fail(*broken);
 }
 
+Status DirectoryStore::State::check_path() {
+  const Status there = directory.still_there();
+  return there ? there : break_down(there.error());
+}
+
 Result<SegmentFilePointer> DirectoryStore::State::find(Segment segment) {
   auto file = files.find(segment);
   if (file && !*file) TRY_STATUS(directory.still_there());
@@ -271,6 +276,7 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
     if (state.snapshots.needs(from.segment, {0, no_end})) {
       co_return co_await state.move_to_snapshot(from.segment);
     }
+    CO_TRY_STATUS(state.check_path());
     CO_TRY(SegmentFilePointer gone, state.files.unlink(from.segment));
     if (!gone) co_return Status();
     state.file_gone(from.segment);

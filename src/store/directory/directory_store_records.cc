@@ -34,6 +34,7 @@ Task<Result<std::uint64_t>> DirectoryStore::update_register(std::string name,
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay under_way(state, lease);
   const Mutex::Guard guard = co_await state.registers_mutex.lock();
+  CO_TRY_STATUS(state.check_path());
   auto found = state.directory.registers.find(name);
   const std::uint64_t version =
       found == state.directory.registers.end() ? 0 : found->second.content.version;

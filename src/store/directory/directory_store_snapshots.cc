@@ -91,6 +91,7 @@ std::uint64_t DirectoryStore::State::look_ahead(Segment segment, Range range) {
 
 Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Range>> wanted,
                                                bool looks_ahead) {
+  CO_TRY_STATUS(check_path());
   if (looks_ahead) add_next_new_segments(files, wanted);
   std::vector<ToKeep> round;
   std::uint64_t bytes = 0;
@@ -167,6 +168,7 @@ Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment
 Task<Status> DirectoryStore::State::move_to_snapshot(Segment segment) {
   // Let a round that may be copying from this file finish first.
   while (keeping) co_await keep_ended.next();
+  CO_TRY_STATUS(check_path());
   if (!snapshots.needs(segment, {0, no_end})) {
     CO_TRY_STATUS(files.unlink(segment));
     file_gone(segment);
@@ -211,6 +213,7 @@ Task<Result<disk::SnapshotId>> DirectoryStore::create_snapshot(std::string name,
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
   const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
+  CO_TRY_STATUS(state.check_path());
   for (const StoredSnapshotPointer& other : state.snapshots.chain()) {
     if (!other->is_rest && other->name == name) {
       co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
@@ -278,6 +281,7 @@ Task<Status> DirectoryStore::delete_snapshot(disk::SnapshotId id, LeaseNumber le
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay guard(state, lease);
   const Mutex::Guard locked = co_await state.snapshots_mutex.lock();
+  CO_TRY_STATUS(state.check_path());
   const StoredSnapshotPointer snapshot = state.snapshots.find(id);
   if (!snapshot) co_return fail(state.no_snapshot(id));
   // Write the list first. While a crash could bring the snapshot back, copying for it must go on.

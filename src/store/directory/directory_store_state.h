@@ -113,6 +113,9 @@ struct DirectoryStore::State {
   // Marks the store as broken. After a failed sync it is unknown which acknowledged data the host
   // has dropped.
   Status break_down(Error error);
+  // Breaks down unless the store's path still leads to this store. To be called before a change
+  // that goes by a file's name, which would otherwise damage a copy that was moved into its place.
+  Status check_path();
 
   // Null means that the segment was never written. Fails if the store's directory has gone.
   Result<SegmentFilePointer> find(Segment segment);

@@ -9,7 +9,10 @@
 
 #include <filesystem>
 #include <fstream>
+#include <functional>
+#include <map>
 #include <set>
+#include <sstream>
 
 #include "base/number.h"
 #include "disk/test_contract.h"
@@ -545,6 +548,47 @@ TEST_F(HistoryTest, AnOlderCopyInItsPlaceIsNeitherWrittenNorReopened) {
   std::filesystem::rename(path, copy);
   std::filesystem::rename(directory / "elsewhere", path);
   EXPECT_TRUE(wait(store->reopen()));
+}
+
+TEST_F(HistoryTest, NoChangeThatGoesByNameReachesACopyInItsPlace) {
+  const auto contents_of_path = [this] {
+    std::map<std::string, std::string> files;
+    for (const auto& entry : std::filesystem::recursive_directory_iterator(path)) {
+      std::ostringstream bytes;
+      if (entry.is_regular_file()) bytes << std::ifstream(entry.path()).rdbuf();
+      files[entry.path()] = bytes.str();
+    }
+    return files;
+  };
+  using Change = std::function<bool(DirectoryStore&)>;
+  const Change changes[] = {
+      [this](auto& store) {
+        return write(store, {Segment{2}, 0}, Bytes(10)).has_value();
+      },
+      [this](auto& store) {
+        return wait(store.discard({Segment{2}, 0}, ~0ull, me)).has_value();
+      },
+      [this](auto& store) {
+        return wait(store.discard({Segment{3}, 0}, ~0ull, me)).has_value();
+      },
+      [this](auto& store) { return wait(store.write_register("r", 0, Bytes(1), me)).has_value(); },
+      [this](auto& store) { return wait(store.create_snapshot("b", WallTime{2}, me)).has_value(); },
+  };
+  for (const Change& change : changes) {
+    auto store = create_with_me();
+    write_durably(*store);
+    ASSERT_TRUE(wait(store->create_snapshot("a", WallTime{1}, me)));
+    ASSERT_TRUE(write(*store, {Segment{3}, 0}, Bytes(10, std::byte{1})));
+    make_copy();
+    std::filesystem::rename(path, directory / "elsewhere");
+    std::filesystem::rename(copy, path);
+    const auto before = contents_of_path();
+    EXPECT_FALSE(change(*store)) << &change - changes;
+    EXPECT_TRUE(contents_of_path() == before) << &change - changes;
+    store.reset();
+    std::filesystem::remove_all(path);
+    std::filesystem::remove_all(directory / "elsewhere");
+  }
 }
 
 TEST_F(DirectoryStoreTest, ARegisterTornByAPowerCutKeepsItsOldValue) {
