@@ -439,11 +439,6 @@ Task<void> DataRequests::fsync(Request request, bool data_only) {
   return while_writers_wait(request, operations_.fsync(request.inode, data_only));
 }
 
-Task<void> DataRequests::sync_everything(Request request) {
-  auto done = co_await operations_.sync_everything();
-  replies_.status(request, done);
-}
-
 Task<void> DataRequests::statfs(Request request) {
   auto found = co_await operations_.statfs();
   if (!found) {

@@ -39,7 +39,6 @@ class DataRequests {
   Task<void> fallocate(Request request, fuse_fallocate_in in);
   Task<void> seek(Request request, fuse_lseek_in in);
   Task<void> fsync(Request request, bool data_only);
-  Task<void> sync_everything(Request request);
   Task<void> statfs(Request request);
 
   // Before a reply tells the kernel where the file ends: it is to believe that. True: it does, or

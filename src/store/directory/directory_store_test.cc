@@ -17,6 +17,7 @@
 #include "base/number.h"
 #include "disk/test_contract.h"
 #include "store/directory/control_files.h"
+#include "store/directory/history_file.h"
 #include "store/directory/slot_file.h"
 #include "store/directory/snapshots/stored_snapshot.h"
 #include "store/nested_disk.h"
@@ -524,6 +525,22 @@ TEST_F(HistoryTest, ACountThatAPowerCutHasTakenIsNoRollbackAlsoInALaterCopy) {
   EXPECT_TRUE(open_copy()->contains(seen));
   seen.synced = seen.count;
   EXPECT_FALSE((*open())->contains(seen));
+}
+
+TEST_F(HistoryTest, OnlyIncarnationsThatAClientMayKnowPushOlderOnesOut) {
+  const lock::StorePosition known = write_durably(*create_with_me());
+  std::uint64_t incarnation = known.incarnation;
+  const auto begin_many = [&](bool tells_position) {
+    for (std::uint64_t i = 0; i < HistoryFile::incarnations_max; ++i) {
+      const auto history = *HistoryFile::read(path);
+      ASSERT_TRUE(history->begin(++incarnation));
+      if (tells_position) (void)history->position();
+    }
+  };
+  begin_many(false);
+  EXPECT_TRUE((*HistoryFile::read(path))->contains(known));
+  begin_many(true);
+  EXPECT_FALSE((*HistoryFile::read(path))->contains(known));
 }
 
 TEST_F(HistoryTest, AStoreWithoutTheFileOpensAndContainsNoPosition) {

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <set>
 
 #include "base/checksum.h"
 #include "base/log.h"
@@ -48,6 +49,7 @@ Result<std::unique_ptr<HistoryFile>> HistoryFile::read(const std::string& store)
     const ByteView encoded = ByteView(bytes).subspan(at, history_record_size);
     Reader reader(encoded);
     Record record;
+    record.offset = at;
     for (std::uint64_t* field : {&record.incarnation, &record.id, &record.count,
                                  &record.origin.boot, &record.origin.inode, &record.origin.birth}) {
       *field = reader.get<std::uint64_t>();
@@ -93,6 +95,16 @@ Status HistoryFile::begin(std::uint64_t incarnation) {
   return {};
 }
 
+// The first empty record, or else that of the oldest incarnation.
+std::uint64_t HistoryFile::offset_for_new_record() const {
+  std::set<std::uint64_t> used;
+  for (const auto& [incarnation, record] : earlier_) used.insert(record.offset);
+  for (std::uint64_t offset = 0; offset < history_file_size; offset += history_record_size) {
+    if (!used.contains(offset)) return offset;
+  }
+  return earlier_.begin()->second.offset;
+}
+
 Status HistoryFile::record_new(std::uint64_t incarnation) {
   if (!file_) {
     TRY_STATUS(os::replace_file(store_, "history", Bytes(history_file_size)));
@@ -100,6 +112,7 @@ Status HistoryFile::record_new(std::uint64_t incarnation) {
   }
   for (const std::uint64_t number : undecided_) TRY_STATUS(write(earlier_.at(number)));
   current_.incarnation = incarnation;
+  current_.offset = offset_for_new_record();
   current_.id = os::RealRandom().next() | 1;
   TRY(current_.origin, origin(nullptr));
   TRY_STATUS(write(current_));
@@ -116,8 +129,7 @@ Status HistoryFile::write(const Record& record) const {
   }
   writer.put(record.state);
   writer.put(checksum(writer.view()));
-  const std::uint64_t offset = record.incarnation % incarnations_max * history_record_size;
-  return os::write_at(file_.get(), path_, offset, writer.view());
+  return os::write_at(file_.get(), path_, record.offset, writer.view());
 }
 
 void HistoryFile::advance() {
@@ -135,10 +147,15 @@ void HistoryFile::advance() {
 
 void HistoryFile::close() {
   const std::lock_guard guard(mutex_);
+  if (file_ && current_.id != 0 && !is_known_to_clients_) {
+    // A record that stays only takes a place.
+    (void)os::write_at(file_.get(), path_, current_.offset, Bytes(history_record_size));
+  }
   file_.reset();
 }
 
 lock::StorePosition HistoryFile::position() const {
+  is_known_to_clients_.store(true, std::memory_order_relaxed);
   const std::uint64_t count = count_;
   return {current_.incarnation, current_.id, count, std::min<std::uint64_t>(synced_, count)};
 }

@@ -30,6 +30,8 @@ class HistoryFile final : public lock::StoreHistory {
  public:
   static constexpr std::uint64_t incarnations_max = 1024;  // Older ones are overwritten.
 
+  ~HistoryFile() override { close(); }
+
   // Changes nothing. A store without the file has an empty history.
   static Result<std::unique_ptr<HistoryFile>> read(const std::string& store);
   // Records a new incarnation, durably. If the disk has no space for that, the incarnation has no
@@ -39,7 +41,10 @@ class HistoryFile final : public lock::StoreHistory {
   // Counts one durable change. To be called after its bytes were written, and before it is
   // acknowledged. If the count cannot be written, the position stays as it is.
   void advance();
-  void close();  // Nothing is counted any more.
+  // Nothing is counted any more. If position() was never called, no client can know this
+  // incarnation, and its record is erased. A server that fails to start again and again thus does
+  // not push out the incarnation that its clients are waiting with.
+  void close();
 
   lock::StorePosition position() const override;
   bool contains(const lock::StorePosition& position) const override;
@@ -54,11 +59,13 @@ class HistoryFile final : public lock::StoreHistory {
     std::uint64_t incarnation = 0, id = 0, count = 0;
     Origin origin;
     State state = State::open;
+    std::uint64_t offset = 0;  // in the file, in bytes
   };
 
   explicit HistoryFile(const std::string& store) : store_(store), path_(store + "/history") {}
   Result<Origin> origin(bool* was_modified_by_others) const;
   Status write(const Record& record) const;
+  std::uint64_t offset_for_new_record() const;
   Status record_new(std::uint64_t incarnation);
 
   const std::string store_, path_;
@@ -69,6 +76,7 @@ class HistoryFile final : public lock::StoreHistory {
   os::FileDescriptor file_;
   std::chrono::steady_clock::time_point sync_due_;
   std::atomic<std::uint64_t> count_ = 0, synced_ = 0;
+  mutable std::atomic<bool> is_known_to_clients_ = false;
 };
 
 }  // namespace plumeria::stores
