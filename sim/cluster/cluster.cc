@@ -230,7 +230,7 @@ std::optional<Error> Cluster::start_error(std::size_t mount) const {
 lock::LeaseNumber Cluster::lease_of(std::size_t mount) const {
   const MountSlot& slot = mounts_[mount];
   if (!slot.process) return lock::LeaseNumber::none;
-  return slot.process->mount->status().clerk.membership.lease;
+  return slot.process->mount->status().clerk.join_result.lease;
 }
 
 Kernel& Cluster::kernel(std::size_t mount) {

@@ -275,7 +275,7 @@ void Kernel::release(InodeNumber number) {
   }
 }
 
-Task<void> Kernel::drop(InodeNumber number, mount::What what) {
+Task<void> Kernel::drop(InodeNumber number, mount::Invalidation what) {
   trace("drop", number, (what.attributes ? 1 : 0) + (what.pages ? 2 : 0) + (what.names ? 4 : 0));
   Inode& inode = inode_at(number);
   ++count_.drops;
@@ -337,7 +337,7 @@ Task<void> Kernel::tell_what_is_held_up(Duration after) {
   }
 }
 
-Task<bool> Kernel::drop_everything(TimePoint deadline) {
+Task<bool> Kernel::invalidate_all(TimePoint deadline) {
   tasks_.spawn(tell_what_is_held_up((deadline - world_.clock.now()) / 2));
   const auto left = std::make_shared<std::uint64_t>(0);
   for (auto& [number, inode] : inodes_) {

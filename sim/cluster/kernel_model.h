@@ -146,9 +146,9 @@ class Kernel final : public mount::KernelCache {
 
   // mount::KernelCache.
   void hold(InodeNumber inode) override;
-  Task<void> drop(InodeNumber inode, mount::What what) override;
+  Task<void> drop(InodeNumber inode, mount::Invalidation what) override;
   void release(InodeNumber inode) override;
-  Task<bool> drop_everything(TimePoint deadline) override;
+  Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void lost_data(InodeNumber inode) override;
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }

@@ -395,7 +395,7 @@ void Nemesis::watch() {
       if (workload_ != nullptr) workload_->lost(i, watched.healthy_at, now);
     }
     const clerk::ClerkStatus& clerk = status.clerk;
-    const bool healthy = clerk.membership.lease != LeaseNumber::none && !clerk.suspended &&
+    const bool healthy = clerk.join_result.lease != LeaseNumber::none && !clerk.suspended &&
                          !clerk.lost && clerk.lease_left > Duration{0} && !status.rejoining;
     if (clerk.suspended) rarely<"world: suspended">();
     watched.healthy = healthy && !cluster_.node(i).paused();

@@ -33,7 +33,7 @@ BlockCache::BlockCache(World world, disk::VirtualDisk& disk, wal::Log& log, cler
       disk_(disk),
       log_(log),
       clerk_(clerk),
-      lease_(clerk.membership().lease),
+      lease_(clerk.join_result().lease),
       capacity_(std::max<std::uint64_t>(capacity, 64)),
       geometry_(geometry),
       memory_({.max_blocks_per_chunk = 256, .largest_required_pool_block = format::block_size}),

@@ -238,7 +238,8 @@ std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_locati
   return give(name, mode, by);
 }
 
-std::optional<Pin> Clerk::try_local_to_forget(LockName name, Mode mode, std::source_location by) {
+std::optional<Pin> Clerk::try_local_to_invalidate(LockName name, Mode mode,
+                                                  std::source_location by) {
   if (!lasts() || !state_->locks.try_pin_first(state_->now(), name, mode)) return std::nullopt;
   return give(name, mode, by);
 }
@@ -280,7 +281,7 @@ Clerk::~Clerk() {
 
 void Clerk::set_handler(RevokeHandler* handler) { state_->locks.set_handler(handler); }
 
-Task<Result<Membership>> Clerk::join(Duration timeout) {
+Task<Result<JoinResult>> Clerk::join(Duration timeout) {
   State* const s = state_.get();
   CHECK(s->locks.has_handler());
   s->transport.on_message(net::Channel::lock,
@@ -293,7 +294,7 @@ Task<Result<Membership>> Clerk::join(Duration timeout) {
 
 Task<Status> Clerk::leave() { return state_->lease_client.leave(); }
 void Clerk::declare_lost(std::string reason) { state_->lease_client.lose(reason); }
-Task<void> Clerk::settled() { return state_->locks.settled(); }
+Task<void> Clerk::wait_for_handler() { return state_->locks.wait_for_handler(); }
 void Clerk::abandon_calls() { state_->locks.abandon_calls(); }
 
 // ---- File locks ----
@@ -349,7 +350,7 @@ void Clerk::note_change(LockName name) const {
   if (state_->options.observer != nullptr) state_->options.observer->changed(name);
 }
 
-const Membership& Clerk::membership() const { return state_->lease_client.membership(); }
+const JoinResult& Clerk::join_result() const { return state_->lease_client.join_result(); }
 
 bool Clerk::holds() const { return usable(); }
 
@@ -366,7 +367,7 @@ ClerkStatus Clerk::status() const {
   const State& s = *state_;
   const LockCounts& counts = s.locks.counts();
   ClerkStatus status;
-  status.membership = s.lease_client.membership();
+  status.join_result = s.lease_client.join_result();
   status.suspended = s.lease_client.lease().suspended();
   status.lost = s.locks.core().is_lost() && !s.lease_client.has_left();
   status.locks_shared = s.locks.core().held_shared();

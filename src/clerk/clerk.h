@@ -131,7 +131,7 @@ struct ClerkOptions {
 };
 
 // The result of a join.
-struct Membership {
+struct JoinResult {
   LeaseNumber lease{};
   std::uint32_t slot = 0;  // the log slot of this lease
   Duration lease_duration{};
@@ -139,7 +139,7 @@ struct Membership {
 };
 
 struct ClerkStatus {
-  Membership membership;
+  JoinResult join_result;
   bool suspended = false, lost = false;
   std::uint64_t locks_shared = 0, locks_exclusive = 0;
   // `revokes` and `downgrades` count releases to none and to shared, whichever side wanted them.
@@ -161,7 +161,7 @@ class Clerk final : public PinOwner {
 
   // Gets a lease. Retries until the server answers, or returns Errc::unavailable with the last
   // error when `timeout` has passed.
-  Task<Result<Membership>> join(Duration timeout);
+  Task<Result<JoinResult>> join(Duration timeout);
   // Releases all locks without calling the handler, and ends the lease cleanly. Requires: the mount
   // has written everything back and has stopped.
   Task<Status> leave();
@@ -170,7 +170,7 @@ class Clerk final : public PinOwner {
 
   // Returns when no call of the handler is running. No new call begins once the lease is lost, so
   // the clerk may then be destroyed and replaced while the executor keeps running.
-  Task<void> settled();
+  Task<void> wait_for_handler();
   // Destroys the running calls of the handler, before the things that they use are destroyed. Pins
   // that are dropped afterwards trigger nothing. Requires: nothing can resume these calls any more
   // (TaskScope in base/task.h), as at the end of a process.
@@ -191,8 +191,8 @@ class Clerk final : public PinOwner {
                                std::source_location by = std::source_location::current());
   // Like try_local(), for a mount that invalidates the kernel's caches because its lease is running
   // out. A suspended clerk gives such pins until the deadline, and ahead of waiting operations.
-  std::optional<Pin> try_local_to_forget(LockName name, Mode mode,
-                                         std::source_location by = std::source_location::current());
+  std::optional<Pin> try_local_to_invalidate(
+      LockName name, Mode mode, std::source_location by = std::source_location::current());
   // Asks the server if necessary, but never revokes another client's lock, except as may_take()
   // allows. Returns Errc::again if the try is refused.
   Task<Result<Pin>> try_acquire(LockName name, Mode mode,
@@ -251,7 +251,7 @@ class Clerk final : public PinOwner {
   // Tells the observer that something under this lock was changed.
   void note_change(LockName name) const;
 
-  const Membership& membership() const;
+  const JoinResult& join_result() const;
   bool usable() const;  // neither suspended nor lost
   // Whether the lease's deadline is still ahead, so that no other client can have our locks.
   bool lasts() const;

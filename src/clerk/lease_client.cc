@@ -31,7 +31,7 @@ LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& 
 
 // ---- Joining ----
 
-Task<Result<Membership>> LeaseClient::join(Duration timeout) {
+Task<Result<JoinResult>> LeaseClient::join(Duration timeout) {
   CHECK(!joining_ && !is_joined_);
   if (instance_ == 0) instance_ = world_.random.next() | 1;
   joining_ = true;
@@ -45,7 +45,7 @@ Task<Result<Membership>> LeaseClient::join(Duration timeout) {
   });
   while (joining_) co_await changed_.next();
   world_.executor.cancel(until);
-  if (is_joined_) co_return membership_;
+  if (is_joined_) co_return join_result_;
   std::string why = join_error_;
   if (why.empty()) why = servers_.coordinator_error();
   if (why.empty()) why = "it does not answer";
@@ -66,14 +66,14 @@ void LeaseClient::joined(const lock::Header& header, const lock::Joined& answer)
   if (!is_joined_ && joining_) {
     is_joined_ = true;
     joining_ = false;
-    membership_.lease = answer.lease;
-    membership_.slot = answer.slot;
+    join_result_.lease = answer.lease;
+    join_result_.slot = answer.slot;
     servers_.follow(answer.lease, header.epoch, answer.layout);
     // The members wait for this report, and so does a coordinator that restarted during the join.
     servers_.report({}, {});
     changed_.notify_all();
   }
-  if (header.lease != membership_.lease || header.epoch != servers_.epoch()) return;
+  if (header.lease != join_result_.lease || header.epoch != servers_.epoch()) return;
   renewed(answer.sent, answer.terms, answer.wall);
 }
 
@@ -109,8 +109,8 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
 }
 
 void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall) {
-  const bool first = membership_.lease_duration == Duration::zero();
-  membership_.lease_duration = terms.duration;
+  const bool first = join_result_.lease_duration == Duration::zero();
+  join_result_.lease_duration = terms.duration;
   if (sent <= now()) learn_offset(sent, wall);
   const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
@@ -120,7 +120,7 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
   // one just behind it.
   const bool becomes_usable = !was_usable && keeper_.usable(now());
   if (!first && !resumed && !becomes_usable) return;
-  if (resumed) log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " goes on"));
+  if (resumed) log_info(absl::StrCat("clerk: lease ", raw(join_result_.lease), " goes on"));
   locks_.set_usable(keeper_.usable(now()));
 }
 
@@ -130,14 +130,14 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
 void LeaseClient::learn_offset(TimePoint sent, WallTime wall) {
   const std::int64_t trip = (now() - sent).count();
   const std::int64_t least = raw(wall) - raw(world_.clock.wall());
-  membership_.wall_offset = std::clamp(membership_.wall_offset, least, least + trip);
+  join_result_.wall_offset = std::clamp(join_result_.wall_offset, least, least + trip);
 }
 
 void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   // Queued items go to the servers of the old layout. Whatever those ignore is retried.
   servers_.flush();
-  servers_.follow(membership_.lease, epoch, layout);
-  log_info(absl::StrCat("clerk: lease ", raw(membership_.lease), " joins epoch ", raw(epoch),
+  servers_.follow(join_result_.lease, epoch, layout);
+  log_info(absl::StrCat("clerk: lease ", raw(join_result_.lease), " joins epoch ", raw(epoch),
                         " of ", servers_.count(), " lock servers"));
   servers_.send(lock::Renew{now()});
   if (leaving_) return;
@@ -157,7 +157,7 @@ void LeaseClient::look_at_lease() {
   if (due.reconnect) servers_.reconnect_coordinator("renewals of the lease are not answered");
   if (due.renew) servers_.send(lock::Renew{now()});
   if (!due.suspend) return;
-  log_warning(absl::StrCat("clerk: lease ", raw(membership_.lease),
+  log_warning(absl::StrCat("clerk: lease ", raw(join_result_.lease),
                            " could not be renewed: suspended until the lock service answers"));
   locks_.suspend(keeper_.deadline());
 }
@@ -181,7 +181,7 @@ Error LeaseClient::why_over() const {
 
 void LeaseClient::lose(std::string_view reason) {
   if (locks_.core().is_lost()) return;
-  lost_reason_ = absl::StrCat("lease ", raw(membership_.lease), ": ", std::string(reason));
+  lost_reason_ = absl::StrCat("lease ", raw(join_result_.lease), ": ", std::string(reason));
   log_error(absl::StrCat("clerk: ", lost_reason_, "; its locks are gone"));
   again_at_ = TimePoint::max();
   servers_.stop();
@@ -220,11 +220,12 @@ Task<Status> LeaseClient::leave() {
   std::weak_ptr<bool> guard = alive_;
   bool expired = false;
   bool* over = &expired;
-  const TimerId until = world_.executor.at(now() + membership_.lease_duration, [this, guard, over] {
-    if (guard.expired()) return;
-    *over = true;
-    changed_.notify_all();
-  });
+  const TimerId until =
+      world_.executor.at(now() + join_result_.lease_duration, [this, guard, over] {
+        if (guard.expired()) return;
+        *over = true;
+        changed_.notify_all();
+      });
   while (!is_over() && !expired) co_await changed_.next();
   world_.executor.cancel(until);
   const bool told = left_;

@@ -33,7 +33,7 @@ class LeaseClient {
               Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
   // As in Clerk.
-  Task<Result<Membership>> join(Duration timeout);
+  Task<Result<JoinResult>> join(Duration timeout);
   Task<Status> leave();
   void lose(std::string_view reason);
   Task<Status> wait_until_it_lasts();
@@ -45,9 +45,9 @@ class LeaseClient {
   bool has_left() const { return left_; }
   Error why_over() const;
   // Whether messages of this lease are for us.
-  bool has(LeaseNumber lease) const { return is_joined_ && lease == membership_.lease; }
+  bool has(LeaseNumber lease) const { return is_joined_ && lease == join_result_.lease; }
   bool is_joined() const { return is_joined_; }
-  const Membership& membership() const { return membership_; }
+  const JoinResult& join_result() const { return join_result_; }
   const LeaseKeeper& lease() const { return keeper_; }
 
   // Handles an item from the coordinator, which may be of another epoch or precede the lease.
@@ -79,7 +79,7 @@ class LeaseClient {
   FileLockCalls& file_locks_;
   Callback rearm_;
   LeaseKeeper keeper_;
-  Membership membership_;
+  JoinResult join_result_;
   std::uint64_t instance_ = 0;
   bool joining_ = false, is_joined_ = false, leaving_ = false, left_ = false;
   std::string join_error_, lost_reason_;

@@ -269,7 +269,7 @@ Task<void> Locks::tell_suspended(TimePoint deadline) {
 }
 
 // A task signals the event just before it ends, and the waiter resumes only after that.
-Task<void> Locks::settled() {
+Task<void> Locks::wait_for_handler() {
   while (calls_->running() > 0) co_await handler_returned_.next();
 }
 

@@ -76,7 +76,7 @@ class Locks {
   void lose(Error why, std::string_view reason);
 
   // See Clerk.
-  Task<void> settled();
+  Task<void> wait_for_handler();
   void abandon_calls();
 
  private:

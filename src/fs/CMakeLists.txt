@@ -1,5 +1,5 @@
 add_layer(fs
-  SOURCES admission.cc alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc
+  SOURCES change_gate.cc alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc
     data/data_holds.cc data/data_steps.cc data/fallocate.cc data/file_io.cc data/flusher.cc
     data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc data/write_back.cc
     file_locks.cc file_system.cc namespace/creation.cc namespace/directory.cc

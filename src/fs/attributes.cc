@@ -128,7 +128,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
 Task<Result<InodeAttributes::ChangeHold>> InodeAttributes::hold_for_change(InodeNumber inode,
                                                                            const Changes& changes) {
   ChangeHold hold;
-  CO_TRY(hold.change, co_await admission_.begin_change());
+  CO_TRY(hold.change, co_await change_gate_.begin_change());
   CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   if ((!changes.uid && !changes.gid) || core_.never_shared.contains(inode)) co_return hold;
   {
@@ -150,12 +150,12 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
                              : lost_data_.check_lost_if_meant(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
   Covered<Attributes> reply;
-  Admission::Change change;
+  ChangeGate::Change change;
   Pin owners;
   DataHolds::Hold hold;
   if (changes.size) {
     if (access == Access::normal) co_await write_back_.wait_for_cache();
-    CO_TRY(change.freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+    CO_TRY(change.freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
     auto held = co_await holds_.hold_data(inode, Mode::exclusive, access);
     if (!held) co_return fail(std::move(held).error());
     CO_TRY_STATUS(lost_data_.check_lost(inode));

@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "fs/admission.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/lost_data.h"
@@ -22,7 +22,7 @@ class InodeAttributes {
  public:
   InodeAttributes(Core& core, Upcalls& upcalls, LostData& lost_data, InodeLoader& inodes,
                   OpenFiles& open_files, DataHolds& holds, WriteBack& write_back,
-                  Admission& admission)
+                  ChangeGate& change_gate)
       : core_(core),
         upcalls_(upcalls),
         lost_data_(lost_data),
@@ -30,7 +30,7 @@ class InodeAttributes {
         open_files_(open_files),
         holds_(holds),
         write_back_(write_back),
-        admission_(admission) {}
+        change_gate_(change_gate) {}
 
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode);
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode);
@@ -52,7 +52,7 @@ class InodeAttributes {
 
  private:
   struct ChangeHold {
-    Admission::Change change;
+    ChangeGate::Change change;
     Pin owners, inode;
   };
   Task<Result<ChangeHold>> hold_for_change(InodeNumber inode, const Changes& changes);
@@ -68,7 +68,7 @@ class InodeAttributes {
   OpenFiles& open_files_;
   DataHolds& holds_;
   WriteBack& write_back_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
 };
 
 }  // namespace plumeria::fs

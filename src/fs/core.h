@@ -173,7 +173,7 @@ struct Core {
   };
   std::deque<DirtySince> dirty_order;
 
-  std::int64_t now() const { return raw(world.clock.wall()) + clerk.membership().wall_offset; }
+  std::int64_t now() const { return raw(world.clock.wall()) + clerk.join_result().wall_offset; }
   // The time stamps of a change at `at`, by next_time_stamp().
   std::int64_t next_mtime(const format::InodeView& view, std::int64_t at) {
     const FileState* file = file_of(view);

@@ -19,8 +19,8 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
             cache,
             clerk,
             std::move(superblock),
-            clerk.membership().lease,
-            clerk.membership().slot},
+            clerk.join_result().lease,
+            clerk.join_result().slot},
       allocator_(core_, upcalls),
       orphans_(core_),
       logged_data_(core_),
@@ -32,21 +32,21 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       open_files_(core_, tasks_, orphans_, lost_data_, inodes_),
       holds_(core_, tasks_),
       write_back_(core_, tasks_, upcalls, orphans_, lost_data_, options.dirty_data_max),
-      admission_(core_, tasks_, write_back_),
+      change_gate_(core_, tasks_, write_back_),
       free_space_(core_, allocator_, orphans_, write_back_, options.gives_back_at_once),
       flusher_(core_, tasks_, allocator_, write_back_, free_space_, options.write_back_interval),
-      revokes_(core_, tasks_, allocator_, logged_data_, holds_, write_back_, admission_),
+      revokes_(core_, tasks_, allocator_, logged_data_, holds_, write_back_, change_gate_),
       attributes_(core_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
-                  admission_),
-      xattrs_(core_, upcalls, allocator_, lost_data_, inodes_, holds_, admission_, free_space_),
-      file_io_(core_, tasks_, lost_data_, inodes_, open_files_, holds_, write_back_, admission_,
+                  change_gate_),
+      xattrs_(core_, upcalls, allocator_, lost_data_, inodes_, holds_, change_gate_, free_space_),
+      file_io_(core_, tasks_, lost_data_, inodes_, open_files_, holds_, write_back_, change_gate_,
                free_space_, attributes_, options.disk_is_remote),
       lookup_(core_, tasks_, look_ahead_, lost_data_, inodes_, attributes_),
-      creation_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, open_files_, admission_,
-                free_space_, attributes_, lookup_),
+      creation_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, open_files_,
+                change_gate_, free_space_, attributes_, lookup_),
       links_(core_, tasks_, upcalls, allocator_, orphans_, look_ahead_, lost_data_, inodes_,
-             admission_, free_space_, lookup_),
-      rename_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, admission_, free_space_,
+             change_gate_, free_space_, lookup_),
+      rename_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, change_gate_, free_space_,
               creation_, links_) {
   core_.allocator = &allocator_;
   core_.orphans = &orphans_;
@@ -66,8 +66,8 @@ Task<Status> FileSystem::start() {
   tasks_.spawn(flusher_.background());
   tasks_.spawn(flusher_.log_syncer());
   tasks_.spawn(write_back_.trimmer());
-  tasks_.spawn(admission_.fetch(preparation_lock));
-  tasks_.spawn(admission_.fetch(owners_lock));
+  tasks_.spawn(change_gate_.fetch(preparation_lock));
+  tasks_.spawn(change_gate_.fetch(owners_lock));
   co_return Status();
 }
 
@@ -114,7 +114,7 @@ void FileSystem::lose() {
   write_back_.wake_flusher();
   write_back_.wake_trimmer();
   flusher_.wake_log_syncer();
-  admission_.locks_changed();
+  change_gate_.locks_changed();
 }
 
 // The tasks end by themselves when their current wait ends.

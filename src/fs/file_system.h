@@ -10,7 +10,7 @@
 //   Revokes                               write-back before a lock is released  revokes.h
 //   Flusher                               when dirty files are committed        data/
 //   FreeSpace                             space promised to writers, statfs     alloc/
-//   Admission                             log reservation and freeze lock       admission.h
+//   ChangeGate                            log reservation and freeze lock       change_gate.h
 //   WriteBack                             commits, checkpoints, throttling      data/
 //   DataHolds                             operations that run under a revoke    data/
 //   OpenFiles                             handles                               data/
@@ -31,10 +31,10 @@
 #include <string>
 #include <vector>
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
 #include "fs/attributes.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/file_io.h"
@@ -145,7 +145,7 @@ class FileSystem : public Operations {
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything() { return write_back_.commit_everything(); }
   // To be called when a revoke has begun or ended.
-  void locks_changed() { admission_.locks_changed(); }
+  void locks_changed() { change_gate_.locks_changed(); }
   // Whether the file is open for writing on this mount.
   bool has_writer(InodeNumber inode) const { return open_files_.has_writer(inode); }
   // For a truncation that is answered before it is done: the file's attributes show `size` until
@@ -194,7 +194,7 @@ class FileSystem : public Operations {
   OpenFiles open_files_;
   DataHolds holds_;
   WriteBack write_back_;
-  Admission admission_;
+  ChangeGate change_gate_;
   FreeSpace free_space_;
   Flusher flusher_;
   Revokes revokes_;

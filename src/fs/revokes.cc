@@ -43,11 +43,11 @@ Task<void> Revokes::prepare_release(LockName name, Mode keep) {
   if (name.lock_class == LockClass::alloc_group) allocator_.released(name.number);
   // Request the lock again for the next snapshot. It is granted when this one is made.
   if (name == preparation_lock && keep == Mode::none && !core_.stopping) {
-    tasks_.spawn(admission_.fetch(preparation_lock));
+    tasks_.spawn(change_gate_.fetch(preparation_lock));
   }
   // Nobody waits for this lock. Without it, dentries are merely looked up again at each use.
   if (name == owners_lock && keep == Mode::none && !core_.stopping)
-    tasks_.spawn(admission_.fetch(owners_lock));
+    tasks_.spawn(change_gate_.fetch(owners_lock));
   if (name == freeze_lock) write_back_.end_snapshot();
   if (keep == Mode::none) core_.cache.drop(name);
 }
@@ -126,7 +126,7 @@ Task<Status> Revokes::commit_dirty(InodeNumber inode) {
     }
     if (pin.error().code != Errc::again) co_return fail(std::move(pin).error());
     // The revoke commits the file.
-    if (core_.clerk.revoking(inode_lock(inode))) co_await admission_.next_lock_change();
+    if (core_.clerk.revoking(inode_lock(inode))) co_await change_gate_.next_lock_change();
   }
 }
 

@@ -5,8 +5,8 @@
 // Errors     None reach the caller. A failed write-back is retried until the lease is lost.
 #pragma once
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/logged_data.h"
@@ -17,14 +17,14 @@ namespace plumeria::fs {
 class Revokes {
  public:
   Revokes(Core& core, TaskScope& tasks, Allocator& allocator, LoggedData& logged_data,
-          DataHolds& holds, WriteBack& write_back, Admission& admission)
+          DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate)
       : core_(core),
         tasks_(tasks),
         allocator_(allocator),
         logged_data_(logged_data),
         holds_(holds),
         write_back_(write_back),
-        admission_(admission) {}
+        change_gate_(change_gate) {}
 
   Task<void> prepare_release(LockName name, Mode keep);  // See FileSystem::prepare_release().
 
@@ -41,7 +41,7 @@ class Revokes {
   LoggedData& logged_data_;
   DataHolds& holds_;
   WriteBack& write_back_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
 };
 
 }  // namespace plumeria::fs

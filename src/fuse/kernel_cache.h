@@ -57,10 +57,10 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
               NameCache name_cache, absl::AnyInvocable<void()> drain);
 
   void hold(fs::InodeNumber inode) override;
-  Task<void> drop(fs::InodeNumber inode, mount::What what) override;
+  Task<void> drop(fs::InodeNumber inode, mount::Invalidation what) override;
   void release(fs::InodeNumber inode) override;
   bool keeps_write(fs::InodeNumber inode) const override;
-  Task<bool> drop_everything(TimePoint deadline) override;
+  Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void lost_data(fs::InodeNumber inode) override;
   void attributes_changed(fs::InodeNumber inode) override;
@@ -143,7 +143,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   // Around the life of a handle, from when it is asked for.
   void handle_begins(fs::InodeNumber inode) { ++handles_[inode]; }
   void handle_ends(fs::InodeNumber inode);
-  // Whether drop_everything() has left pages of the file, which had no handle. No new one must find
+  // Whether invalidate_all() has left pages of the file, which had no handle. No new one must find
   // them. To drop them requires: a handle has begun, and nothing is pinned.
   bool has_old_pages(fs::InodeNumber inode) const { return with_old_pages_.contains(inode); }
   Task<void> drop_old_pages(fs::InodeNumber inode);
@@ -248,7 +248,7 @@ class KernelCache final : public mount::KernelCache, private PagesOfSizes {
   void answer_under_revoke(fs::InodeNumber inode, const std::vector<std::uint64_t>& uniques);
 
   // `is_revoked`: the lock is held and goes; else the lease runs out.
-  Task<void> drop(fs::InodeNumber inode, mount::What what, bool is_revoked);
+  Task<void> drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoked);
   Task<void> let_revoke_finish(fs::InodeNumber inode);
   Task<void> wait_for_readers(fs::InodeNumber inode);
   Task<void> shut_writers_out(fs::InodeNumber inode);

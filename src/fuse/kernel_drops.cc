@@ -52,11 +52,11 @@ Task<void> KernelCache::wait_for_replies(fs::InodeNumber inode) {
   }
 }
 
-Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what) {
+Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   return drop(inode, what, true);
 }
 
-Task<void> KernelCache::drop(fs::InodeNumber inode, mount::What what, bool is_revoked) {
+Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool is_revoked) {
   if (stopped_ || planted(Fault::kernel_invalidation_left_out)) co_return;
   const bool keeps_names = is_alone_ && is_revoked;
   if (inode == fs::all_owners) {

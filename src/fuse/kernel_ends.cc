@@ -52,7 +52,7 @@ class Drops {
 
 Task<void> KernelCache::drop_one(fs::InodeNumber inode) {
   hold(inode);
-  mount::What everything;
+  mount::Invalidation everything;
   everything.attributes = everything.pages = true;
   everything.is_exclusive = true;  // or there are no pages, or nobody who changes them
   told_.insert(inode);
@@ -138,7 +138,7 @@ Task<void> KernelCache::drop_old_pages(fs::InodeNumber inode) {
   with_old_pages_.erase(inode);
 }
 
-Task<bool> KernelCache::drop_everything(TimePoint deadline) {
+Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
   second_lookup_.let_go_of_all();
   if (stopped_) co_return true;
   names_.raise_epoch();

@@ -102,8 +102,8 @@ int Client::open() {
 
 Task<void> Client::begin(int* error, std::function<void()> done) {
   auto term = std::make_unique<Term>(*this, ++last_term_);
-  Task<Result<clerk::Membership>> joining = term->clerk.join(options_.timeout);
-  const Result<clerk::Membership> joined = co_await joining;
+  Task<Result<clerk::JoinResult>> joining = term->clerk.join(options_.timeout);
+  const Result<clerk::JoinResult> joined = co_await joining;
   // Even if the join failed, the term lives as long as the client, because its clerk is still on
   // the call stack.
   term_ = std::move(term);
@@ -122,12 +122,12 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
 // it, then retries the join as long as it takes.
 Task<void> Client::begin_again(std::unique_ptr<Term> lost) {
   while (lost->users > 0) co_await changed_.next();
-  Task<void> settling = lost->clerk.settled();
+  Task<void> settling = lost->clerk.wait_for_handler();
   co_await settling;
   while (!is_closing_) {
     auto term = std::make_unique<Term>(*this, ++last_term_);
-    Task<Result<clerk::Membership>> joining = term->clerk.join(options_.timeout);
-    const Result<clerk::Membership> joined = co_await joining;
+    Task<Result<clerk::JoinResult>> joining = term->clerk.join(options_.timeout);
+    const Result<clerk::JoinResult> joined = co_await joining;
     if (joined && !is_closing_) {
       term_ = std::move(term);
       break;

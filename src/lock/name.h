@@ -50,7 +50,7 @@ inline const char* class_name(LockClass lock_class) {
     case LockClass::slot:
       return "slot";
     case LockClass::alloc_group:
-      return "allocation group";
+      return "alloc-group";
     case LockClass::program:
       return "program";
   }

@@ -27,7 +27,7 @@
 namespace plumeria::mount {
 
 // What the kernel is to invalidate of one inode.
-struct What {
+struct Invalidation {
   bool attributes = false;
   bool pages = false;
   // For a directory: its dentries, positive and negative, and its cached readdir results.
@@ -39,7 +39,7 @@ struct What {
 class KernelCache : public fs::Upcalls {
  public:
   virtual void hold(fs::InodeNumber inode) = 0;
-  virtual Task<void> drop(fs::InodeNumber inode, What what) = 0;
+  virtual Task<void> drop(fs::InodeNumber inode, Invalidation what) = 0;
   virtual void release(fs::InodeNumber inode) = 0;
   // Between hold() and release(): whether a write(2) is among the held requests.
   virtual bool keeps_write(fs::InodeNumber) const { return false; }
@@ -47,8 +47,8 @@ class KernelCache : public fs::Upcalls {
   // (docs/protocol.md, "Leases"). Returns true if that was finished before `deadline`; otherwise
   // the rest continues in the background. Pages of a file that is not open may stay until it is
   // opened.
-  virtual Task<bool> drop_everything(TimePoint deadline) = 0;
-  // During drop_everything(), `handler` is called for each file whose pages are still cached when
+  virtual Task<bool> invalidate_all(TimePoint deadline) = 0;
+  // During invalidate_all(), `handler` is called for each file whose pages are still cached when
   // half of the time has passed.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
   virtual void on_held_up(HeldUp handler) = 0;

@@ -105,7 +105,7 @@ struct Mount::State : clerk::RevokeHandler {
 
   bool knows_file_system() const { return scope != nullptr && scope->file_system != nullptr; }
   bool is_needed(LockName name) const;
-  What what_to_invalidate(fs::InodeNumber inode, Mode keep) const;
+  Invalidation what_to_invalidate(fs::InodeNumber inode, Mode keep) const;
 
   void revoke_begins(LockName name, Mode keep) override;
   Task<void> prepare_release(LockName name, Mode keep) override;
@@ -166,8 +166,8 @@ bool Mount::State::is_needed(LockName name) const {
   return inode == fs::all_owners || inode == fs::root_inode || kernel.cached_generation(inode) != 0;
 }
 
-What Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) const {
-  What what;
+Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) const {
+  Invalidation what;
   if (!knows_file_system()) return what;
   what.is_exclusive =
       scope->clerk->held({lock::LockClass::inode, raw(inode)}) == lock::Mode::exclusive;
@@ -197,7 +197,7 @@ void Mount::State::revoke_begins(LockName name, Mode) {
 Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
   if (name.lock_class == LockClass::inode) {
     const fs::InodeNumber inode{name.number};
-    const What what = what_to_invalidate(inode, keep);
+    const Invalidation what = what_to_invalidate(inode, keep);
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
       proxy.revoke_waits(inode, true);
@@ -226,7 +226,7 @@ Task<void> Mount::State::suspended(TimePoint deadline) {
   log_warning(
       absl::StrCat(options.label, ": the lease cannot be renewed; waiting for the lock server"));
   proxy.mapped_writes().set_hurried(true);
-  (void)co_await kernel.drop_everything(deadline);
+  (void)co_await kernel.invalidate_all(deadline);
 }
 
 void Mount::State::resumed() {
@@ -255,7 +255,7 @@ void Mount::State::fenced(lock::LeaseNumber lease) {
   std::weak_ptr<bool> guard = alive;
   world.executor.post([this, guard, lease] {
     if (guard.expired() || !knows_file_system()) return;
-    if (scope->clerk->membership().lease != lease) return;
+    if (scope->clerk->join_result().lease != lease) return;
     if (scope->clerk->usable()) rarely<"mount: the disk's fence is noticed first">();
     scope->clerk->declare_lost("the disk refuses it");
   });
@@ -265,11 +265,11 @@ void Mount::State::fenced(lock::LeaseNumber lease) {
 // fail instead of waiting for a disk that may be broken for good.
 void Mount::State::cannot_write(const Error& error) {
   if (error.code == Errc::fenced || error.code == Errc::shut_down || !knows_file_system()) return;
-  const lock::LeaseNumber lease = scope->clerk->membership().lease;
+  const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   std::weak_ptr<bool> guard = alive;
   world.executor.post([this, guard, lease, error] {
     if (guard.expired() || !knows_file_system()) return;
-    if (scope->clerk->membership().lease != lease || scope->clerk->status().lost) return;
+    if (scope->clerk->join_result().lease != lease || scope->clerk->status().lost) return;
     rarely<"mount: its lease is abandoned for an error of the disk">();
     disk_error = Error{error.code == Errc::no_space ? Errc::no_space : Errc::io, error.what};
     scope->clerk->declare_lost(absl::StrCat("nothing can be written: ", error.message()));
@@ -304,11 +304,11 @@ void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
 // for resending under that lease, or they would fail every later flush.
 Task<void> Mount::State::end_scope() {
   CHECK(knows_file_system());
-  co_await scope->log->settled();
+  co_await scope->log->drain_writes();
   CHECK(!serving);
   CHECK(snapshot_calls == 0);
   earlier_losses_of_changes += scope->file_system->losses_noted();
-  const lock::LeaseNumber lease = scope->clerk->membership().lease;
+  const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   scope.reset();
   disk.forget(lease);
 }
@@ -318,7 +318,7 @@ Task<void> Mount::State::end_scope() {
 Task<void> Mount::State::rejoin() {
   CHECK(!serving);
   CHECK(knows_file_system());
-  (void)co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
+  (void)co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   co_await proxy.drained();
   co_await until_no_snapshot_calls();
   std::vector<fs::Handle> handles = scope->file_system->handles();
@@ -327,11 +327,11 @@ Task<void> Mount::State::rejoin() {
     log_error(absl::StrCat(options.label, ": inode ", raw(lost.inode), " lost changes"));
   }
   co_await scope->file_system->wait_for_tasks();
-  co_await scope->clerk->settled();
+  co_await scope->clerk->wait_for_handler();
   // Invalidate again: the replies to the last calls have entered the kernel's cache since.
   const bool invalidated_all =
-      co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
-  if (disk_error && invalidated_all) abandon(scope->clerk->membership().lease, *disk_error);
+      co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
+  if (disk_error && invalidated_all) abandon(scope->clerk->join_result().lease, *disk_error);
   co_await end_scope();
   std::string complaint;
   Duration pause = 1s;
@@ -347,7 +347,7 @@ Task<void> Mount::State::rejoin() {
       log_error(absl::StrCat(options.label, ": ", started.error().message()));
       scope->file_system->lose();
       co_await scope->file_system->wait_for_tasks();
-      co_await scope->clerk->settled();
+      co_await scope->clerk->wait_for_handler();
       co_await end_scope();
     } else if (const std::string why = fresh.error().message(); why != complaint) {
       log_error(absl::StrCat(options.label, ": cannot join again: ", why));
@@ -379,7 +379,7 @@ Task<void> Mount::State::invalidate_rest(bool invalidated_all) {
   const std::uint64_t loss = losses;
   while (!invalidated_all && loss == losses && !stopping) {
     rarely<"mount: the kernel invalidates late after a lost lease">();
-    invalidated_all = co_await kernel.drop_everything(world.clock.now() + invalidation_timeout);
+    invalidated_all = co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   }
   if (loss != losses || stopping || is_rolled_back()) co_return;
   proxy.accept_mapped();
@@ -434,7 +434,7 @@ Task<Status> Mount::stop() {
   if (!status && !scope.clerk->status().lost) {
     rarely<"mount: it ends without having written everything back">();
     scope.clerk->declare_lost(absl::StrCat("it ends with an error: ", status.error().message()));
-    state.abandon(scope.clerk->membership().lease, status.error());
+    state.abandon(scope.clerk->join_result().lease, status.error());
   }
   Status left = co_await scope.clerk->leave();
   co_return status ? left : status;

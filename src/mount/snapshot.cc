@@ -40,8 +40,8 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   made.prepared = prepared - begun;
   CO_TRY(clerk::Pin freeze, co_await clerk.acquire(fs::freeze_lock, Mode::exclusive));
   if (write_back) co_await write_back(fs::freeze_lock);
-  const WallTime now{raw(world.clock.wall()) + clerk.membership().wall_offset};
-  CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.membership().lease));
+  const WallTime now{raw(world.clock.wall()) + clerk.join_result().wall_offset};
+  CO_TRY(made.id, co_await disk.create_snapshot(std::move(name), now, clerk.join_result().lease));
   freeze.drop();
   clerk.give_back(fs::freeze_lock);
   made.paused = world.clock.now() - prepared;
@@ -58,7 +58,7 @@ Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string 
 
 Task<Status> remove_snapshot(clerk::Clerk& clerk, disk::VirtualDisk& disk, std::string name) {
   CO_TRY(const disk::Snapshot snapshot, co_await find_snapshot(disk, std::move(name)));
-  co_return co_await disk.delete_snapshot(snapshot.id, clerk.membership().lease);
+  co_return co_await disk.delete_snapshot(snapshot.id, clerk.join_result().lease);
 }
 
 Visit::Visit(World world, net::Transport& transport, net::PeerId server, std::string label)

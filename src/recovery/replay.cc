@@ -132,11 +132,11 @@ class Replayer {
       const Status read = co_await read_log(slot);
       if (read) continue;
       if (!options_.salvage || read.error().code != Errc::corrupt) co_return read;
-      report_.given_up.push_back(read.error().message());
+      report_.skipped.push_back(read.error().message());
       if (data_dropped_ > 0) {
-        report_.given_up.push_back(absl::StrCat("the data of ", data_dropped_,
-                                                " blocks of small files in the log of slot ", slot,
-                                                ": they were synced, and may be older now"));
+        report_.skipped.push_back(absl::StrCat("the data of ", data_dropped_,
+                                               " blocks of small files in the log of slot ", slot,
+                                               ": they were synced, and may be older now"));
       }
       report_.damaged_logs.push_back(slot);
     }
@@ -225,7 +225,7 @@ class Replayer {
                                          a.change.version, " is in the log of slot ", a.slot,
                                          " and again in that of slot ", b.slot, ")"));
       if (!options_.salvage) return fail(std::move(twice));
-      report_.given_up.push_back(twice.message());
+      report_.skipped.push_back(twice.message());
       changes_.erase(changes_.begin() + static_cast<std::ptrdiff_t>(i) + 1);
     }
     for (std::size_t from = 0, to; from < changes_.size(); from = to) {
@@ -255,7 +255,7 @@ class Replayer {
     (void)co_await gather(world_.executor, std::move(workers));
     for (const auto& [id, error] : errors_) {
       if (!options_.salvage || error.code != Errc::corrupt) co_return fail(error);
-      report_.given_up.push_back(error.message());
+      report_.skipped.push_back(error.message());
       report_.damaged_blocks.push_back(id);
     }
     co_return Status{};

@@ -40,7 +40,7 @@ struct ReplayReport {
   std::uint64_t logs = 0, records = 0, changes = 0, blocks_written = 0, bytes_read = 0;
   Duration took{};
   // What ReplayOptions::salvage has skipped: as messages, and as lists of logs and blocks.
-  std::vector<std::string> given_up;
+  std::vector<std::string> skipped;
   std::vector<std::uint32_t> damaged_logs;
   std::vector<format::BlockId> damaged_blocks;
   // Damaged blocks that claimed to be newer than the image that has replaced them.

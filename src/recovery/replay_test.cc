@@ -246,7 +246,7 @@ TEST_F(ReplayTest, DataOfADamagedLogAreGivenUpAndCounted) {
   options.salvage = true;
   const auto report = wait_for(replay(world, disk, {2}, options));
   ASSERT_TRUE(report) << report.error().message();
-  EXPECT_THAT(report->given_up, ::testing::Contains(HasSubstr("the data of 1 blocks")));
+  EXPECT_THAT(report->skipped, ::testing::Contains(HasSubstr("the data of 1 blocks")));
   expect_data(1, std::byte{0});
   expect_data(2, std::byte{0});
 }

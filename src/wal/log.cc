@@ -518,7 +518,7 @@ Task<Status> Log::finish() {
   co_return Status{};
 }
 
-Task<void> Log::settled() {
+Task<void> Log::drain_writes() {
   while (state_->pumping) co_await sleep_for(state_->world, 1ms);
 }
 

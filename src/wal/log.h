@@ -128,7 +128,7 @@ class Log {
   Task<Status> finish();
   // Returns when no write of the log is in flight. Call it before destroying the log if the
   // executor keeps running.
-  Task<void> settled();
+  Task<void> drain_writes();
 
   LogPosition end() const;  // last record appended
   LogPosition durable() const;

@@ -7,7 +7,7 @@
 namespace plumeria::fuzz {
 
 void run(ByteView bytes) {
-  const os::Greeting ours{net::protocol_version, 3, 1, 7};
+  const os::HandshakeFields ours{net::protocol_version, 3, 1, 7};
   (void)os::check_handshake_start(bytes, ours);
   if (bytes.size() >= os::handshake_size) {
     (void)os::decode_handshake(bytes, ours);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the compiled directories ask of the system's libraries: the rule "seams" with no way round it.
+"""What the compiled layers ask of the system's libraries: the rule "seams" with no way round it.
 
     symbols.py BUILD_DIRECTORY     of a build without sanitizers; exits 1 if there is a breach
 

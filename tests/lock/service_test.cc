@@ -15,11 +15,11 @@ TEST_F(ServiceTest, JoiningGivesALeaseASlotAndTheStoresTime) {
   ServiceWorld& world = make({.clients = 3});
   std::set<std::uint32_t> slots;
   for (int i = 0; i < 3; ++i) {
-    const clerk::Membership& membership = world.client(i).clerk().membership();
-    EXPECT_TRUE(world.disk().is_admitted(membership.lease));
-    EXPECT_EQ(membership.lease_duration, Duration(2s));
-    slots.insert(membership.slot);
-    const auto own = raw(world.client(i).node().world().clock.wall()) + membership.wall_offset;
+    const clerk::JoinResult& join_result = world.client(i).clerk().join_result();
+    EXPECT_TRUE(world.disk().is_admitted(join_result.lease));
+    EXPECT_EQ(join_result.lease_duration, Duration(2s));
+    slots.insert(join_result.slot);
+    const auto own = raw(world.client(i).node().world().clock.wall()) + join_result.wall_offset;
     const auto stores = raw(world.server_node().world().clock.wall());
     EXPECT_LT(std::abs(own - stores), 10'000'000);
   }
@@ -56,7 +56,7 @@ TEST_F(ServiceTest, PrefetchBringsManyLocksWithOneMessage) {
 TEST_F(ServiceTest, LeavingFreesSlotAndLocksAtOnceAndEndsTheLease) {
   ServiceWorld& world = make({.clients = 2});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
-  const clerk::Membership left = world.client(0).clerk().membership();
+  const clerk::JoinResult left = world.client(0).clerk().join_result();
   ASSERT_TRUE(
       world.simulation().run(world.client(0).node(), world.client(0).clerk().leave()).has_value());
   EXPECT_TRUE(world.disk().is_fenced(left.lease));
@@ -71,7 +71,7 @@ TEST_F(ServiceTest, LeavingFreesSlotAndLocksAtOnceAndEndsTheLease) {
 TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
   ServiceWorld& world = make({.clients = 2});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
-  const std::uint32_t slot = world.client(0).clerk().membership().slot;
+  const std::uint32_t slot = world.client(0).clerk().join_result().slot;
   world.crash_client(0);
   const Duration before = world.simulation().now();
   EXPECT_TRUE(acquire(1, lock_seven, Mode::exclusive).has_value());
@@ -81,14 +81,14 @@ TEST_F(ServiceTest, ADeadClientsLocksComeFreeAfterItsLeaseAndItsReplay) {
   EXPECT_LT(waited, Duration(4s));
   world.start_client(0);
   EXPECT_TRUE(run_until([&] { return world.client(0).joined(); }, 5s));
-  EXPECT_EQ(world.client(0).clerk().membership().slot, slot);  // it is free again
+  EXPECT_EQ(world.client(0).clerk().join_result().slot, slot);  // it is free again
 }
 
 TEST_F(ServiceTest, AFailedReplayFreezesTheLocksUntilItSucceeds) {
   ServiceWorld& world = make({.clients = 2});
   { auto pin = acquire(0, lock_seven, Mode::exclusive); }
   world.set_recovery_fails(true);
-  const LeaseNumber dead = world.client(0).clerk().membership().lease;
+  const LeaseNumber dead = world.client(0).clerk().join_result().lease;
   world.crash_client(0);
   world.simulation().run_for(60s);
   EXPECT_EQ(lease_status(dead).state, "recovering");
@@ -160,7 +160,7 @@ TEST_F(ServiceTest, ALeaseThatWasOnlyRecordedIsAdmittedByTheNextServer) {
   world.disk().fail_next(sim::DiskOperation::admit, Errc::io, 0);
   world.start_server();
   ASSERT_TRUE(run_until([&] { return world.client(0).joined(); }, 10s));
-  EXPECT_TRUE(world.disk().is_admitted(world.client(0).clerk().membership().lease));
+  EXPECT_TRUE(world.disk().is_admitted(world.client(0).clerk().join_result().lease));
 }
 
 TEST_F(ServiceTest, ACutClientIsSuspendedThenGoesOnIfItComesBackInTime) {
@@ -359,7 +359,7 @@ TEST_F(ServiceTest, AServerThatStopsLeavesNoLeaseOfItsOwnBehind) {
 
 TEST_F(ServiceTest, ClerksInTheServersProcessAreDeadWhenItStartsAgain) {
   ServiceWorld& world = make({.clients = 2, .in_process = true});
-  const LeaseNumber lease = world.client(0).clerk().membership().lease;
+  const LeaseNumber lease = world.client(0).clerk().join_result().lease;
   world.crash_client(0);
   world.crash_client(1);
   world.crash_server();

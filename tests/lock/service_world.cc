@@ -254,7 +254,7 @@ void ServiceWorld::check_pin(const Machine& machine, LockName name, Mode mode) {
   for (const auto& [lease, locks] : frozen_) {
     auto found = locks.find(name);
     if (found == locks.end() || lock::compatible(found->second, mode)) continue;
-    if (lease == machine.clerk_->membership().lease) continue;
+    if (lease == machine.clerk_->join_result().lease) continue;
     simulation_.fail(absl::StrCat("client ", machine.index_, " holds ", to_string(name),
                                   " of lease ", raw(lease), " before its log was replayed"));
   }
@@ -286,8 +286,8 @@ void Machine::start() {
 
 void Machine::crash() {
   // Unless its log has been replayed already, and it does not know that it is over.
-  if (joined_ && !world_.recovered_.contains(clerk_->membership().lease)) {
-    auto& frozen = world_.frozen_[clerk_->membership().lease];
+  if (joined_ && !world_.recovered_.contains(clerk_->join_result().lease)) {
+    auto& frozen = world_.frozen_[clerk_->join_result().lease];
     for (std::uint64_t i = 0; i < world_.options_.locks; ++i) {
       for (auto lock_class : {lock::LockClass::inode, lock::LockClass::open}) {
         const LockName name{lock_class, i};
@@ -312,7 +312,7 @@ void Machine::crash() {
 void Machine::abandon() {
   lock::Outbox outbox;
   if (joined_) outbox.add(lock::Abandon{"it cannot write"});
-  for (Bytes& bytes : outbox.take({.lease = clerk_->membership().lease})) {
+  for (Bytes& bytes : outbox.take({.lease = clerk_->join_result().lease})) {
     transport_->send(coordinator_, net::Channel::lock, std::move(bytes), {});
   }
   crash();
@@ -320,9 +320,9 @@ void Machine::abandon() {
 
 Task<void> Machine::join(Machine* self) {
   while (!self->joined_) {
-    Task<Result<clerk::Membership>> joining = self->clerk_->join(3s);
-    Result<clerk::Membership> membership = co_await joining;
-    self->joined_ = membership.has_value();
+    Task<Result<clerk::JoinResult>> joining = self->clerk_->join(3s);
+    Result<clerk::JoinResult> join_result = co_await joining;
+    self->joined_ = join_result.has_value();
   }
 }
 
@@ -384,7 +384,7 @@ Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode
   const Result<clerk::ProgramPin> taken = co_await taking;
   if (!taken) co_return;
   const ServiceWorld::ProgramPin wanted{wish.name, wish.range.value_or(lock::all_bytes), mode,
-                                        clerk.membership().lease, taken->fence};
+                                        clerk.join_result().lease, taken->fence};
   world.count_overtakers(wanted, grants_before, requests);
   if (clerk.usable()) world.check_program_fence(wanted);
   const auto pin = self->program_pins_.insert(self->program_pins_.end(), wanted);
@@ -400,7 +400,7 @@ Task<void> Machine::operate_as_program(Machine* self, std::uint64_t number, Mode
 Task<void> Machine::write_fence(Machine* self, LockName name, std::uint64_t fence) {
   Writer writer;
   writer.put(fence);
-  const lock::LeaseNumber lease = self->clerk_->membership().lease;
+  const lock::LeaseNumber lease = self->clerk_->join_result().lease;
   const bool is_fenced = self->world_.disk_.is_fenced(lease) && !planted(Fault::no_fence);
   Task<Status> writing = self->disk_->write({guarded, 8 * name.number}, SharedBytes(writer.take()),
                                             lease, disk::Durability::logged);

@@ -66,8 +66,8 @@ void Store::forget_if_gone(std::uint64_t inode) {
   if (node != nullptr && node->attributes.links == 0 && node->handles == 0) nodes.erase(inode);
 }
 
-mount::What FakeFs::what_to_drop(std::uint64_t inode, Mode held, Mode keep) {
-  mount::What what;
+mount::Invalidation FakeFs::what_to_drop(std::uint64_t inode, Mode held, Mode keep) {
+  mount::Invalidation what;
   const Node* node = store_.find(inode);
   const bool directory = node != nullptr && is_directory(*node);
   const bool writer = writers_.contains(inode);

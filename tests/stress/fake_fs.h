@@ -129,7 +129,7 @@ class FakeFs final : public fs::Operations, private Giver {
   Task<Result<fs::Covered<fs::Attributes>>> attributes_under(fs::InodeNumber inode,
                                                              lock::Mode mode);
   using Pins = std::vector<Pin>;
-  mount::What what_to_drop(std::uint64_t inode, Mode held, Mode keep) override;
+  mount::Invalidation what_to_drop(std::uint64_t inode, Mode held, Mode keep) override;
 
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<fs::WriteReply>> write_as(WriteKind kind, fs::InodeNumber inode, std::uint64_t offset,

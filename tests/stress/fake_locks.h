@@ -27,7 +27,7 @@ class LockServer;
 class Giver {
  public:
   virtual ~Giver() = default;
-  virtual mount::What what_to_drop(std::uint64_t inode, Mode held, Mode keep) = 0;
+  virtual mount::Invalidation what_to_drop(std::uint64_t inode, Mode held, Mode keep) = 0;
 };
 
 class MountLocks final : public clerk::PinOwner {

@@ -93,8 +93,8 @@ class Client final : public clerk::RevokeHandler {
   }
 
   Task<Status> join() {
-    Task<Result<clerk::Membership>> joining = clerk_.join(bench_join_timeout);
-    const Result<clerk::Membership> joined = co_await joining;
+    Task<Result<clerk::JoinResult>> joining = clerk_.join(bench_join_timeout);
+    const Result<clerk::JoinResult> joined = co_await joining;
     if (!joined) co_return fail(joined.error());
     co_return Status{};
   }

@@ -57,7 +57,7 @@ class Holder final : public clerk::RevokeHandler {
     Task<Status> meeting = meet(world_, transport_, server_, join_timeout, tell_terminal);
     const Status met = co_await meeting;
     if (!met) co_return static_cast<int>(complain(met.error()));
-    Result<clerk::Membership> joined = co_await clerk_.join(join_timeout);
+    Result<clerk::JoinResult> joined = co_await clerk_.join(join_timeout);
     is_joined_ = joined.has_value();
     if (!joined) co_return static_cast<int>(complain(joined.error()));
     Task<Result<clerk::ProgramPin>> acquiring = acquire();

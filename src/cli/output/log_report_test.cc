@@ -65,7 +65,7 @@ class LogDumpTest : public testing::Test {
     change(record, inode, 2000, 0xcd);
     record.add_image(alloc_group_2, block(format::BlockType::alloc_group, 2, 9));
     append(log, record);
-    run(log.settled());
+    run(log.drain_writes());
   }
 
   // The log as it is printed, and what the report says.

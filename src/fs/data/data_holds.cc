@@ -32,7 +32,7 @@ Task<Result<DataHolds::Hold>> DataHolds::hold_data(InodeNumber inode, Mode mode,
     }
     // No lock is being revoked. The kernel's cache is being invalidated because the lease is
     // running out, or has run out.
-    if (auto pin = core_.clerk.try_local_to_forget(lock, mode)) {
+    if (auto pin = core_.clerk.try_local_to_invalidate(lock, mode)) {
       rarely<"fs: a request is answered because the lease runs out">();
       hold.pin = std::move(*pin);
       co_return hold;

@@ -90,7 +90,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
   const absl::Cleanup ended = [this, promised] { free_space_.end_write(promised); };
   if (write_back_.is_half_dirty())
     CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
-  CO_TRY(const Pin freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+  CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
   const std::uint64_t furthest = kind == WriteKind::append ? file_size_max : offset;
   const bool joins =
       !under_revoke && has_space && !durable && may_join_write_behind(inode, furthest, data.size());
@@ -222,7 +222,7 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
     if (!has_space && has_space.error().code != Errc::no_space) co_return has_space;
   }
   CO_TRY_STATUS(co_await write_back_.wait_while_too_dirty(inode, access));
-  CO_TRY(const Pin freeze_pin, co_await admission_.hold_freeze_lock(inode, access));
+  CO_TRY(const Pin freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
   auto hold = co_await holds_.hold_data(inode, Mode::exclusive, access);
   if (!hold) co_return fail(std::move(hold).error());
   CO_TRY_STATUS(lost_data_.check_lost(inode));
@@ -279,7 +279,7 @@ Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
     if (!written) {
       // The commit's log space comes from the reserve. It queues with the other operations all the
       // same, because it would starve them otherwise.
-      CO_TRY(wal::Reservation turn, co_await admission_.wait_for_log_space());
+      CO_TRY(wal::Reservation turn, co_await change_gate_.wait_for_log_space());
       CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
       turn = {};
       CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));

@@ -9,9 +9,9 @@
 
 #include <absl/container/flat_hash_set.h>
 
-#include "fs/admission.h"
 #include "fs/alloc/free_space.h"
 #include "fs/attributes.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/lost_data.h"
@@ -24,7 +24,7 @@ namespace plumeria::fs {
 class FileIo {
  public:
   FileIo(Core& core, TaskScope& tasks, LostData& lost_data, InodeLoader& inodes,
-         OpenFiles& open_files, DataHolds& holds, WriteBack& write_back, Admission& admission,
+         OpenFiles& open_files, DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate,
          FreeSpace& free_space, InodeAttributes& attributes, bool disk_is_remote)
       : core_(core),
         tasks_(tasks),
@@ -33,7 +33,7 @@ class FileIo {
         open_files_(open_files),
         holds_(holds),
         write_back_(write_back),
-        admission_(admission),
+        change_gate_(change_gate),
         free_space_(free_space),
         attributes_(attributes),
         disk_is_remote_(disk_is_remote) {}
@@ -66,7 +66,7 @@ class FileIo {
   OpenFiles& open_files_;
   DataHolds& holds_;
   WriteBack& write_back_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
   FreeSpace& free_space_;
   InodeAttributes& attributes_;
   const bool disk_is_remote_;

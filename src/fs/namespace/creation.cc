@@ -80,7 +80,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     CO_TRY_STATUS(co_await free_space_.wait_for_space_in_reserve());
   }
   for (int searches = 0;;) {
-    auto reservation = co_await admission_.begin_change();
+    auto reservation = co_await change_gate_.begin_change();
     if (!reservation) co_return fail(std::move(reservation).error());
     auto directory_pin = co_await core_.clerk.acquire(inode_lock(parent), Mode::exclusive);
     if (!directory_pin) co_return fail(std::move(directory_pin).error());

@@ -8,10 +8,10 @@
 
 #include <string>
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
 #include "fs/attributes.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
 #include "fs/data/open_files.h"
@@ -25,7 +25,7 @@ namespace plumeria::fs {
 class Creation {
  public:
   Creation(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans,
-           LostData& lost_data, InodeLoader& inodes, OpenFiles& open_files, Admission& admission,
+           LostData& lost_data, InodeLoader& inodes, OpenFiles& open_files, ChangeGate& change_gate,
            FreeSpace& free_space, InodeAttributes& attributes, NameLookup& lookup)
       : core_(core),
         upcalls_(upcalls),
@@ -34,7 +34,7 @@ class Creation {
         lost_data_(lost_data),
         inodes_(inodes),
         open_files_(open_files),
-        admission_(admission),
+        change_gate_(change_gate),
         free_space_(free_space),
         attributes_(attributes),
         lookup_(lookup) {}
@@ -73,7 +73,7 @@ class Creation {
   LostData& lost_data_;
   InodeLoader& inodes_;
   OpenFiles& open_files_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
   FreeSpace& free_space_;
   InodeAttributes& attributes_;
   NameLookup& lookup_;

@@ -27,7 +27,7 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
                                               std::string name) {
   CO_TRY_STATUS(check_name(name));
   CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
-  auto reservation = co_await admission_.begin_change();
+  auto reservation = co_await change_gate_.begin_change();
   if (!reservation) co_return fail(std::move(reservation).error());
   if (inode == parent) co_return fail(Errc::not_permitted);
   Covered<Attributes> reply;
@@ -75,7 +75,7 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
 Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory, Caller caller) {
   if (name == ".") co_return fail(Errc::invalid);
   if (name == "..") co_return fail(Errc::not_empty);
-  auto reservation = co_await admission_.begin_change();
+  auto reservation = co_await change_gate_.begin_change();
   if (!reservation) co_return fail(std::move(reservation).error());
   auto child = co_await lookup_.pin_child(parent, name, Mode::exclusive);
   if (!child) co_return fail(std::move(child).error());

@@ -9,9 +9,9 @@
 #include <optional>
 #include <string>
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
 #include "fs/namespace/inode_loader.h"
@@ -25,7 +25,7 @@ namespace plumeria::fs {
 class Links {
  public:
   Links(Core& core, TaskScope& tasks, Upcalls& upcalls, Allocator& allocator, Orphans& orphans,
-        LookAhead& look_ahead, LostData& lost_data, InodeLoader& inodes, Admission& admission,
+        LookAhead& look_ahead, LostData& lost_data, InodeLoader& inodes, ChangeGate& change_gate,
         FreeSpace& free_space, NameLookup& lookup)
       : core_(core),
         tasks_(tasks),
@@ -35,7 +35,7 @@ class Links {
         look_ahead_(look_ahead),
         lost_data_(lost_data),
         inodes_(inodes),
-        admission_(admission),
+        change_gate_(change_gate),
         free_space_(free_space),
         lookup_(lookup) {}
 
@@ -71,7 +71,7 @@ class Links {
   LookAhead& look_ahead_;
   LostData& lost_data_;
   InodeLoader& inodes_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
   FreeSpace& free_space_;
   NameLookup& lookup_;
 };

@@ -55,7 +55,7 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
   request.new_name = std::move(new_name);
   request.flags = flags;
   request.caller = std::move(caller);
-  CO_TRY(Admission::Change change, co_await admission_.begin_change());
+  CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
   for (;;) {
     auto peek = co_await peek_rename(request);
     if (!peek) co_return fail(std::move(peek).error());

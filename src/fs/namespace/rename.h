@@ -10,9 +10,9 @@
 
 #include <string>
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
 #include "fs/namespace/creation.h"
@@ -26,7 +26,7 @@ namespace plumeria::fs {
 class Rename {
  public:
   Rename(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans, LostData& lost_data,
-         InodeLoader& inodes, Admission& admission, FreeSpace& free_space, Creation& creation,
+         InodeLoader& inodes, ChangeGate& change_gate, FreeSpace& free_space, Creation& creation,
          Links& links)
       : core_(core),
         upcalls_(upcalls),
@@ -34,7 +34,7 @@ class Rename {
         orphans_(orphans),
         lost_data_(lost_data),
         inodes_(inodes),
-        admission_(admission),
+        change_gate_(change_gate),
         free_space_(free_space),
         creation_(creation),
         links_(links) {}
@@ -61,7 +61,7 @@ class Rename {
   Orphans& orphans_;
   LostData& lost_data_;
   InodeLoader& inodes_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
   FreeSpace& free_space_;
   Creation& creation_;
   Links& links_;

@@ -104,7 +104,7 @@ Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit
 Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
                                                                   const XattrEdit* edit,
                                                                   std::uint32_t blocks_promised) {
-  CO_TRY(Admission::Change reservation, co_await admission_.begin_change());
+  CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
   CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));

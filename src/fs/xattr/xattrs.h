@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
-#include "fs/admission.h"
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
+#include "fs/change_gate.h"
 #include "fs/core.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/lost_data.h"
@@ -25,7 +25,7 @@ namespace plumeria::fs {
 class ExtendedAttributes {
  public:
   ExtendedAttributes(Core& core, Upcalls& upcalls, Allocator& allocator, LostData& lost_data,
-                     InodeLoader& inodes, DataHolds& holds, Admission& admission,
+                     InodeLoader& inodes, DataHolds& holds, ChangeGate& change_gate,
                      FreeSpace& free_space)
       : core_(core),
         upcalls_(upcalls),
@@ -33,7 +33,7 @@ class ExtendedAttributes {
         lost_data_(lost_data),
         inodes_(inodes),
         holds_(holds),
-        admission_(admission),
+        change_gate_(change_gate),
         free_space_(free_space) {}
 
   Task<Result<Covered<std::optional<Bytes>>>> getxattr(InodeNumber inode, std::string name);
@@ -61,7 +61,7 @@ class ExtendedAttributes {
   LostData& lost_data_;
   InodeLoader& inodes_;
   DataHolds& holds_;
-  Admission& admission_;
+  ChangeGate& change_gate_;
   FreeSpace& free_space_;
 };
 

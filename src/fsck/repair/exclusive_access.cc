@@ -83,8 +83,8 @@ Task<Status> ExclusiveAccess::leave() {
   co_return co_await disk_.fence(lease_);
 }
 
-Task<void> ExclusiveAccess::settled() {
-  if (log_) co_await log_->settled();
+Task<void> ExclusiveAccess::drain_writes() {
+  if (log_) co_await log_->drain_writes();
 }
 
 // ---- Logs ----
@@ -167,7 +167,7 @@ Task<Status> ExclusiveAccess::replay(std::vector<std::uint32_t> slots, std::uint
   replayed_blocks_ = first.blocks_written + second.blocks_written;
   doubtful_data_ = second.doubtful_data;
   damaged_logs_.insert(damaged_logs_.end(), second.damaged_logs.begin(), second.damaged_logs.end());
-  for (const std::string& what : second.given_up) {
+  for (const std::string& what : second.skipped) {
     reporter_.lost(absl::StrCat(what, ": what the logs have of it after that is given up"));
   }
   for (const BlockId id : second.set_back) {

@@ -41,7 +41,7 @@ class ExclusiveAccess {
   // Leaves the store as a clean shutdown would: everything is in place and the log is trimmed.
   Task<Status> leave();
   // Await this before destruction, in case leave() did not complete.
-  Task<void> settled();
+  Task<void> drain_writes();
 
   lock::LeaseNumber lease() const { return lease_; }
   wal::Log& log() { return *log_; }  // Requires: take_over_logs().

@@ -341,7 +341,7 @@ Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOp
   RepairReport report;
   const Status status =
       co_await repair_with(world, disk, superblock, options.observer, reporter, owner, report);
-  co_await owner.settled();
+  co_await owner.drain_writes();
   if (!status) co_return fail(status.error());
   report.repairs = reporter.repairs();
   report.losses = reporter.losses();

@@ -89,10 +89,10 @@ struct AsioTransport::State final : public ConnectionOwner,
 
   State(RealExecutor& e, Random& r, Options o)
       : executor(e), random(r), options(o), io(e.io_context()), resolver(io) {
-    greeting.protocol_version = o.protocol_version;
-    greeting.features = o.features;
-    greeting.features_needed = o.features_needed;
-    greeting.identity = o.identity;
+    own_fields.protocol_version = o.protocol_version;
+    own_fields.features = o.features;
+    own_fields.features_needed = o.features_needed;
+    own_fields.identity = o.identity;
   }
 
   Status accepts(Connection& connection) override;
@@ -123,7 +123,7 @@ struct AsioTransport::State final : public ConnectionOwner,
   const Options options;
   asio::io_context& io;
   asio::ip::tcp::resolver resolver;
-  Greeting greeting;
+  HandshakeFields own_fields;
   std::array<std::shared_ptr<MessageHandler>, net::channels> message_handlers;
   std::array<std::shared_ptr<ConnectionHandler>, net::channels> connection_handlers;
   std::map<PeerId, Peer> peers;
@@ -275,7 +275,7 @@ void AsioTransport::State::accepted(Socket socket) {
   const PeerId id{++last_peer};
   Peer& peer = peers[id];
   peer.description = describe_endpoint(remote);
-  peer.connection = std::make_shared<Connection>(executor, *this, id, std::move(socket), greeting,
+  peer.connection = std::make_shared<Connection>(executor, *this, id, std::move(socket), own_fields,
                                                  options.tls.get(), "");
   peer.connection->start(options.handshake_timeout);
 }
@@ -353,7 +353,7 @@ void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,
       const std::string host = place->unix_path.empty() ? place->host : place->unix_path;
       peer->connection =
           std::make_shared<Connection>(state->executor, *state, id, std::move(*socket),
-                                       state->greeting, state->options.tls.get(), host);
+                                       state->own_fields, state->options.tls.get(), host);
       return peer->connection->start(state->options.handshake_timeout);
     }
     if (index + 1 < endpoints->size()) {

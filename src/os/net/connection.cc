@@ -51,13 +51,13 @@ bool is_unix(const Socket& socket) {
 }  // namespace
 
 Connection::Connection(RealExecutor& executor, ConnectionOwner& owner, PeerId peer, Socket socket,
-                       const Greeting& greeting, const TlsIdentity* identity,
+                       const HandshakeFields& fields, const TlsIdentity* identity,
                        const std::string& server)
     : executor_(executor),
       owner_(&owner),
       peer_(peer),
       socket_(std::move(socket)),
-      greeting_(greeting),
+      own_fields_(fields),
       is_client_(!server.empty()),
       buffer_(buffer_size_first) {
   if (identity == nullptr || is_unix(socket_)) return;
@@ -74,10 +74,10 @@ void Connection::start(Duration handshake_timeout) {
     if (!self) return;
     self->end(Error{Errc::unavailable, "sent no handshake in time"});
   });
-  const Handshake handshake = encode_handshake(greeting_);
-  Outgoing greeting{{}, 0, Bytes(handshake.begin(), handshake.end()), {}};
-  queued_ += greeting.size();
-  outgoing_.push_back(std::move(greeting));
+  const Handshake handshake = encode_handshake(own_fields_);
+  Outgoing first{{}, 0, Bytes(handshake.begin(), handshake.end()), {}};
+  queued_ += first.size();
+  outgoing_.push_back(std::move(first));
   write_now();
   if (owner_ != nullptr) read_more();
 }
@@ -183,13 +183,13 @@ void Connection::take_decrypted() {
 
 bool Connection::take_handshake() {
   const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
-  const Status so_far = check_handshake_start(come, greeting_);
+  const Status so_far = check_handshake_start(come, own_fields_);
   if (!so_far) {
     end(so_far.error());
     return false;
   }
   if (come.size() < handshake_size) return false;
-  const Result<Greeting> theirs = decode_handshake(come, greeting_);
+  const Result<HandshakeFields> theirs = decode_handshake(come, own_fields_);
   if (!theirs) {
     end(theirs.error());
     return false;

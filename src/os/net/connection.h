@@ -43,7 +43,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   // `server` is the host or socket file that this side connected to; empty for an accepted
   // connection.
   Connection(RealExecutor& executor, ConnectionOwner& owner, net::PeerId peer, Socket socket,
-             const Greeting& greeting, const TlsIdentity* identity, const std::string& server);
+             const HandshakeFields& fields, const TlsIdentity* identity, const std::string& server);
 
   void start(Duration handshake_timeout);
   void send(net::Channel channel, Bytes head, SharedBytes payload);
@@ -91,7 +91,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   ConnectionOwner* owner_;  // null: closed
   const net::PeerId peer_;
   Socket socket_;
-  const Greeting greeting_;
+  const HandshakeFields own_fields_;
   bool established_ = false;
   std::uint64_t identity_ = 0;
   TimerId handshake_timer_{};

@@ -22,7 +22,7 @@ bool begins_tls(ByteView bytes) {
 
 }  // namespace
 
-Handshake encode_handshake(const Greeting& ours) {
+Handshake encode_handshake(const HandshakeFields& ours) {
   Handshake bytes{};
   store(bytes.data(), handshake_magic);
   store(bytes.data() + 8, ours.protocol_version);
@@ -38,7 +38,7 @@ bool begins_handshake(ByteView bytes) {
          load<std::uint64_t>(bytes.data()) == handshake_magic;
 }
 
-Status check_handshake_start(ByteView bytes, const Greeting& ours) {
+Status check_handshake_start(ByteView bytes, const HandshakeFields& ours) {
   if (begins_tls(bytes)) {
     return fail(Errc::corrupt, "speaks TLS, and this side has no certificate (see --tls)");
   }
@@ -55,13 +55,14 @@ Status check_handshake_start(ByteView bytes, const Greeting& ours) {
   return {};
 }
 
-Result<Greeting> decode_handshake(ByteView bytes, const Greeting& ours) {
+Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours) {
   TRY_STATUS(check_handshake_start(bytes, ours));
   if (load<std::uint64_t>(bytes.data() + 40) != checksum(bytes.first(40))) {
     return fail(Errc::corrupt, "sent a damaged handshake");
   }
-  Greeting theirs{ours.protocol_version, load<std::uint64_t>(bytes.data() + 16),
-                  load<std::uint64_t>(bytes.data() + 24), load<std::uint64_t>(bytes.data() + 32)};
+  HandshakeFields theirs{ours.protocol_version, load<std::uint64_t>(bytes.data() + 16),
+                         load<std::uint64_t>(bytes.data() + 24),
+                         load<std::uint64_t>(bytes.data() + 32)};
   if ((ours.features_needed & ~theirs.features) != 0 ||
       (theirs.features_needed & ~ours.features) != 0) {
     return fail(Errc::version, absl::StrCat("has features ", absl::Hex(theirs.features),

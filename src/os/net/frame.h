@@ -31,21 +31,21 @@ constexpr std::array<std::byte, 7> tls_alert = {std::byte{21}, std::byte{3}, std
                                                 std::byte{0},  std::byte{2}, std::byte{2},
                                                 std::byte{116}};
 
-struct Greeting {
+struct HandshakeFields {
   std::uint32_t protocol_version = 0;
   std::uint64_t features = 0;
   std::uint64_t features_needed = 0;
   std::uint64_t identity = 0;
 };
 
-Handshake encode_handshake(const Greeting& ours);
+Handshake encode_handshake(const HandshakeFields& ours);
 // Whether the bytes start a handshake of this protocol, without TLS.
 bool begins_handshake(ByteView bytes);
 // check_handshake_start() accepts a prefix of any length. decode_handshake() requires bytes.size()
 // >= handshake_size. Errc::version names both versions. Errc::corrupt: the bytes are not a
 // handshake.
-Status check_handshake_start(ByteView bytes, const Greeting& ours);
-Result<Greeting> decode_handshake(ByteView bytes, const Greeting& ours);
+Status check_handshake_start(ByteView bytes, const HandshakeFields& ours);
+Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours);
 
 struct Frame {
   std::uint32_t body = 0;

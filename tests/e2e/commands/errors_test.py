@@ -184,7 +184,7 @@ class Errors(harness.Case):
         self.assertFalse(missing.exists())
         self.fails(1, "missing", "mount", self.world.mkfs(), missing)
 
-    def test_stores_of_another_version_or_in_fragments(self):
+    def test_stores_of_another_version_or_incomplete(self):
         store = self.world.mkfs()
         mount = self.world.mount(store, "m")
         (mount / "f").write_text("x")

@@ -1,4 +1,4 @@
-#include "fs/admission.h"
+#include "fs/change_gate.h"
 
 #include <optional>
 #include <utility>
@@ -7,14 +7,14 @@
 
 namespace plumeria::fs {
 
-Task<Result<wal::Reservation>> Admission::wait_for_log_space() {
+Task<Result<wal::Reservation>> ChangeGate::wait_for_log_space() {
   auto reservation = co_await core_.log.reserve(operation_log_bytes);
   if (!reservation && core_.lease_lost) co_return fail(Errc::lost);
   co_return reservation;
 }
 
 // The freeze lock comes last, so that nobody who pins it waits for space in the cache or the log.
-Task<Result<Admission::Change>> Admission::begin_change() {
+Task<Result<ChangeGate::Change>> ChangeGate::begin_change() {
   if (core_.cache.pressure() >= 1.0) co_await write_back_.wait_for_cache();
   std::optional<wal::Reservation> reservation = core_.log.try_reserve(operation_log_bytes);
   if (!reservation) {
@@ -34,7 +34,7 @@ Task<Result<Admission::Change>> Admission::begin_change() {
 // such requests bring (pages that mappings have changed, and the requests that block those) may or
 // may not be in a snapshot, just as it may or may not survive a crash. Other requests are sent back
 // when a revoke of their inode begins, because the revoke may wait for them.
-Task<Result<Pin>> Admission::hold_freeze_lock(InodeNumber inode, Access access) {
+Task<Result<Pin>> ChangeGate::hold_freeze_lock(InodeNumber inode, Access access) {
   if (access == Access::under_revoke) co_return Pin();
   for (;;) {
     if (auto pin = core_.clerk.try_local(freeze_lock, Mode::shared)) co_return std::move(*pin);
@@ -48,7 +48,7 @@ Task<Result<Pin>> Admission::hold_freeze_lock(InodeNumber inode, Access access) 
   }
 }
 
-Task<void> Admission::fetch(LockName name) {
+Task<void> ChangeGate::fetch(LockName name) {
   const auto pin = co_await core_.clerk.acquire(name, Mode::shared);
   if (name != freeze_lock) co_return;
   fetching_freeze_lock_ = false;

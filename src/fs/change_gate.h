@@ -11,14 +11,14 @@
 
 namespace plumeria::fs {
 
-class Admission {
+class ChangeGate {
  public:
   // A log reservation for one operation, and a shared pin of the freeze lock.
   struct Change : wal::Reservation {
     Pin freeze_pin;
   };
 
-  Admission(Core& core, TaskScope& tasks, WriteBack& write_back)
+  ChangeGate(Core& core, TaskScope& tasks, WriteBack& write_back)
       : core_(core), tasks_(tasks), write_back_(write_back) {}
 
   // The first step of every operation that changes directories or attributes.
