@@ -258,7 +258,7 @@ void Cluster::start_mount(std::size_t mount) {
   mount_options.lock_observer = slot.checker.get();
   mount_options.cache_size = options_.cache_size;
   mount_options.trim_log_above = options_.trim_log_above;
-  mount_options.gives_back_at_once = options_.gives_back_at_once;
+  mount_options.discards_eagerly = options_.discards_eagerly;
   mount_options.join_timeout = 20s;
   mount_options.write_back_interval = 500ms;
   const std::uint64_t seed = random_.next();

@@ -42,7 +42,7 @@ struct ClusterOptions {
   format::Geometry geometry;
   std::uint64_t cache_size = 16ull << 20;
   double trim_log_above = wal::trim_above_default;
-  bool gives_back_at_once = false;
+  bool discards_eagerly = false;
   std::uint64_t event_budget = 50'000'000;
   SimulationOptions simulation;  // its seed and event budget are those above
   NetworkOptions network;

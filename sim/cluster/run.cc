@@ -33,7 +33,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   if (options.trim_log_above) cluster.trim_log_above = *options.trim_log_above;
   if (random.with_probability(1, 3))
     cluster.geometry.inode_size = format::inode_size_min << random.below(3);
-  cluster.gives_back_at_once = random.with_probability(1, 3);  // as on a disk that is nearly full
+  cluster.discards_eagerly = random.with_probability(1, 3);  // as on a disk that is nearly full
   return cluster;
 }
 

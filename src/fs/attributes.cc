@@ -64,11 +64,11 @@ Status check_mode_and_owner(const Upcalls& upcalls, const InodeView& view, const
 // This fails too for a file that has lost data: a size without those data would make a read(2) end
 // early instead of failing.
 Task<Result<Covered<Attributes>>> InodeAttributes::getattr(InodeNumber inode) {
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   co_await make_sure_of_space(inode);
   auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
   if (!pin) co_return fail(std::move(pin).error());
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(*pin));
   co_return reply;
@@ -78,7 +78,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::getattr_under_revoke(InodeNum
   CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
   // The revoke may be over by the time this runs. Another may begin, and wait for this.
   if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
-    CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+    CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
     CO_TRY(DataHolds::Hold hold,
            co_await holds_.hold_data(inode, Mode::shared, Access::under_revoke));
     auto reply = co_await attributes(inode);
@@ -91,11 +91,11 @@ Task<Result<Covered<Attributes>>> InodeAttributes::getattr_under_revoke(InodeNum
 
 Task<Result<Covered<Attributes>>> InodeAttributes::getattr_unless_revoked(InodeNumber inode,
                                                                           Mode mode) {
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   co_await make_sure_of_space(inode);
   auto hold = co_await holds_.hold_data(inode, mode, Access::normal);
   if (!hold) co_return fail(std::move(hold).error());
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   auto reply = co_await attributes(inode);
   if (reply) reply->pins.push_back(std::move(hold->pin));
   co_return reply;
@@ -147,7 +147,7 @@ Task<Result<InodeAttributes::ChangeHold>> InodeAttributes::hold_for_change(Inode
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
-                             : lost_data_.check_lost_if_meant(inode));
+                             : lost_data_.check_lost_if_same_file(inode));
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
   Covered<Attributes> reply;
   ChangeGate::Change change;
@@ -163,7 +163,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {
     CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes));
-    CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+    CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
     change = std::move(held.change);
     owners = std::move(held.owners);
     hold.pin = std::move(held.inode);

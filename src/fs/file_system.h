@@ -62,8 +62,8 @@ namespace plumeria::fs {
 struct FileSystemOptions {
   std::uint64_t dirty_data_max = 64ull << 20;  // bytes; writers wait beyond it
   Duration write_back_interval = 1s;
-  bool disk_is_remote = false;      // every call of the disk costs a round trip
-  bool gives_back_at_once = false;  // discard free small blocks even if the disk has much space
+  bool disk_is_remote = false;    // every call of the disk costs a round trip
+  bool discards_eagerly = false;  // discard free small blocks even if the disk has much space
 };
 
 class FileSystem : public Operations {

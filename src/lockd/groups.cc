@@ -259,7 +259,7 @@ void Groups::carry_out(const Decisions& decisions) {
         send(decision.lease, lock::Refused{decision.name, decision.sequence, decision.range});
         break;
       case Decision::Kind::expire:
-        evict_(decision.lease, absl::StrCat("it has not given up ", describe(decision.name),
+        evict_(decision.lease, absl::StrCat("it has not released ", describe(decision.name),
                                             " within the revoke deadline"));
         break;
       case Decision::Kind::revoke:

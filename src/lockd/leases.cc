@@ -184,7 +184,7 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
 
 void Leases::evict(LeaseNumber lease, const std::string& why) {
   if (!live(lease) || is_in_grace_period(lease) || !table_.evict(lease, why)) return;
-  log_warning(absl::StrCat(term_.describe(lease), " is renewed no more: ", why));
+  log_warning(absl::StrCat(term_.describe(lease), " is evicted, and will not be renewed: ", why));
 }
 
 // ---- Death ----

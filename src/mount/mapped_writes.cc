@@ -37,7 +37,7 @@ Task<Result<fs::WriteReply>> MappedWrites::write(fs::FileSystem* file_system, fs
   const auto write = begin<fs::WriteReply>(file_system, inode, access, [=](fs::Access now) {
     return file_system->write_mapped(inode, offset, data, now);
   });
-  while (!write->result && !is_hurried_) co_await write->changed.next();
+  while (!write->result && !is_nonblocking_) co_await write->changed.next();
   if (write->result) co_return *std::move(write->result);
   rarely<"mount: a mapped page is answered before it is written">();
   late_.emplace(inode, write->number);
@@ -98,14 +98,14 @@ Task<void> MappedWrites::carry_out(std::shared_ptr<Change<Reply>> change, fs::Ac
   change->changed.notify_all();
 }
 
-void MappedWrites::set_hurried(bool is_hurried) {
-  is_hurried_ = is_hurried;
+void MappedWrites::set_nonblocking(bool is_nonblocking) {
+  is_nonblocking_ = is_nonblocking;
   held_up_.clear();
   for (const auto& [key, changed] : under_way_) changed->notify_all();
 }
 
 void MappedWrites::hurry_truncations(fs::InodeNumber inode) {
-  if (!is_hurried_) return;
+  if (!is_nonblocking_) return;
   held_up_.insert(inode);
   for (auto one = under_way_.lower_bound({inode, 0});
        one != under_way_.end() && one->first.first == inode; ++one) {

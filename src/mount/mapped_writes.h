@@ -46,9 +46,9 @@ class MappedWrites {
                                                      fs::InodeNumber inode, fs::Changes changes,
                                                      fs::Caller caller, fs::Access access);
   // While this is set, no write() waits, not even one that has already begun.
-  void set_hurried(bool is_hurried);
-  // Until the next set_hurried(), truncate() of this file does not wait either. Has no effect
-  // unless writes are hurried.
+  void set_nonblocking(bool is_nonblocking);
+  // Until the next set_nonblocking(), truncate() of this file does not wait either. Has no effect
+  // unless writes are nonblocking.
   void hurry_truncations(fs::InodeNumber inode);
 
   bool any_late() const { return !late_.empty(); }
@@ -73,13 +73,13 @@ class MappedWrites {
 
   Executor& executor_;
   LateEnd late_end_;
-  // Each change has its own event, notified when it ends or is hurried, because there may be
+  // Each change has its own event, notified when it ends or is nonblocking, because there may be
   // 100,000 of them.
   std::map<Key, Event*> under_way_;
   std::set<Key> late_;
   std::map<fs::InodeNumber, std::uint64_t> promises_;  // the last late truncation of a file
   std::uint64_t next_number_ = 0;
-  bool is_hurried_ = false;
+  bool is_nonblocking_ = false;
   std::set<fs::InodeNumber> held_up_;  // see hurry_truncations()
   TaskScope tasks_;
 };

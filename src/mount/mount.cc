@@ -145,7 +145,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fs::FileSystemOptions fs_options;
   fs_options.dirty_data_max = std::max<std::uint64_t>(options.cache_size / 4, 4u << 20);
   fs_options.write_back_interval = options.write_back_interval;
-  fs_options.gives_back_at_once = options.gives_back_at_once;
+  fs_options.discards_eagerly = options.discards_eagerly;
   fs_options.disk_is_remote = disk.is_remote();
   fresh->file_system = std::make_unique<fs::FileSystem>(
       world, disk, *fresh->log, *fresh->cache, *fresh->clerk, superblock, kernel, fs_options);
@@ -225,19 +225,19 @@ bool Mount::State::may_take(LockName name) {
 Task<void> Mount::State::suspended(TimePoint deadline) {
   log_warning(
       absl::StrCat(options.label, ": the lease cannot be renewed; waiting for the lock server"));
-  proxy.mapped_writes().set_hurried(true);
+  proxy.mapped_writes().set_nonblocking(true);
   (void)co_await kernel.invalidate_all(deadline);
 }
 
 void Mount::State::resumed() {
   log_info(absl::StrCat(options.label, ": the lease is renewed"));
-  proxy.mapped_writes().set_hurried(false);
+  proxy.mapped_writes().set_nonblocking(false);
 }
 
 void Mount::State::lost(std::string_view reason) {
   log_error(absl::StrCat(options.label, ": the lease is lost (", std::string(reason),
                          "); what was not yet durable is lost"));
-  proxy.mapped_writes().set_hurried(false);
+  proxy.mapped_writes().set_nonblocking(false);
   if (!knows_file_system()) return;
   ++losses;
   proxy.serve_from(nullptr);

@@ -40,7 +40,7 @@ struct MountOptions {
   Duration join_timeout = 30s;              // how long start() tries to reach the lock server
   Duration write_back_interval = 1s;        // the longest that a change stays in memory only
   double trim_log_above = wal::trim_above_default;
-  bool gives_back_at_once = false;               // see fs::FileSystemOptions
+  bool discards_eagerly = false;                 // see fs::FileSystemOptions
   clerk::LockObserver* lock_observer = nullptr;  // outlives the mount
   // The newest position in the store's history that was seen, if another process serves the disk
   // (RemoteDisk::seen_position). Outlives the mount.

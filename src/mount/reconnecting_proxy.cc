@@ -86,7 +86,7 @@ void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
 // waiting for this very request. To avoid that deadlock such a request returns Errc::again, or
 // Errc::lost if it is already being answered under the revoke.
 template <class R, class Call>
-Task<R> ReconnectingProxy::run(Call call, std::optional<InTheWay> request,
+Task<R> ReconnectingProxy::run(Call call, std::optional<BlockingRequest> request,
                                const bool* is_interrupted) {
   const auto is_called_off = [=] { return is_interrupted != nullptr && *is_interrupted; };
   const auto must_leave = [&] {
@@ -139,7 +139,7 @@ Task<Result<clerk::Pin>> ReconnectingProxy::keep(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_under_revoke(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>(
       [=](FileSystem& f) { return f.getattr_under_revoke(inode); },
-      InTheWay{inode, Access::under_revoke});
+      BlockingRequest{inode, Access::under_revoke});
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_unless_revoked(InodeNumber inode,
                                                                             lock::Mode mode) {
@@ -158,7 +158,7 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, 
       [=, this](FileSystem& f) {
         return mapped_writes_.truncate(&f, inode, changes, caller, access);
       },
-      InTheWay{inode, access});
+      BlockingRequest{inode, access});
 }
 Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
   return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
@@ -218,7 +218,7 @@ Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t off
                                             std::uint32_t size, Access access) {
   return after_late_writes(
       inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                                InTheWay{inode, access}));
+                                BlockingRequest{inode, access}));
 }
 std::vector<InodeNumber> ReconnectingProxy::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
@@ -255,7 +255,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::ui
       inode,
       run<Result<fs::WriteReply>>(
           [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
-          InTheWay{inode, access}));
+          BlockingRequest{inode, access}));
 }
 Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offset,
                                           std::uint64_t length, std::uint32_t mode,
@@ -264,14 +264,14 @@ Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offse
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access);
                                       },
-                                      InTheWay{inode, access}));
+                                      BlockingRequest{inode, access}));
 }
 Task<Result<std::uint64_t>> ReconnectingProxy::seek(InodeNumber inode, std::uint64_t offset,
                                                     bool hole, Access access) {
   return after_late_writes(
       inode,
       run<Result<std::uint64_t>>([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
-                                 InTheWay{inode, access}));
+                                 BlockingRequest{inode, access}));
 }
 Task<Status> ReconnectingProxy::fsync(InodeNumber inode, bool data_only) {
   return after_late_writes(inode,
@@ -316,7 +316,7 @@ Task<Result<std::optional<Bytes>>> ReconnectingProxy::getxattr_unless_revoked(In
                                                                               Access access) {
   return run<Result<std::optional<Bytes>>>(
       [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
-      InTheWay{inode, access});
+      BlockingRequest{inode, access});
 }
 Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber inode) {
   return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });

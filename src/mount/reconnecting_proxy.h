@@ -121,12 +121,12 @@ class ReconnectingProxy : public fs::Operations {
 
  private:
   // Describes a request that the kernel may wait for before it invalidates the inode.
-  struct InTheWay {
+  struct BlockingRequest {
     fs::InodeNumber inode{};
     fs::Access access = fs::Access::normal;
   };
   template <class R, class Call>
-  Task<R> run(Call call, std::optional<InTheWay> request = {},
+  Task<R> run(Call call, std::optional<BlockingRequest> request = {},
               const bool* is_interrupted = nullptr);
   // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>

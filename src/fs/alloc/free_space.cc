@@ -69,7 +69,7 @@ Task<Status> FreeSpace::ask_until_it_fits(std::uint64_t bytes, Reserve reserve) 
     if (space_searches_ != searches_before) continue;  // The disk was asked before that ended.
     rarely<"fs: space is waited for">();
     if (!finding_space_ && (fits == Fit::perhaps || allocator_.may_give_back())) {
-      CO_TRY_STATUS(co_await find_space(/*ends_doubts=*/fits == Fit::perhaps));
+      CO_TRY_STATUS(co_await find_space(/*writes_back_first=*/fits == Fit::perhaps));
     } else if (finding_space_) {
       co_await space_search_ended_.next();
     } else if (was_freeing && waited < Orphans::timeout) {
@@ -88,9 +88,9 @@ Task<Status> FreeSpace::wait_for_space_in_reserve() {
   co_return co_await wait_for_space(format::block_size, Reserve::half_used);
 }
 
-Task<Status> FreeSpace::find_space(bool ends_doubts) {
+Task<Status> FreeSpace::find_space(bool writes_back_first) {
   finding_space_ = true;
-  const Status done = co_await write_and_give_back(ends_doubts);
+  const Status done = co_await write_and_give_back(writes_back_first);
   finding_space_ = false;
   ++space_searches_;
   space_search_ended_.notify_all();
@@ -98,8 +98,8 @@ Task<Status> FreeSpace::find_space(bool ends_doubts) {
 }
 
 // Waits for no inode's lock, because a revoke of that lock may wait for the caller.
-Task<Status> FreeSpace::write_and_give_back(bool ends_doubts) {
-  if (ends_doubts) {
+Task<Status> FreeSpace::write_and_give_back(bool writes_back_first) {
+  if (writes_back_first) {
     CO_TRY_STATUS(co_await write_back_.commit_unpinned());
     CO_TRY_STATUS(co_await core_.cache.checkpoint());
   }
@@ -121,11 +121,11 @@ Task<void> FreeSpace::discard_idle_space() {
   const auto usage = co_await core_.disk.usage();
   if (!usage || finding_space_ || core_.stopping) co_return;
   const std::uint64_t little =
-      gives_back_at_once_ ? 0 : beyond(usage->available, space_reserve) / space_shares;
+      discards_eagerly_ ? 0 : beyond(usage->available, space_reserve) / space_shares;
   if (idle <= little) co_return;
   idle_bytes_seen_ = 0;
   // An error is ignored: a caller that needs the space will see it again.
-  (void)co_await find_space(/*ends_doubts=*/false);
+  (void)co_await find_space(/*writes_back_first=*/false);
 }
 
 Task<Result<FileSystemStatistics>> FreeSpace::statfs() {

@@ -22,12 +22,12 @@ class FreeSpace {
   enum class Reserve : std::uint8_t { kept, half_used };
 
   FreeSpace(Core& core, Allocator& allocator, Orphans& orphans, WriteBack& write_back,
-            bool gives_back_at_once)
+            bool discards_eagerly)
       : core_(core),
         allocator_(allocator),
         orphans_(orphans),
         write_back_(write_back),
-        gives_back_at_once_(gives_back_at_once) {}
+        discards_eagerly_(discards_eagerly) {}
 
   // Promises `bytes`. If space is short, first writes back, discards free blocks and waits for
   // removed files to be freed. Requires: no lock is pinned.
@@ -60,16 +60,16 @@ class FreeSpace {
   Task<Result<Fit>> fit(std::uint64_t bytes, Reserve reserve);
   bool fits_without_asking(std::uint64_t bytes);
   Task<Status> ask_until_it_fits(std::uint64_t bytes, Reserve reserve);
-  // Discards free blocks. With `ends_doubts` it first writes back everything that is dirty, so that
+  // Discards free blocks. With `writes_back_first`, all that is dirty is written before, so that
   // the disk's figure becomes exact. Requires: not finding_space_.
-  Task<Status> find_space(bool ends_doubts);
-  Task<Status> write_and_give_back(bool ends_doubts);
+  Task<Status> find_space(bool writes_back_first);
+  Task<Status> write_and_give_back(bool writes_back_first);
 
   Core& core_;
   Allocator& allocator_;
   Orphans& orphans_;
   WriteBack& write_back_;
-  const bool gives_back_at_once_;
+  const bool discards_eagerly_;
   std::uint64_t space_ = 0;  // bytes that may still be promised before the disk is asked again
   TimePoint space_asked_{};
   std::uint64_t space_under_way_ = 0;  // bytes promised to writes that have not ended

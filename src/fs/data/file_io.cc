@@ -178,7 +178,7 @@ bool FileIo::may_join_write_behind(InodeNumber inode, std::uint64_t offset, std:
     return false;
   }
   const BlockRef block = core_.find_inode(inode);
-  if (!block || !inodes_.is_meant(inode, block)) return false;
+  if (!block || !inodes_.has_expected_generation(inode, block)) return false;
   const InodeView view(block.bytes());
   const bool may_have_privileges =
       view.xattr_block() != 0 || (view.mode() & (S_ISUID | S_ISGID)) != 0;

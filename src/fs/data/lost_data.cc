@@ -69,7 +69,7 @@ Status LostData::check_lost(InodeNumber inode) {
 }
 
 // A kernel that has cached the later file refuses calls on the earlier one by itself.
-Status LostData::check_lost_if_meant(InodeNumber inode) {
+Status LostData::check_lost_if_same_file(InodeNumber inode) {
   if (!has_lost_data(inode)) return {};
   const std::uint64_t meant = upcalls_.cached_generation(inode);
   return meant == 0 || meant == known_generation(inode) ? check_lost(inode) : Status();

@@ -44,7 +44,7 @@ class LostData {
   Status check_lost(InodeNumber inode);
   // Like check_lost(), but succeeds if the kernel has a later file under this number. Not for
   // operations on data.
-  Status check_lost_if_meant(InodeNumber inode);
+  Status check_lost_if_same_file(InodeNumber inode);
   // Like check_lost(), but also fails, once, for a loss from before the file was last opened.
   Status report_loss(InodeNumber inode);
 

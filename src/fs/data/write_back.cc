@@ -17,7 +17,7 @@ namespace {
 // How many files commit_all_dirty() commits in parallel.
 constexpr std::size_t commits_per_batch = 512;
 // For this long after expect_snapshot(), no more may be dirty than can be written during the pause.
-constexpr Duration careful_for = 2s;
+constexpr Duration snapshot_expected_for = 2s;
 constexpr std::uint64_t dirty_data_careful = 8u << 20;
 
 }  // namespace
@@ -110,10 +110,13 @@ Task<Status> WriteBack::sync_everything() {
   co_return count == 0 ? Status() : fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
 }
 
-void WriteBack::expect_snapshot() { careful_until_ = core_.world.clock.now() + careful_for; }
+void WriteBack::expect_snapshot() {
+  snapshot_expected_until_ = core_.world.clock.now() + snapshot_expected_for;
+}
 
 bool WriteBack::awaits_snapshot() const {
-  return careful_until_ != TimePoint{} && core_.world.clock.now() < careful_until_;
+  return snapshot_expected_until_ != TimePoint{} &&
+         core_.world.clock.now() < snapshot_expected_until_;
 }
 
 std::uint64_t WriteBack::dirty_data_max() const {

@@ -59,7 +59,7 @@ class WriteBack {
 
   // awaits_snapshot() is true from expect_snapshot() until end_snapshot(), for two seconds at most.
   void expect_snapshot();
-  void end_snapshot() { careful_until_ = TimePoint{}; }
+  void end_snapshot() { snapshot_expected_until_ = TimePoint{}; }
   bool awaits_snapshot() const;
 
   // The background task that keeps the log and the cache from filling up. Runs until the file
@@ -85,8 +85,8 @@ class WriteBack {
   Event clean_{core_.world.executor};
   Event wake_{core_.world.executor};
   Event wake_trimmer_{core_.world.executor};
-  TimePoint careful_until_{};          // see awaits_snapshot()
-  std::uint64_t losses_reported_ = 0;  // by sync_everything(), of LostData::losses_noted()
+  TimePoint snapshot_expected_until_{};  // see awaits_snapshot()
+  std::uint64_t losses_reported_ = 0;    // by sync_everything(), of LostData::losses_noted()
 };
 
 }  // namespace plumeria::fs

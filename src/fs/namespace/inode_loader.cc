@@ -12,7 +12,7 @@ using format::InodeView;
 
 }  // namespace
 
-bool InodeLoader::is_meant(InodeNumber inode, const BlockRef& block) const {
+bool InodeLoader::has_expected_generation(InodeNumber inode, const BlockRef& block) const {
   const std::uint64_t meant = upcalls_.cached_generation(inode);
   if (meant == 0) return core_.check_handles(block).has_value();
   return meant == InodeView(block.bytes()).generation();
@@ -20,14 +20,15 @@ bool InodeLoader::is_meant(InodeNumber inode, const BlockRef& block) const {
 
 Task<Result<BlockRef>> InodeLoader::load_named(InodeNumber inode, Errc if_gone) {
   BlockRef here = core_.find_inode(inode);
-  if (here && is_meant(inode, here)) return Task<Result<BlockRef>>::ready(std::move(here));
+  if (here && has_expected_generation(inode, here))
+    return Task<Result<BlockRef>>::ready(std::move(here));
   return fetch_named(inode, if_gone);
 }
 
 Task<Result<BlockRef>> InodeLoader::fetch_named(InodeNumber inode, Errc if_gone) {
   co_await look_ahead_.read_around(inode);
   auto block = co_await core_.load_inode(inode);
-  if (block && !is_meant(inode, *block)) {
+  if (block && !has_expected_generation(inode, *block)) {
     rarely<"fs: an inode number means another file than before">();
     block = fail(Errc::stale, absl::StrCat("inode ", raw(inode)));
   }

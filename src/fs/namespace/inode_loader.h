@@ -23,7 +23,7 @@ class InodeLoader {
     return load_named(inode, Errc::no_entry);
   }
   // Whether `block` has the generation that the kernel has cached, or else that of open handles.
-  bool is_meant(InodeNumber inode, const BlockRef& block) const;
+  bool has_expected_generation(InodeNumber inode, const BlockRef& block) const;
 
  private:
   Task<Result<BlockRef>> fetch_named(InodeNumber inode, Errc if_gone);

@@ -52,7 +52,7 @@ Result<AccessList> as_access_list(ByteView value) {
 Task<Result<Covered<std::optional<Bytes>>>> ExtendedAttributes::getxattr(InodeNumber inode,
                                                                          std::string name) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   CO_TRY(Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   Covered<std::optional<Bytes>> reply;
   CO_TRY(reply.value, co_await find_xattr(inode, std::move(name)));
@@ -64,7 +64,7 @@ Task<Result<std::optional<Bytes>>> ExtendedAttributes::getxattr_unless_revoked(I
                                                                                std::string name,
                                                                                Access access) {
   CO_TRY_STATUS(check_xattr_name(name));
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
   if (!hold) co_return fail(std::move(hold).error());
   co_return co_await find_xattr(inode, std::move(name));
@@ -79,7 +79,7 @@ Task<Result<std::optional<Bytes>>> ExtendedAttributes::find_xattr(InodeNumber in
 }
 
 Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber inode) {
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
   CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
@@ -93,7 +93,7 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
 // Space must be waited for without a lock, but how much is needed is known only under the lock.
 // Hence the retry.
 Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit) {
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   for (std::uint32_t blocks = 0;;) {
     CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks));
     if (blocks == 0) co_return Status();
@@ -106,7 +106,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
                                                                   std::uint32_t blocks_promised) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-  CO_TRY_STATUS(lost_data_.check_lost_if_meant(inode));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
   CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
   std::uint32_t mode = InodeView(block.bytes()).mode();

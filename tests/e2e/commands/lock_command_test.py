@@ -218,7 +218,7 @@ class Locks(harness.Case):
         self.assertGreater(self.holder("exclusive", "n", "true").fence, holder.fence)
         self.assertEqual(holder.wait(20), 7)
         for told in (server.messages(), holder.stderr.read()):
-            self.assertIn("has not given up default/n within the revoke deadline", told)
+            self.assertIn("has not released default/n within the revoke deadline", told)
         self.assertIsNone(unasked.poll())
 
     def test_a_lost_lease_ends_the_command(self):
