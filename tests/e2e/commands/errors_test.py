@@ -18,8 +18,8 @@ import harness
 from harness import PLUMERIA, TREE, run
 
 fork = multiprocessing.get_context("fork")
-VERSION = 9
-GREETING_CHECKSUM = "e3bcddc6500d657f"  # XXH3 of the 40 bytes before it
+VERSION = 10
+GREETING_CHECKSUM = "48e554481bb3b7c0"  # XXH3 of the 40 bytes before it
 
 
 def greeting(version=VERSION):

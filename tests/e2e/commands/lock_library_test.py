@@ -164,6 +164,19 @@ class Library(harness.Case):
         self.tell(holder, "free x")
         self.assertGreater(self.hear(waiter, "x", "fence"), fence)
 
+    def test_an_older_copy_of_the_store_ends_its_locks_and_it_joins_anew(self):
+        store, copy = self.server.store, self.world.directory / "copy"
+        self.server.stop()
+        harness.run("cp", "-a", store, copy)
+        self.server = self.world.serve(store, lease=60, port=self.server.port)
+        holder = self.program()
+        self.acquire(holder, "x")
+        self.server.kill()
+        self.server = self.world.serve(copy, lease=60, port=self.server.port)
+        self.assertEqual(self.hear(holder, "x", "event"), LOST)
+        self.assertEqual(self.check(holder, "x"), errno.ESTALE)
+        self.acquire(holder, "y")
+
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--program"]:
