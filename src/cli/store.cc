@@ -36,7 +36,7 @@ Result<std::unique_ptr<stores::DirectoryStore>> open_when_free(
   for (;;) {
     auto store = stores::DirectoryStore::open(runtime.executor, runtime.pool, path, options);
     if (store || store.error().code != Errc::in_use) return store;
-    const bool ends = store.error().what.find(os::ending_mark) != std::string::npos;
+    const bool ends = store.error().what.find(stores::ending_mark) != std::string::npos;
     const Duration waited = runtime.executor.now() - begun;
     if (waited > (ends ? exit_timeout : holder_timeout)) return store;
     runtime.executor.run_until_done(sleep_for(runtime.world(), store_look_again));

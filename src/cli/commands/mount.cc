@@ -38,8 +38,8 @@ namespace {
 
 // If files are open, a signal detaches the mount. They remain usable for this long.
 constexpr Duration grace_for_open_files = 5s;
-constexpr Duration status_timeout = 2s;
-constexpr Duration sync_timeout = 24h;  // A server may be away.
+constexpr Duration status_reply_timeout = 2s;
+constexpr Duration remount_sync_timeout = 24h;  // A server may be away.
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
@@ -305,7 +305,7 @@ Task<Status> mount_until_ended(Mounted& mounted, mount::MountOptions options, La
 Status check_mount_point(const std::string& directory, bool over_files) {
   if (fuse::is_mounted(directory)) {
     // Ask the daemon first, because touching the mount may block on a server that is down.
-    if (ask(admin_address_of_mount(directory), "status", status_timeout) ||
+    if (ask(admin_address_of_mount(directory), "status", status_reply_timeout) ||
         !fuse::is_dead_mount(directory)) {
       return fail(Errc::busy, absl::StrCat(directory, ": something is mounted here already"));
     }
@@ -340,7 +340,8 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
 // Whether the mount can never be written, as a snapshot cannot. A snapshot's source ends with
 // @NAME, but so may the path of a store, so the daemon is asked first.
 bool is_unchangeable(const fuse::MountEntry& mount) {
-  const auto status = ask(admin_address_of_connection(mount.connection), "status", status_timeout);
+  const auto status =
+      ask(admin_address_of_connection(mount.connection), "status", status_reply_timeout);
   return status ? status->contains("unchangeable") : absl::StrContains(mount.source, '@');
 }
 
@@ -359,7 +360,7 @@ Status remount_at(const MountArguments& arguments, const std::string& snapshot) 
   if (is_past || !now || !now->options.starts_with("ro")) return {};
   // A read-only remount often precedes a power-off, and the kernel does not notify every daemon of
   // it. So sync explicitly.
-  const auto synced = ask(admin_address_of_mount(directory), "sync", sync_timeout);
+  const auto synced = ask(admin_address_of_mount(directory), "sync", remount_sync_timeout);
   if (synced && !synced->contains("error")) return {};
   const std::string why = synced ? synced->value("error", "") : synced.error().message();
   return fail(Errc::io,

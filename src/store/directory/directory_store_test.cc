@@ -87,7 +87,8 @@ namespace plumeria::disk {
 INSTANTIATE_TEST_SUITE_P(
     Host, DiskContract,
     testing::Values(ContractCase{"host", [] { return std::make_unique<stores::HostHarness>(); }},
-                    ContractCase{"nested", [] { return std::make_unique<os::NestedHarness>(); }}),
+                    ContractCase{"nested",
+                                 [] { return std::make_unique<stores::NestedHarness>(); }}),
     contract_case_name);
 }  // namespace plumeria::disk
 
