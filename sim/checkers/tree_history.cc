@@ -14,7 +14,7 @@ namespace {
 constexpr std::uint64_t steps_max = 200'000;
 
 using Kind = TreeCall::Kind;
-using Place = SharedState::Place;
+using StatePlace = SharedState::Place;
 using Changes = std::vector<SharedState::Change>;
 
 constexpr std::uint32_t top = 1;  // the two directories are the objects `top` and `top` + 1
@@ -26,13 +26,13 @@ enum class Of : std::uint8_t { type, mode, links, identity, attribute, target, p
 constexpr Of of_each[] = {Of::type,      Of::mode,   Of::links, Of::identity,
                           Of::attribute, Of::target, Of::parent};
 
-Place place_of(std::uint32_t object, Of of) {
+StatePlace place_of(std::uint32_t object, Of of) {
   return std::uint64_t{object} << 8 | static_cast<std::uint8_t>(of);
 }
-Place entry(std::uint32_t directory, std::uint8_t name) {
+StatePlace entry(std::uint32_t directory, std::uint8_t name) {
   return place_of(directory, Of::names) + name;
 }
-Place first_entry(const TreePath& path) { return entry(top + path.directory, path.name); }
+StatePlace first_entry(const TreePath& path) { return entry(top + path.directory, path.name); }
 std::uint8_t last_name(const TreePath& path) { return path.below.value_or(path.name); }
 
 bool is_move(Kind kind) {
@@ -44,7 +44,7 @@ bool has_to(Kind kind) { return kind == Kind::make || kind == Kind::link || is_m
 bool is_of_object(Kind kind) { return kind >= Kind::link && kind <= Kind::see_target; }
 
 struct Tree : SharedState {
-  std::uint32_t object_at(Place place) const { return static_cast<std::uint32_t>(at(place)); }
+  std::uint32_t object_at(StatePlace place) const { return static_cast<std::uint32_t>(at(place)); }
   // `none` of what is gone.
   TreeType type(std::uint32_t object) const {
     if (object == top || object == top + 1) return TreeType::directory;
@@ -78,7 +78,7 @@ struct Tree : SharedState {
 // What a name may have led a call to.
 struct Found {
   std::uint32_t object = nothing;  // or nothing, or no_directory
-  Place place = 0;                 // of the name
+  StatePlace place = 0;            // of the name
   // No name on the way has changed since: who changed them last cannot lose that any more.
   bool is_fresh = false;
   friend bool operator==(const Found&, const Found&) = default;
@@ -125,8 +125,8 @@ class Judge {
   std::uint32_t object() const { return object_; }
   // The places that the answer tells of. A kernel knows what has a name, and of which type it is,
   // without asking for the rest.
-  std::vector<Place> places() const {
-    std::vector<Place> all;
+  std::vector<StatePlace> places() const {
+    std::vector<StatePlace> all;
     for (const Located& located : {from_, to_}) {
       if (located.place != 0) all.push_back(located.place);
     }
@@ -218,7 +218,7 @@ class Judge {
  private:
   struct Located {
     std::uint32_t directory = nothing, object = nothing;
-    Place place = 0;
+    StatePlace place = 0;
     bool is_missing = false, is_no_directory = false;  // the directory
     bool cannot_be() const { return is_missing || is_no_directory; }
   };
@@ -408,7 +408,7 @@ struct TreeModel {
                            parent.is_fresh});
         continue;
       }
-      const Place place = entry(parent.object, *path.below);
+      const StatePlace place = entry(parent.object, *path.below);
       add(walk.objects, {tree.object_at(place), place, parent.is_fresh});
     }
     walks.push_back(std::move(walk));
@@ -440,7 +440,7 @@ struct TreeModel {
     if (has_looked) {
       if (from.is_fresh) look_along(tree, call.mount, call.from, from);
       if (to.is_fresh) look_along(tree, call.mount, call.to, to);
-      for (const Place place : judge.places()) tree.look(call.mount, place);
+      for (const StatePlace place : judge.places()) tree.look(call.mount, place);
     }
     if (!changes->empty()) {
       tree.change(call.mount, *changes, losers.contains(call.mount));
@@ -456,7 +456,7 @@ struct TreeModel {
     tree.look(mount, first_entry(path));
     if (found.place != 0) tree.look(mount, found.place);
   }
-  static void age(std::vector<Walk>& walks, Place changed) {
+  static void age(std::vector<Walk>& walks, StatePlace changed) {
     for (Walk& walk : walks) {
       const bool is_first = first_entry(walk.path) == changed;
       for (auto* all : {&walk.parents, &walk.objects}) {

@@ -95,7 +95,7 @@ ServiceOptions choose_cluster(std::uint64_t seed, sim::RandomStream& rng) {
 
 // Faults of every kind for a while, then none, and progress is demanded. Returns how long all took.
 Duration random_run(std::uint64_t seed, int rounds) {
-  sim::RandomStream with_probability(seed * 77 + 1);
+  sim::RandomStream rng(seed * 77 + 1);
   const ServiceOptions options = choose_cluster(seed, rng);
   ServiceWorld world(options);
   world.set_recovery_failures(30);
