@@ -59,6 +59,26 @@ TEST_F(SyncTest, WithNothingUnsyncedItDoesNotNeedTheServer) {
   }
 }
 
+TEST(SyncAfterRemovalTest, SpaceThatIsFreedInTheBackgroundDoesNotCountAsUnsynced) {
+  for (const bool removes : {true, false}) {
+    for (const Duration pause : {0ms, 2ms, 10ms, 50ms, 300ms}) {
+      Cluster cluster{two_mounts()};
+      cluster.start();
+      Kernel& kernel = cluster.kernel(0);
+      ASSERT_TRUE(cluster.run(0, losing::write_file(&kernel, "large", 0, filled(300'000, 'a'))));
+      ASSERT_TRUE(cluster.run(0, removes ? kernel.unlink("large") : kernel.truncate("large", 0)));
+      ASSERT_TRUE(cluster.run(0, kernel.sync()));
+      cluster.simulation().run_for(pause);
+      cluster.crash_server();
+      std::optional<Status> result;
+      cluster.spawn(0, sync_into(&kernel, &result));
+      ASSERT_TRUE(cluster.simulation().run_until([&] { return result.has_value(); }, 10ms))
+          << "removes=" << removes << " pause=" << pause.count();
+      EXPECT_TRUE(*result);
+    }
+  }
+}
+
 TEST_F(SyncTest, WithSomethingUnsyncedItWaitsForTheServer) {
   write_unsynced("file");
   cluster.crash_server();

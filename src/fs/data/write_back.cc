@@ -10,6 +10,7 @@
 #include "base/rare.h"
 #include "base/run_all.h"
 #include "fs/data/data.h"
+#include "fs/namespace/orphans.h"
 
 namespace plumeria::fs {
 namespace {
@@ -102,7 +103,8 @@ Task<Status> WriteBack::commit_all_dirty(Commit commit) {
 Task<Status> WriteBack::sync_everything() {
   const std::uint64_t reported = losses_reported_;  // Calls that overlap all report a loss.
   // Even a sync of an unchanged log would queue behind a write to a disk that is away.
-  if (core_.log.durable() < core_.log.end() || !core_.dirty_files().empty()) {
+  if (core_.log.durable() < core_.orphans->log_end_without_reclaiming() ||
+      !core_.dirty_files().empty()) {
     CO_TRY_STATUS(co_await commit_everything());
   }
   losses_reported_ = lost_data_.losses_noted();

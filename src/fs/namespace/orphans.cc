@@ -197,13 +197,25 @@ Task<void> Orphans::reclaim_some() {
   reclaiming_since_.reset();
 }
 
+LogPosition Orphans::log_end_without_reclaiming() const {
+  return core_.log.end() == reclaiming_end_ ? before_reclaiming_ : core_.log.end();
+}
+
+Result<LogPosition> Orphans::commit_reclaiming(Transaction& transaction,
+                                               wal::Reservation& reservation) {
+  const LogPosition before = log_end_without_reclaiming();
+  TRY(reclaiming_end_, transaction.commit(reservation));
+  before_reclaiming_ = before;
+  return reclaiming_end_;
+}
+
 Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
   if (!places_.contains(orphan)) co_return Status();
   auto reservation = co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/has_lock);
   if (!reservation) co_return fail(std::move(reservation).error());
   Transaction transaction(core_.cache);
   remove(transaction, orphan);
-  auto position = transaction.commit(*reservation);
+  auto position = commit_reclaiming(transaction, *reservation);
   if (!position) co_return fail(std::move(position).error());
   co_return Status();
 }
@@ -285,7 +297,7 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
     if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
     Transaction transaction(core_.cache);
     const std::vector<BlockRef> freed = free_rightmost(core_, transaction, *path, *alloc_groups);
-    auto position = transaction.commit(*reservation);
+    auto position = commit_reclaiming(transaction, *reservation);
     if (!position) co_return fail(std::move(position).error());
     for (const BlockRef& part : freed) core_.allocator->block_freed(part);
   }
@@ -317,7 +329,7 @@ Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   Transaction transaction(core_.cache);
   const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *alloc_groups);
   remove(transaction, orphan);
-  auto position = transaction.commit(*reservation);
+  auto position = commit_reclaiming(transaction, *reservation);
   if (!position) co_return fail(std::move(position).error());
   if (xattrs) core_.allocator->block_freed(xattrs);
   after_free(core_, inode, freed, *position);
@@ -448,7 +460,7 @@ Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
     add(transaction, orphan);
     queue_.push_back(orphan);
   }
-  CO_TRY_STATUS(transaction.commit(reservation));
+  CO_TRY_STATUS(commit_reclaiming(transaction, reservation));
   co_return Status();
 }
 

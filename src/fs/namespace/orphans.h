@@ -77,6 +77,9 @@ class Orphans {
     return core_.world.clock.now() - *reclaiming_since_ < timeout;
   }
   std::size_t size() const { return places_.size(); }
+  // The end of the log, not counting records at its end that only reclaim orphans. No application
+  // needs those to be durable: after a crash the orphans are reclaimed again.
+  LogPosition log_end_without_reclaiming() const;
 
  private:
   struct Place {
@@ -96,6 +99,7 @@ class Orphans {
   Task<void> adopt_foreign_lists();
   Task<Status> adopt(std::uint32_t slot);
   Task<Status> adopt_some(BlockRef block, std::size_t first);
+  Result<LogPosition> commit_reclaiming(Transaction& transaction, wal::Reservation& reservation);
   MutableByteView edit(Transaction& transaction, std::uint64_t block);
 
   struct Less {
@@ -116,6 +120,8 @@ class Orphans {
   std::vector<Orphan> inherited_;  // pending segments of a former owner, or abandoned
   Event wake_;
   std::optional<TimePoint> reclaiming_since_;
+  // The records after the first position, up to the second, are all from commit_reclaiming().
+  LogPosition before_reclaiming_{}, reclaiming_end_{};
   bool stopping_ = false;
 };
 
