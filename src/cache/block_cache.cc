@@ -84,7 +84,7 @@ void BlockCache::leave(Block* block) {
     blocks_.erase(entry);
   } else {
     block->dropped_ = true;
-    entry->second.release();
+    (void)entry->second.release();  // Its last reference deletes it.
     blocks_.erase(entry);
   }
 }
@@ -207,7 +207,7 @@ Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
   auto bytes = co_await disk_.read(from, run.size() * geometry_.stride(first.segment));
   if (bytes) bytes = geometry_.unpack(first.segment, *std::move(bytes));
   Status status = co_await confirm_lease();
-  if (!bytes) status = fail(std::move(bytes).error());
+  if (!bytes) status = fail(bytes.error());
   Status result = status;
   for (std::size_t i = 0; i < run.size(); ++i) {
     Block* block = run[i].block_;

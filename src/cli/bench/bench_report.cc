@@ -16,7 +16,7 @@ std::string rate_text(double rate) {
 
 std::string time_text(double microseconds) {
   if (microseconds < 10'000) {
-    return absl::StrFormat(microseconds < 100 ? "%.1f us" : "%.0f us", microseconds);
+    return absl::StrFormat("%.*f us", microseconds < 100 ? 1 : 0, microseconds);
   }
   return microseconds < 10e6 ? absl::StrFormat("%.1f ms", microseconds / 1e3)
                              : absl::StrFormat("%.1f s", microseconds / 1e6);

@@ -149,7 +149,7 @@ void pass_on_notes(std::string& told, Daemon::Complain complain) {
                                  : std::string("the daemon ended while it started; see its log"));
     ::_exit(EXIT_FAILURE);
   }
-  const int exit_code = told[0];
+  const int exit_code = static_cast<unsigned char>(told[0]);
   const std::string message = told.substr(1);
   if (exit_code != EXIT_SUCCESS) complain(message);
   if (exit_code == EXIT_SUCCESS && !message.empty()) std::printf("%s\n", message.c_str());
