@@ -45,9 +45,9 @@ class TemporaryDirectory {
   std::string path_;
 };
 
-class HostHarness final : public disk::ContractHarness {
+class DirectoryHarness final : public disk::ContractHarness {
  public:
-  HostHarness() {
+  DirectoryHarness() {
     store_ =
         *DirectoryStore::create(executor_, pool_, directory_ / "store",
                                 {.open_files_max = 20});  // so that files are closed and reopened
@@ -86,9 +86,9 @@ class NestedHarness final : public disk::ContractHarness {
 namespace plumeria::disk {
 INSTANTIATE_TEST_SUITE_P(
     Host, DiskContract,
-    testing::Values(ContractCase{"host", [] { return std::make_unique<stores::HostHarness>(); }},
-                    ContractCase{"nested",
-                                 [] { return std::make_unique<stores::NestedHarness>(); }}),
+    testing::Values(
+        ContractCase{"host", [] { return std::make_unique<stores::DirectoryHarness>(); }},
+        ContractCase{"nested", [] { return std::make_unique<stores::NestedHarness>(); }}),
     contract_case_name);
 }  // namespace plumeria::disk
 
@@ -283,7 +283,7 @@ TEST_F(DirectoryStoreTest, ASecondOpenerIsToldWhoHoldsIt) {
   ASSERT_FALSE(second);
   EXPECT_EQ(second.error().code, Errc::in_use);
   EXPECT_THAT(second.error().message(), HasSubstr(absl::StrCat("process ", getpid())));
-  EXPECT_THAT(second.error().message(), HasSubstr("os_test"));
+  EXPECT_THAT(second.error().message(), HasSubstr("store_test"));
   EXPECT_THAT(second.error().message(), HasSubstr(path));
   const auto reader = open({.read_only = true});
   EXPECT_EQ(reader.error().code, Errc::in_use);
@@ -681,7 +681,7 @@ TEST(RegisterNameTest, BecomesAFileNameAndBack) {
 }
 
 // A full host disk, on a file system of 4 MiB.
-class FullHostStoreTest : public DirectoryStoreTest {
+class FullDirectoryStoreTest : public DirectoryStoreTest {
  protected:
   void SetUp() override {
     std::filesystem::create_directory(path);
@@ -694,7 +694,7 @@ class FullHostStoreTest : public DirectoryStoreTest {
   bool mounted = false;
 };
 
-TEST_F(FullHostStoreTest, WritesFailCleanlyAndLeasesAndRegistersGoOn) {
+TEST_F(FullDirectoryStoreTest, WritesFailCleanlyAndLeasesAndRegistersGoOn) {
   auto store = create_with_me();
   ASSERT_TRUE(wait(store->write_register("view", 0, Bytes(1000, std::byte{1}), me)));
   const Segment segment{1ull << 63};
@@ -717,7 +717,7 @@ TEST_F(FullHostStoreTest, WritesFailCleanlyAndLeasesAndRegistersGoOn) {
   EXPECT_TRUE(wait(store->close()));
 }
 
-TEST_F(FullHostStoreTest, AStoreThatCannotBeMadeLeavesNothing) {
+TEST_F(FullDirectoryStoreTest, AStoreThatCannotBeMadeLeavesNothing) {
   std::ofstream(path + "/filler") << std::string(8u << 20, 'x');
   for (std::uintmax_t freed = 0; freed < 200'000; freed += 4096) {
     std::filesystem::resize_file(path + "/filler", (4u << 20) - freed);
@@ -730,7 +730,7 @@ TEST_F(FullHostStoreTest, AStoreThatCannotBeMadeLeavesNothing) {
   FAIL() << "there is never enough space";
 }
 
-TEST_F(FullHostStoreTest, APreallocationThatFailsGivesBackWhatItTook) {
+TEST_F(FullDirectoryStoreTest, APreallocationThatFailsGivesBackWhatItTook) {
   auto store = create_with_me();
   const std::uint64_t before = wait(store->usage())->available;
   EXPECT_EQ(wait(store->preallocate({Segment{2}, 0}, 8u << 20, me)).error().code, Errc::no_space);

@@ -312,7 +312,8 @@ class Setup(harness.Case):
             elif part and line.startswith((".B ", ".BR ")):
                 known = json.dumps(asked[part])
                 for name in re.findall(r"[a-z]\w+", re.sub(r"\([^)]*\)| and ", " ", line[3:])):
-                    if name not in ("tried", "refused", "why_not"):  # There are none of these now.
+                    # These appear only when something is wrong.
+                    if name not in ("tried", "refused", "why_not", "error"):
                         self.assertIn(f'"{name}"', known, line)
         text = run(PLUMERIA, "status", server.address).stdout
         for mount in (a, b):

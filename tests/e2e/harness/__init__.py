@@ -96,12 +96,29 @@ def wait_until(condition, seconds, what):
         time.sleep(0.02)
 
 
+def where_it_waits(pid):
+    """The state and the kernel stack of each thread of a process."""
+    said = []
+    for thread in pathlib.Path(f"/proc/{pid}/task").glob("*"):
+        for name in ("stat", "syscall", "stack"):
+            with contextlib.suppress(OSError):
+                said.append((thread / name).read_text(errors="replace"))
+    return "".join(said)
+
+
 def run(*command, timeout=60, check=True, **options):
     """Runs a command to its end; a failure shows what it printed."""
     command = [str(word) for word in command]
-    done = subprocess.run(command, timeout=timeout, check=False, text=True,
-                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                          **options)
+    with subprocess.Popen(command, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE, **options) as process:
+        try:
+            printed = process.communicate(timeout=timeout)
+        except subprocess.TimeoutExpired:
+            print(f"{command} did not end:\n{where_it_waits(process.pid)}", file=sys.stderr)
+            raise
+        finally:
+            process.kill()
+    done = subprocess.CompletedProcess(command, process.returncode, *printed)
     if check and done.returncode != 0:
         raise AssertionError(f"{' '.join(command)}: exit {done.returncode}\n"
                              f"{done.stdout[-2000:]}{done.stderr[-4000:]}")
