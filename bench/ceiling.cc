@@ -121,7 +121,7 @@ class Ceiling {
   }
 
   void initialize(const fuse_init_in& in) {
-    reply(encode_init(in, /*kernel_keeps_locks=*/true));
+    reply(encode_init(in, /*kernel_keeps_locks=*/true, /*asks_for_syncfs=*/false));
     (void)device_.set_read_ahead(read_ahead_kibibytes);
   }
 
