@@ -321,6 +321,7 @@ class Names(harness.SharedCase):
         for maker in makers:
             maker.result()
 
+    @harness.alone
     def test_the_parent_of_a_directory_that_the_other_has_moved(self):
         """Nobody here has looked its new name up, nor ever seen where it goes."""
         old = self.a / "old/d"
