@@ -50,7 +50,7 @@ bool changed, fenced; /* of clerk 0; the other never dies with a change that is 
 #define REBUILDS 2
 #define GRANTS 3
 byte phase[2], served[2]; /* its epoch */
-byte term[2], timeout[2];
+byte term[2], wait_left[2];
 byte left[2];      /* of clerk 0's lease */
 byte holder[2] = NOBODY, number[2];
 bool reported[4];  /* server * 2 + clerk */
@@ -90,8 +90,8 @@ inline tick() {
   left[1] = (left[1] > 0 -> left[1] - 1 : 0);
   term[0] = (term[0] > 0 -> term[0] - 1 : 0);
   term[1] = (term[1] > 0 -> term[1] - 1 : 0);
-  timeout[0] = (timeout[0] > 0 -> timeout[0] - 1 : 0);
-  timeout[1] = (timeout[1] > 0 -> timeout[1] - 1 : 0);
+  wait_left[0] = (wait_left[0] > 0 -> wait_left[0] - 1 : 0);
+  wait_left[1] = (wait_left[1] > 0 -> wait_left[1] - 1 : 0);
   renewals = (renewals & AGES_0) << 1;
   answers = (answers & AGES_0) << 1
 }
@@ -147,7 +147,7 @@ inline forget(s) {
   phase[s] = OFF;
   served[s] = 0;
   term[s] = 0;
-  timeout[s] = 0;
+  wait_left[s] = 0;
   left[s] = 0;
   holder[s] = NOBODY;
   number[s] = 0;
@@ -163,14 +163,14 @@ inline install(s, e) {
   epoch = served[s];
   phase[s] = WAITS;
 #ifndef FAULT_GAINER_DOES_NOT_WAIT
-  timeout[s] = VIEW_TERM
+  wait_left[s] = VIEW_TERM
 #endif
 }
 
 /* The old server has stopped, or its lease on the view has run out. */
 inline begin(s) {
   phase[s] = REBUILDS;
-  timeout[s] = 0;
+  wait_left[s] = 0;
   term[s] = VIEW_TERM;
 #ifndef FAULT_LEASES_NOT_WAITED_FOR
   left[s] = TERM;
@@ -336,7 +336,7 @@ inline clerk_renewed(e, a) {
 #define SERVER(s)                                                                    \
   TAKES_OVER(s)                                                                      \
   :: d_step { phase[s] == WAITS && epoch == served[s] &&                             \
-       (phase[OTHER(s)] == OFF || timeout[s] == 0) -> begin(s) }                    \
+       (phase[OTHER(s)] == OFF || wait_left[s] == 0) -> begin(s) }                    \
   /* It reads the register. */                                                       \
   :: d_step { phase[s] > OFF && epoch > served[s] -> forget(s) }                     \
   :: d_step { phase[s] >= REBUILDS && epoch == served[s] && term[s] < VIEW_TERM ->   \
