@@ -25,6 +25,19 @@ enum class Fault {
   renewal_counted_from_reply,  // the clerk counts its lease from the reply, not from the request
   locked_out_of_order,         // an operation waits for a lock that others take first
   old_server_believed,         // a clerk obeys a lock server that no longer has the lock
+  // Rules of a store on a pool, and of its elected coordinator.
+  // A coordinator answers a renewal without a later compare-and-swap.
+  renewal_answered_from_memory,
+  // A new coordinator also replays the logs of living mounts.
+  live_logs_replayed,
+  // A claim ends the lease of a mount on the old coordinator's machine.
+  neighbour_expired_at_once,
+  // A replay begins before the former coordinator is fenced.
+  replay_before_fence,
+  // A fence blocklists, but does not read each placement group.
+  fence_without_barrier,
+  // A snapshot of a pool is cut while writers go on.
+  snapshot_without_freeze,
   // Rules of the kernel's cache (docs/kernel.md), shown by the stress test of two real mounts.
   //
   // Pages are read under a shared lock although the file is open for writing.

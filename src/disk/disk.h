@@ -93,6 +93,16 @@ struct Usage {
   std::uint64_t segment_max = segment_limit;  // bytes that the longest segment can have
 };
 
+// What differs between kinds of store, and never changes for one disk.
+struct Traits {
+  bool reserves_space = true;   // preallocate() allocates; otherwise it only checks the lease
+  bool has_exact_holes = true;  // next_extent() and allocated() are exact to 4 KiB
+  // A change is durable when it is acknowledged, and flushes cost nothing. Each request then waits
+  // for several devices, so callers should keep many in flight, and should not ask for allocated()
+  // on a hot path.
+  bool is_write_through = false;
+};
+
 // A run of bytes within a segment.
 struct Extent {
   std::uint64_t offset = 0;  // bytes
@@ -125,6 +135,8 @@ class VirtualDisk {
  public:
   virtual ~VirtualDisk() = default;
 
+  virtual Traits traits() const { return {}; }
+
   // Returns exactly `length` bytes. Requires: 0 < length <= transfer_max.
   virtual Task<Result<Bytes>> read(Address from, std::uint64_t length) = 0;
   // Writes all of `data`, which is visible on return but not durable before a flush.
@@ -145,7 +157,7 @@ class VirtualDisk {
   virtual Task<Status> flush_retained() { return flush(); }
 
   // Allocates space for the range, so that later writes to it need no more. After Errc::no_space
-  // nothing has been allocated.
+  // nothing has been allocated. See also Traits::reserves_space.
   virtual Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) = 0;
 
   // Returns the first extent at or after `from` that may hold data, or nothing if only holes
@@ -176,6 +188,18 @@ class VirtualDisk {
   // (docs/protocol.md, "Fence"). Fencing a lease that was never admitted is not an error.
   virtual Task<Status> fence(LeaseNumber lease) = 0;
 
+  // Announces that the caller has finished changing segments under `lease`, and waits for its
+  // changes in flight. That makes a later fence() cheap. The lease stays admitted, and may write
+  // again.
+  virtual Task<Status> unbind(LeaseNumber) { return Task<Status>::ready(); }
+  // Returns once every part of the disk has answered a read. It waits while a part is down.
+  virtual Task<Status> probe() { return Task<Status>::ready(); }
+  // A counter that grows while a long discard() through this object makes progress.
+  virtual std::uint64_t discard_progress() const { return 0; }
+
+  // Does the slow part of the next create_snapshot() ahead of time, so that it falls outside a
+  // pause of the writers. Calling it is optional, and so is the create_snapshot() after it.
+  virtual Task<Status> prepare_snapshot() { return Task<Status>::ready(); }
   // Snapshots are optional: by default the next seven calls fail with Errc::not_supported.
   //
   // create_snapshot() records the segments and registers as they are at one moment during the call.

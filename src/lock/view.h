@@ -48,12 +48,23 @@ struct LeaseRecord {
   friend bool operator==(const LeaseRecord&, const LeaseRecord&) = default;
 };
 
+// What an elected coordinator publishes about itself. All zero or empty where the process that has
+// the store is the coordinator.
+struct Coordinator {
+  std::string address;     // HOST:PORT; empty: it serves no clerks, as `fsck --repair` does not
+  std::uint64_t beat = 0;  // raised many times in each lease duration
+  bool is_provisional = false;  // started by a mount; it resigns when a `plumeria lockd` appears
+
+  friend bool operator==(const Coordinator&, const Coordinator&) = default;
+};
+
 struct View {
   Epoch epoch{};
   LeaseNumber next_lease{1};
   Duration lease_duration{};   // the longest that may still be running
   std::uint64_t features = 0;  // that all members have
   std::vector<LeaseRecord> leases;
+  Coordinator coordinator;
 
   LeaseRecord* find(LeaseNumber lease);
   const LeaseRecord* find(LeaseNumber lease) const;

@@ -120,6 +120,11 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   }
   Task<Status> admit(disk::LeaseNumber lease) override { return below_.admit(lease); }
   Task<Status> fence(disk::LeaseNumber lease) override { return below_.fence(lease); }
+  disk::Traits traits() const override { return below_.traits(); }
+  Task<Status> unbind(disk::LeaseNumber lease) override { return below_.unbind(lease); }
+  Task<Status> probe() override { return below_.probe(); }
+  std::uint64_t discard_progress() const override { return below_.discard_progress(); }
+  Task<Status> prepare_snapshot() override { return below_.prepare_snapshot(); }
   void forget(disk::LeaseNumber lease) override { below_.forget(lease); }
 
  private:

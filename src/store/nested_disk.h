@@ -58,6 +58,12 @@ class NestedDisk final : public disk::VirtualDisk {
   }
   Task<Status> admit(disk::LeaseNumber lease) override { return call(&VirtualDisk::admit, lease); }
   Task<Status> fence(disk::LeaseNumber lease) override { return call(&VirtualDisk::fence, lease); }
+  disk::Traits traits() const override { return inner_.traits(); }
+  Task<Status> unbind(disk::LeaseNumber lease) override {
+    return call(&VirtualDisk::unbind, lease);
+  }
+  Task<Status> probe() override { return call(&VirtualDisk::probe); }
+  Task<Status> prepare_snapshot() override { return call(&VirtualDisk::prepare_snapshot); }
   Task<Result<disk::SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                  disk::LeaseNumber lease) override {
     return call(&VirtualDisk::create_snapshot, std::move(name), created, lease);

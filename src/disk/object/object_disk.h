@@ -1,0 +1,51 @@
+// The virtual disk on an object store (docs/protocol.md, "A store on a pool"). Any number of
+// processes may have the same store open, and all keep the contract of disk/disk.h together.
+//
+// Ownership  Borrows the world. Owns its instances of the object store. It may be destroyed after
+//            close(), or when the executor has stopped.
+// Threads    Every call comes from the executor.
+// Errors     Those of disk/disk.h. No call has a timeout: it waits while the pool does not answer.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "base/result.h"
+#include "base/task.h"
+#include "base/world.h"
+#include "disk/disk.h"
+#include "disk/object/object_store.h"
+#include "disk/write_and_flush.h"
+
+namespace plumeria::disk {
+
+class ObjectDisk : public VirtualDisk, public FlushesWrites {
+ public:
+  // Makes an empty disk in the namespace, and opens it. `name` is what messages call the store.
+  // Errc::exist if the namespace has any object; nothing is written then.
+  static Task<Result<std::unique_ptr<ObjectDisk>>> create(World world,
+                                                          std::unique_ptr<ObjectStore> store,
+                                                          std::string name);
+  // Writes nothing. Errc::not_a_store, Errc::version or Errc::corrupt if there is no usable disk.
+  static Task<Result<std::unique_ptr<ObjectDisk>>> open(World world,
+                                                        std::unique_ptr<ObjectStore> store,
+                                                        std::string name);
+  // Removes a disk with its snapshots. The caller has made sure that nobody uses it. From the first
+  // step on open() fails and every lease is refused; calling it again finishes an interrupted
+  // removal. Errc::not_a_store if the namespace holds something else; nothing is removed then.
+  static Task<Status> destroy(World world, ObjectStore& store, std::string name);
+
+  // Unbinds all leases, and ends the background work. No call may follow.
+  virtual Task<Status> close() = 0;
+
+  // The instance for reads and registers, which is never blocklisted.
+  virtual ObjectStore& store() = 0;
+
+  // Small values that never change, such as the certificate authority, and that need no lease.
+  // Stores `value` unless the setting has one, and returns the value that it has now.
+  virtual Task<Result<Bytes>> set_once(std::string setting, Bytes value) = 0;
+  // Empty if the setting has no value.
+  virtual Task<Result<Bytes>> setting(std::string setting) = 0;
+};
+
+}  // namespace plumeria::disk

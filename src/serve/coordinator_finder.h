@@ -1,0 +1,52 @@
+// A transport on which one peer is always the present coordinator of a store, whoever that is
+// (docs/protocol.md, "Election"). It finds the coordinator's address in the view, and reads the view
+// again whenever the coordinator falls silent. To a clerk a new coordinator looks like a restarted
+// one. All other peers are passed through.
+//
+// Ownership  Borrows world, disk and transport, which outlive it. It takes over the transport's
+//            handlers of net::Channel::lock. It may be destroyed after stop(), or when the executor
+//            has stopped.
+// Threads    The executor's.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "base/task.h"
+#include "base/world.h"
+#include "disk/disk.h"
+#include "net/transport.h"
+
+namespace plumeria::serve {
+
+// Why a coordinator is needed. The members go into CandidateOptions as they are.
+struct Vacancy {
+  std::optional<std::uint64_t> stalled_version;
+  std::optional<std::uint64_t> unreachable_epoch;
+};
+
+struct FinderOptions {
+  Duration lease_duration = 10s;  // until the view names one
+  // Starts a provisional candidate. While the vacancy lasts it is called again, about twice in each
+  // lease duration. May be empty.
+  std::function<void(const Vacancy&)> on_vacancy;
+};
+
+class CoordinatorFinder : public net::Transport {
+ public:
+  // Begins to look for the coordinator at once.
+  static std::unique_ptr<CoordinatorFinder> start(World world, disk::VirtualDisk& disk,
+                                                  net::Transport& transport, FinderOptions options);
+
+  // Valid from the start, and never changes.
+  virtual net::PeerId coordinator() const = 0;
+  // The address that coordinator() stands for now; empty if there is none.
+  virtual std::string address() const = 0;
+  // Returns when no read of the view is in flight any more.
+  virtual Task<void> stop() = 0;
+};
+
+}  // namespace plumeria::serve

@@ -1,0 +1,55 @@
+// disk::ObjectStore on librados. This directory is the only code that knows Ceph's interface.
+//
+// Threads    Every call comes from the executor. Calls of librados that block run on other threads.
+// Errors     Each message names the pool, the user or the file concerned, and says what to do.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+#include "base/task.h"
+#include "base/time.h"
+#include "disk/object/object_store.h"
+#include "os/loop/real_world.h"
+
+namespace plumeria::stores {
+
+// rados://POOL/NAME. NAME is the namespace that holds the store.
+struct RadosUrl {
+  std::string pool, name;
+  std::string text() const { return "rados://" + pool + "/" + name; }
+};
+inline bool is_rados_url(std::string_view text) { return text.starts_with("rados:"); }
+// Errc::invalid unless `text` has that form.
+Result<RadosUrl> parse_rados_url(std::string_view text);
+
+// How to reach the cluster. What is empty is found as Ceph's own tools find it: by CEPH_CONF,
+// CEPH_ARGS and /etc/ceph.
+struct CephOptions {
+  std::string config;      // path of ceph.conf
+  std::string user;        // without "client."
+  std::string keyring;     // path
+  Duration timeout = 30s;  // for connect_to_pool() and check_may_fence()
+  bool encrypts = false;   // Requires encrypted connections (ms_client_mode = secure).
+};
+
+// False in a build without librados, where connect_to_pool() fails with Errc::not_supported.
+bool has_librados();
+
+// Connects, and checks that the pool can hold a store and that the user may read it. Writes nothing.
+// Errors: Errc::unavailable (no answer in time), access (wrong key, missing capability), no_entry
+// (no configuration, no such pool), not_supported (erasure-coded, has pool snapshots, of CephFS).
+Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecutor& executor,
+                                                                 RadosUrl url, CephOptions options);
+
+// Errc::access unless the user may write to the namespace and may blocklist, which a coordinator
+// needs. Leaves no object. Requires: `store` came from connect_to_pool().
+Task<Status> check_may_fence(disk::ObjectStore& store);
+
+// The IP address from which `store` reaches the cluster, without brackets.
+// Requires: `store` came from connect_to_pool().
+std::string local_ip_address(const disk::ObjectStore& store);
+
+}  // namespace plumeria::stores
