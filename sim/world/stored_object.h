@@ -1,0 +1,65 @@
+// One object of the simulated pool, with its clones: what an OSD does to it, without time or faults.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "disk/object/object_store.h"
+
+namespace plumeria::sim {
+
+// The bytes and keys of an object at one moment. Copies share the blocks that neither has changed.
+class ObjectState {
+ public:
+  static constexpr std::uint64_t block_size = 4096;
+
+  disk::ObjectKeys keys;
+
+  std::uint64_t size() const { return size_; }
+  std::uint64_t used_bytes() const { return blocks_.size() * block_size; }
+  disk::ObjectContent read(const disk::ObjectRead& question) const;
+  std::vector<disk::Extent> extents(disk::Extent range, bool reports_holes) const;
+
+  void write(std::uint64_t offset, ByteView data);
+  void zero(disk::Extent range);
+  void truncate(std::uint64_t size);
+
+ private:
+  MutableByteView own_block(std::uint64_t number);
+
+  std::uint64_t size_ = 0;
+  std::map<std::uint64_t, std::shared_ptr<Bytes>> blocks_;
+};
+
+class StoredObject {
+ public:
+  // Null if the object did not exist in that snapshot.
+  const ObjectState* at(disk::PoolSnapshot snapshot) const;
+  ObjectState* head() { return head_ ? &*head_ : nullptr; }
+  std::size_t clones() const { return clones_.size(); }
+  bool is_gone() const { return !head_ && clones_.empty(); }
+
+  // Applies all of `change` or nothing. `existing` are the snapshots that have not been removed.
+  Status apply(const disk::ObjectChange& change, const std::set<disk::PoolSnapshot>& existing);
+  // Drops the clone that only this snapshot needed.
+  void trim(disk::PoolSnapshot removed);
+
+ private:
+  struct Clone {
+    std::set<disk::PoolSnapshot> snapshots;
+    ObjectState state;
+  };
+  Status check(const disk::ObjectChange& change) const;
+  void clone_for(const disk::SnapshotContext& context,
+                 const std::set<disk::PoolSnapshot>& existing);
+
+  std::optional<ObjectState> head_;
+  disk::PoolSnapshot sequence_{};  // the highest of the contexts of its changes
+  std::vector<Clone> clones_;
+};
+
+}  // namespace plumeria::sim
