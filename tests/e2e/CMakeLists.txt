@@ -4,8 +4,8 @@
 set(quick applications/tools coherence/data coherence/locks coherence/model coherence/names
   coherence/order commands/errors commands/lock_command commands/lock_library commands/operations
   commands/snapshot crash/crash crash/durability crash/lease crash/power_cut crash/rollback
-  crash/slow_disk crash/syncfs posix/basic posix/posix posix/space posix/xattrs security/local_users
-  security/security)
+  crash/slow_disk crash/standby crash/syncfs posix/basic posix/posix posix/space posix/xattrs
+  security/local_users security/security)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/fio applications/stress_ng coherence/claims coherence/moved_trees
   coherence/races coherence/serial coherence/share commands/commands commands/examples

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Mounts and servers die, stop or restart. Fsynced data survives, and the other mounts go on."""
 import io
-import multiprocessing
 import os
 import pathlib
 import random
@@ -11,6 +10,7 @@ import tarfile
 import time
 
 import harness
+from harness.loads import FsyncLoad, read_all, start_loads, write_synced
 
 UNTAR_SOURCE = pathlib.Path("/usr/include")
 LEASE = 2.0  # seconds
@@ -20,148 +20,6 @@ ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
 # this for everything else: finding out, locks, their own work.
 REACTION = 1.0
 TIMEOUT = 60  # for what has no time of its own
-fork = multiprocessing.get_context("fork")
-
-
-class Load:
-    """A process that works on a mount, and keeps count outside of what is tested."""
-
-    def __init__(self, directory):
-        self.directory = directory
-        self.done = fork.RawValue("q", 0)
-        self.longest = fork.RawValue("d", 0)
-        self.error = fork.RawValue("i", 0)
-        self.process = fork.Process(target=self.work, daemon=True)
-        self.process.start()
-
-    def work(self):
-        try:
-            os.makedirs(self.directory, exist_ok=True)
-            self.prepare()
-            while True:
-                start = time.monotonic()
-                self.step(self.done.value)
-                self.done.value += 1
-                self.longest.value = max(self.longest.value, time.monotonic() - start)
-        except OSError as error:
-            self.error.value = error.errno
-
-    def prepare(self):
-        pass
-
-    def step(self, i):
-        """Does number `i`, durably when it returns."""
-        raise NotImplementedError
-
-    def check(self, directory):
-        """Checks that `directory` has everything whose fsync returned. Returns how much that is."""
-        raise NotImplementedError
-
-    def stop(self):
-        self.process.kill()
-        self.process.join(20)
-
-
-def write_synced(path, content, flags=os.O_CREAT | os.O_EXCL):
-    fd = os.open(path, flags | os.O_WRONLY, 0o644)
-    os.write(fd, content)
-    os.fsync(fd)
-    os.close(fd)
-
-
-class FsyncLoad(Load):
-    """Creates files and fsyncs each."""
-
-    def __init__(self, directory, size=4096):
-        self.size = size
-        super().__init__(directory)
-
-    @staticmethod
-    def content(i, size):
-        return (b"%08d" % i) * (size // 8)
-
-    def step(self, i):
-        write_synced(self.directory / f"f{i:06d}", self.content(i, self.size))
-
-    def check(self, directory):
-        for i in range(self.done.value):
-            data = (directory / f"f{i:06d}").read_bytes()
-            assert data == self.content(i, self.size), f"f{i:06d}: {len(data)} bytes, or wrong ones"
-        return self.done.value
-
-
-class ReplaceLoad(Load):
-    """Replaces one file as editors do: new content aside, fsync, rename over it, fsync the
-    directory. Each time it also writes into one that stays."""
-
-    @staticmethod
-    def content(i):
-        return b"%08d" % i * (1 + i * 997 % 12000)
-
-    def prepare(self):
-        self.whole = os.open(self.directory, os.O_RDONLY)
-        self.stays = os.open(self.directory / "stays", os.O_CREAT | os.O_RDWR, 0o644)
-
-    def step(self, i):
-        new = self.directory / "file.new"
-        write_synced(new, self.content(i), os.O_CREAT | os.O_TRUNC)
-        os.rename(new, self.directory / "file")
-        os.fsync(self.whole)
-        os.pwrite(self.stays, b"%08d" % i, 8 * i)
-        os.fsync(self.stays)
-
-    def check(self, directory):
-        done = self.done.value
-        if done == 0:
-            return 0
-        data = (directory / "file").read_bytes()
-        i = int(data[:8])
-        assert done - 1 <= i <= done, f"the file is number {i}, {done} were durable"
-        assert data == self.content(i), f"number {i} has {len(data)} bytes, or wrong ones"
-        stays = (directory / "stays").read_bytes()
-        for k in range(done):
-            assert stays[8 * k:8 * k + 8] == b"%08d" % k, f"record {k} of {done} is missing"
-        assert stays[8 * done:] in (b"", b"%08d" % done), "more than was ever written"
-        return done
-
-
-class AppendLoad(Load):
-    """Appends records of different length to one log, and syncs each."""
-
-    @staticmethod
-    def record(i):
-        return b"%08d" % i + bytes([i % 256]) * (i * 641 % 9000)
-
-    def prepare(self):
-        self.file = os.open(self.directory / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o644)
-
-    def step(self, i):
-        os.write(self.file, self.record(i))
-        os.fdatasync(self.file)
-
-    def check(self, directory):
-        if self.done.value == 0:
-            return 0
-        data = (directory / "log").read_bytes()
-        wanted = b"".join(self.record(i) for i in range(self.done.value + 1))
-        durable = len(wanted) - len(self.record(self.done.value))
-        assert len(data) >= durable, f"{len(data)} of {durable} bytes"
-        assert wanted.startswith(data), "bytes that nobody wrote there"
-        return self.done.value
-
-
-def read_all(directory):
-    """Reads every byte of a tree; the number of files."""
-    def fail(error):
-        raise error
-
-    files = 0
-    for path, _, names in os.walk(directory, onerror=fail):
-        for name in names:
-            with open(os.path.join(path, name), "rb") as file:
-                file.read()
-            files += 1
-    return files
 
 
 class Crash(harness.Case):
@@ -199,10 +57,6 @@ class Crash(harness.Case):
         (mount / "after").write_text("alive")
         os.rename(mount / "after", mount / "after2")
         self.check_wait(what, time.monotonic() - self.died, replay)
-
-    def loads(self, mount, name):
-        return [FsyncLoad(mount / f"{name}-files"), ReplaceLoad(mount / f"{name}-replace"),
-                AppendLoad(mount / f"{name}-append")]
 
     def let_work(self, *loads, steps=30):
         self.eventually(lambda: min(load.done.value for load in loads) >= steps, 60, "all work")
@@ -319,7 +173,7 @@ class Crash(harness.Case):
     @harness.timed
     def test_kill_a_mount_under_fsyncs(self):
         def one_round(rng):
-            ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
+            ours, others = start_loads(self.a, "a"), start_loads(self.b, "b")
             self.let_work(*ours, *others, steps=rng.randrange(1, 100))
             time.sleep(rng.random() * 0.05)
             self.kill(self.a)
@@ -340,7 +194,7 @@ class Crash(harness.Case):
     def test_kill_a_mount_with_the_default_lease(self):
         self.pair(lease=None)
         self.assertEqual(self.a.status()["mount"]["lease"]["duration_ms"], DEFAULT_LEASE * 1000)
-        ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
+        ours, others = start_loads(self.a, "a"), start_loads(self.b, "b")
         self.let_work(*ours, *others)
         self.kill(self.a)
         self.go_on_alone("the default lease")
@@ -356,7 +210,7 @@ class Crash(harness.Case):
             store = self.world.mkfs()
             for life in range(3):
                 mount = self.world.mount(store, "m")
-                loads = self.loads(mount, f"life{life}")
+                loads = start_loads(mount, f"life{life}")
                 self.let_work(*loads, steps=rng.randrange(1, 150))
                 time.sleep(rng.random() * 0.05)
                 mount.kill()
@@ -393,7 +247,7 @@ class Crash(harness.Case):
 
     def test_kill_the_server(self):
         def one_round(rng):
-            loads = self.loads(self.a, "a") + self.loads(self.b, "b")
+            loads = start_loads(self.a, "a") + start_loads(self.b, "b")
             for _ in range(3):
                 self.let_work(*loads, steps=min(l.done.value for l in loads) +
                               rng.randrange(1, 50))
@@ -416,7 +270,7 @@ class Crash(harness.Case):
     @harness.timed
     def test_kill_the_server_and_a_mount_together(self):
         def one_round(rng):
-            ours, others = self.loads(self.a, "a"), self.loads(self.b, "b")
+            ours, others = start_loads(self.a, "a"), start_loads(self.b, "b")
             self.let_work(*ours, *others, steps=rng.randrange(1, 60))
             dirty = os.urandom(rng.randrange(1, 200_000))
             (self.b / "dirty").write_bytes(dirty)
@@ -446,7 +300,7 @@ class Crash(harness.Case):
     @harness.timed
     def test_kill_everything_together(self):
         def one_round(rng):
-            loads = self.loads(self.a, "a") + self.loads(self.b, "b")
+            loads = start_loads(self.a, "a") + start_loads(self.b, "b")
             self.let_work(*loads, steps=rng.randrange(1, 60))
             victims = [self.a, self.b, self.server]
             rng.shuffle(victims)
@@ -513,8 +367,8 @@ class Crash(harness.Case):
             write_synced(self.a / "clean", b"clean")
             fd = os.open(self.a / "f", os.O_RDWR)
             os.fsync(fd)
-            loads = self.loads(self.a, "a") + [FsyncLoad(self.a / f"large{i}", 1_000_000)
-                                               for i in range(3)]
+            loads = start_loads(self.a, "a") + [FsyncLoad(self.a / f"large{i}", 1_000_000)
+                                                for i in range(3)]
             self.let_work(*loads, steps=rng.randrange(1, 20))
             time.sleep(rng.random() * 0.05)
             os.pwrite(fd, b"d" * 100_000, 0)  # dirty in the memory of a

@@ -10,11 +10,15 @@ They are gone when nothing runs on them any more and this process has closed the
 """
 import ctypes
 import os
+import socket
+import struct
 
 from harness import run
 
 CLONE_NEWNET = 0x40000000
 NOBODYS = "02:00:00:00:00:00"  # a link address
+EVERYBODYS = b"\xff" * 6
+ETH_P_ARP, ETH_P_IP = 0x0806, 0x0800
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -76,6 +80,16 @@ class Machine(Namespace):
     def join(self):
         with self.switch:
             ip("link", "set", self.port, "up")
+
+    def take_address(self, address):
+        """Adds a floating address, and announces it by a gratuitous ARP request, as a cluster
+        manager does."""
+        with self, socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
+            ip("address", "add", f"{address}/24", "dev", "eth0")
+            link.bind(("eth0", 0))
+            own, claimed = link.getsockname()[4], socket.inet_aton(address)
+            link.send(struct.pack("!6s6sHHHBBH6s4s6s4s", EVERYBODYS, own, ETH_P_ARP, 1, ETH_P_IP,
+                                  6, 4, 1, own, claimed, bytes(6), claimed))
 
     def cut_from(self, other):
         """What it sends there is lost."""
