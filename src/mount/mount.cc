@@ -428,6 +428,8 @@ Task<Status> Mount::stop() {
   LeaseScope& scope = *state.scope;
   Status status = co_await scope.file_system->stop();
   if (status) status = co_await scope.log->finish();
+  // Nothing more is written. If this fails, the fence of the lease merely takes longer.
+  if (status) (void)co_await state.disk.unbind(scope.clerk->join_result().lease);
   state.leaving = true;
   // Leaving cleanly tells the lock server that all of the log is in place, and nobody would replay
   // it. So after an error the lease is abandoned instead.

@@ -30,6 +30,8 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   if (same_name) co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
   if (same_name.error().code != Errc::no_entry) co_return fail(same_name.error());
 
+  CO_TRY_STATUS(co_await disk.prepare_snapshot());
+
   SnapshotMade made;
   const TimePoint begun = world.clock.now();
   CO_TRY(const clerk::Pin preparation,
@@ -61,8 +63,9 @@ Task<Status> remove_snapshot(clerk::Clerk& clerk, disk::VirtualDisk& disk, std::
   co_return co_await disk.delete_snapshot(snapshot.id, clerk.join_result().lease);
 }
 
-Visit::Visit(World world, net::Transport& transport, net::PeerId server, std::string label)
-    : clerk_(world, transport, server, options_of(std::move(label))) {
+Visit::Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,
+             std::string label)
+    : disk_(disk), clerk_(world, transport, server, options_of(std::move(label))) {
   clerk_.set_handler(this);
 }
 
@@ -71,6 +74,10 @@ Task<Status> Visit::begin(Duration timeout) {
   co_return Status();
 }
 
-Task<Status> Visit::end() { return clerk_.leave(); }
+Task<Status> Visit::end() {
+  // If this fails, the fence of the lease merely takes longer.
+  (void)co_await disk_.unbind(clerk_.join_result().lease);
+  co_return co_await clerk_.leave();
+}
 
 }  // namespace plumeria::mount

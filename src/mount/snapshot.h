@@ -41,10 +41,11 @@ Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string 
 class Visit final : clerk::RevokeHandler {
  public:
   // `server` is a peer of `transport`, which has no other clerk.
-  Visit(World world, net::Transport& transport, net::PeerId server, std::string label);
+  Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,
+        std::string label);
 
   Task<Status> begin(Duration timeout);
-  Task<Status> end();
+  Task<Status> end();  // Requires: begin() has succeeded.
   clerk::Clerk& clerk() { return clerk_; }
 
  private:
@@ -56,6 +57,7 @@ class Visit final : clerk::RevokeHandler {
   void resumed() override {}
   void lost(std::string_view) override {}
 
+  disk::VirtualDisk& disk_;
   clerk::Clerk clerk_;
 };
 

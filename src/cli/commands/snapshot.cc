@@ -52,7 +52,7 @@ Task<Result<nlohmann::json>> visit(Runtime& runtime, MountSource& source, Durati
   CO_TRY_STATUS(co_await source.start(timeout, tell_terminal));
   // Ask the disk first: it tells an unprivileged client why it is refused.
   CO_TRY_STATUS(co_await source.disk().usage());
-  mount::Visit visit(runtime.world(), source.transport(), source.lock_server(),
+  mount::Visit visit(runtime.world(), source.disk(), source.transport(), source.lock_server(),
                      absl::StrCat("snapshot command ", os::process_id()));
   CO_TRY_STATUS(co_await visit.begin(timeout));
   others_may_wait = true;
