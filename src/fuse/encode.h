@@ -11,8 +11,6 @@ namespace plumeria::fuse {
 
 // What we take of what the kernel offers.
 fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs);
-// Two READs, so that the disk works on one while the other is copied.
-constexpr std::uint32_t read_ahead_kibibytes = 2 * fs::io_size_max / 1024;
 
 fuse_attr encode(const fs::Attributes& attributes);
 

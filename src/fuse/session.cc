@@ -450,7 +450,9 @@ void Session::initialize(Request request, Arguments& arguments) {
   parts_->data.set_direct_may_map(direct_may_map);
   cache_.set_drops_before_direct_write(direct_may_map);  // Both came with Linux 6.6.
   replies_.with(request, out);
-  const Status ahead = device_->set_read_ahead(read_ahead_kibibytes);
+  // With two READs in flight, the disk works on one while the other is copied.
+  const std::uint32_t reads = options_.reads_far_ahead ? 16 : 2;
+  const Status ahead = device_->set_read_ahead(reads * (fs::io_size_max / 1024));
   if (!ahead) log_info(absl::StrCat("large files are read more slowly: ", ahead.error().message()));
 }
 

@@ -32,6 +32,8 @@ struct SessionOptions {
   bool keeps_locks = false;
   // Ask the device before the executor goes to sleep. At most one session of an executor.
   bool poll_before_sleeping = false;
+  // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
+  bool reads_far_ahead = false;
 };
 
 struct SessionStatistics {

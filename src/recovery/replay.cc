@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/fault.h"
 #include "base/rare.h"
+#include "base/run_all.h"
 #include "format/block.h"
 #include "format/log_record.h"
 #include "wal/log_reader.h"
@@ -23,7 +24,7 @@ using format::BlockId;
 using format::Change;
 using format::ChangeKind;
 
-constexpr std::size_t batches_in_flight = 8;
+constexpr std::size_t batches_in_flight = 8, batches_in_flight_write_through = 32;
 constexpr std::uint64_t batch_blocks_max = 64;
 constexpr std::uint64_t batch_gap_max = 4;  // blocks worth reading to save a round trip
 
@@ -248,8 +249,10 @@ class Replayer {
   }
 
   Task<Status> replay_batches() {
+    const std::size_t in_flight =
+        disk_.traits().is_write_through ? batches_in_flight_write_through : batches_in_flight;
     std::vector<Task<Status>> workers;
-    for (std::size_t i = 0; i < std::min(batches_in_flight, batches_.size()); ++i) {
+    for (std::size_t i = 0; i < std::min(in_flight, batches_.size()); ++i) {
       workers.push_back(work());
     }
     (void)co_await gather(world_.executor, std::move(workers));
@@ -316,8 +319,9 @@ class Replayer {
 
   // One write for each run of changed blocks. The disk need not retain them: the log protects them,
   // and is trimmed only after the flush. Resending them later could overwrite what a later owner
-  // wrote.
+  // wrote. A write-through disk gets them together, since each would wait for its devices.
   Task<Status> write_back(Batch batch, SharedBytes bytes, std::vector<std::uint64_t> changed) {
+    std::vector<Task<Status>> writes;
     for (std::size_t from = 0, to; from < changed.size(); from = to) {
       to = from + 1;
       while (to < changed.size() && changed[to] == changed[to - 1] + 1) ++to;
@@ -325,10 +329,19 @@ class Replayer {
       const std::uint64_t stride = options_.geometry.stride(first.segment);
       const SharedBytes run =
           bytes.slice((first.number - batch.first()) * stride, (to - from) * stride);
-      CO_TRY_STATUS(
-          co_await disk_.write(address_of(first), run, options_.lease, disk::Durability::logged));
-      report_.blocks_written += to - from;
+      writes.push_back(write_run(first, run));
     }
+    if (disk_.traits().is_write_through) {
+      co_return co_await run_all(world_.executor, std::move(writes));
+    }
+    for (Task<Status>& write : writes) CO_TRY_STATUS(co_await write);
+    co_return Status{};
+  }
+
+  Task<Status> write_run(BlockId first, SharedBytes run) {
+    CO_TRY_STATUS(
+        co_await disk_.write(address_of(first), run, options_.lease, disk::Durability::logged));
+    report_.blocks_written += run.size() / options_.geometry.stride(first.segment);
     co_return Status{};
   }
 

@@ -200,6 +200,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_address);
   session.mount_point.wants_syncfs &= can_change;
   session.name_cache = mounted.name_cache;
+  session.reads_far_ahead = mounted.source->disk().traits().is_write_through;
   session.poll_before_sleeping = true;
   session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));

@@ -29,6 +29,9 @@ using format::small_limit;
 // record.
 constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 1024;
 
+// A write-through disk reaches its bandwidth only with many writes in flight.
+constexpr std::uint64_t write_through_window = 16u << 20;
+
 struct ReadPart {
   std::uint64_t at = 0;  // in the result
   disk::Address from;
@@ -198,6 +201,15 @@ bool is_placed(const InodeView& view, const FileState& file) {
          (view.size() <= small_limit && unplaced_pages(view, file).empty());
 }
 
+// The bytes that the segment of a file of `size` takes if the file has no holes.
+std::uint64_t space_without_holes(const InodeView& view, std::uint64_t size) {
+  std::uint64_t space = page_up(size);
+  for (std::size_t page = 0; page < small_count && page * block_size < size; ++page) {
+    if (view.small(page) != 0) space -= block_size;
+  }
+  return space;
+}
+
 // To be called before one of the file's small blocks is overwritten.
 Task<Status> retire_any_of(Core& core, BlockRef block) {
   if (!core.logged_data->holds_any_of(InodeView(block.bytes()))) co_return Status();
@@ -224,7 +236,9 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   }
   const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
   if (writes_over) CO_TRY_STATUS(co_await retire_any_of(core, block));
+  // Data in the log save a flush, which a write-through disk does not need.
   const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
+                      !core.disk.traits().is_write_through &&
                       (core.superblock.features & format::feature_logged_data) != 0 &&
                       core.logged_data->is_worth_it();
   const std::uint64_t for_data = in_log ? LoggedData::log_bytes(plan.pages.size()) : 0;
@@ -259,8 +273,12 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   std::uint64_t space = view.segment_bytes();
   if (written && map.segment() != 0 &&
       (file.space_changed || file.segment != 0 || view.segment_bytes() < size)) {
-    const auto now = co_await core.disk.allocated(disk::Segment{map.segment()});
-    if (now) space = *now;  // Otherwise st_blocks stays as it was.
+    if (core.disk.traits().is_write_through && !may_have_holes(view, file)) {
+      space = space_without_holes(view, size);
+    } else {
+      const auto now = co_await core.disk.allocated(disk::Segment{map.segment()});
+      if (now) space = *now;  // Otherwise st_blocks stays as it was.
+    }
   }
   if (!written) {
     // Writes that did go out must not be retried once another mount may own their blocks.
@@ -448,12 +466,16 @@ bool wants_early_write(ByteView inode_block, const FileState& file) {
   return is_much && size_of(inode_block, &file) > small_limit;
 }
 
+std::uint64_t write_behind_max(const Core& core) {
+  return 2 * (core.disk.traits().is_write_through ? write_through_window : early_write_bytes);
+}
+
 bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,
                          std::uint64_t offset, std::uint64_t length) {
   const std::uint64_t size = size_of(inode_block, &file);
   const bool grows = offset > size || length > size - offset;
   return (!grows || core.clean_tails.contains(file.inode)) &&
-         file.dirty.bytes() + length < 2 * early_write_bytes &&
+         file.dirty.bytes() + length < write_behind_max(core) &&
          file.dirty.runs().size() + 2 < 2 * early_write_runs;
 }
 

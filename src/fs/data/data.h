@@ -27,6 +27,9 @@ Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, Shared
 // and has a segment or wants_early_write().
 bool wants_early_write(ByteView inode_block, const FileState& file);
 Task<Status> write_early(Core& core, InodeNumber inode);
+// The most dirty bytes of one file: those that write_early() has sent, and as many again that
+// gather meanwhile. A file has more only if the disk has refused writes.
+std::uint64_t write_behind_max(const Core& core);
 // Whether write_data() may run while write_early() waits: it would not have to wait itself, and its
 // bytes fit in memory.
 bool may_write_meanwhile(Core& core, ByteView inode_block, const FileState& file,

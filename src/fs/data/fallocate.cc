@@ -162,10 +162,14 @@ Attributes attributes_of(ByteView inode_block, const FileState* file) {
 
 bool is_sparse(const InodeView& view) { return space_of(view, nullptr, 0) < view.size(); }
 
+bool may_have_holes(const InodeView& view, const FileState& file) {
+  return file.has_holes || file.space_changed || is_sparse(view);
+}
+
 bool is_space_guessed(const InodeView& view, const FileState& file) {
   if (view.data_segment() == 0 && file.segment == 0) return false;
   if (file.dirty.empty() && file.early_bytes == 0 && !file.cut_tail) return false;
-  return file.has_holes || file.space_changed || is_sparse(view);
+  return may_have_holes(view, file);
 }
 
 Task<void> measure_space(Core& core, InodeNumber inode) {

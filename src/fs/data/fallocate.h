@@ -16,7 +16,8 @@ namespace plumeria::fs {
 Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end);
 
 // Allocates [offset, end), so that writes there need no further space, and extends the file to
-// `end` unless `keep_size` is set. Errc::no_space leaves the size unchanged.
+// `end` unless `keep_size` is set. Errc::no_space leaves the size unchanged. A disk without
+// Traits::reserves_space allocates nothing, so later writes may still fail there.
 Task<Status> reserve_data(Core& core, InodeNumber inode, std::uint64_t offset, std::uint64_t end,
                           bool keep_size);
 
@@ -36,6 +37,8 @@ Task<Result<std::uint64_t>> seek_data(Core& core, InodeNumber inode, std::uint64
 std::uint64_t space_of(const format::InodeView& view, const FileState* file, std::uint64_t size);
 // Whether the inode records less space than its size.
 bool is_sparse(const format::InodeView& view);
+// Whether the file's space may differ from its size, with the changes that are not committed yet.
+bool may_have_holes(const format::InodeView& view, const FileState& file);
 // Whether space_of() may be too much: in a segment with holes only the disk knows which bytes are
 // new.
 bool is_space_guessed(const format::InodeView& view, const FileState& file);

@@ -13,15 +13,8 @@
 #include "fs/data/fallocate.h"
 
 namespace plumeria::fs {
-namespace {
 
 using format::InodeView;
-
-// A file with this many dirty bytes has had writes refused by the disk. It accepts no more until a
-// retry succeeds.
-constexpr std::uint64_t write_behind_max = 2 * io_size_max;
-
-}  // namespace
 
 Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                  Access access) {
@@ -124,9 +117,10 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
     CO_TRY(const bool is_placed, co_await has_places(core_, inode, reply.offset, last));
     if (!is_placed) co_return fail(has_space.error());
   }
+  // A file whose writes the disk has refused accepts no more until a retry succeeds.
   if (const FileState* file = core_.find_file(inode);
       !joins && file != nullptr && kind != WriteKind::mapped &&
-      file->dirty.bytes() >= write_behind_max && wants_early_write(block->bytes(), *file)) {
+      file->dirty.bytes() >= write_behind_max(core_) && wants_early_write(block->bytes(), *file)) {
     CO_TRY_STATUS(co_await write_early(core_, inode));
   }
   reply.written = data.size();

@@ -225,13 +225,19 @@ Task<Status> Orphans::drop_entry(Orphan orphan, bool has_lock) {
 Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
   CO_TRY_STATUS(co_await core_.log.sync_all());
   std::vector<Orphan> discarded;
-  for (const Orphan orphan : segments) {
-    const disk::Address whole{disk::Segment{orphan.number}, 0};
-    const Status status = co_await core_.disk.discard(whole, ~std::uint64_t{0}, core_.lease);
-    warn_unless_reclaimed(orphan, status);
-    if (status) discarded.push_back(orphan);
-    if (stopping_) break;
-    reclaiming_since_ = core_.world.clock.now();
+  if (core_.disk.traits().is_write_through) {
+    std::vector<Task<Status>> discards;
+    for (const Orphan orphan : segments) discards.push_back(discard_segment(orphan));
+    const std::vector<Status> results = co_await gather(core_.world.executor, std::move(discards));
+    for (std::size_t i = 0; i < segments.size(); ++i) {
+      if (results[i]) discarded.push_back(segments[i]);
+    }
+  } else {
+    for (const Orphan orphan : segments) {
+      const Status status = co_await discard_segment(orphan);
+      if (status) discarded.push_back(orphan);
+      if (stopping_) break;
+    }
   }
   // The discards must be durable before the entries are removed.
   CO_TRY_STATUS(co_await core_.disk.flush_retained());
@@ -240,6 +246,14 @@ Task<Status> Orphans::reclaim_segments(std::vector<Orphan> segments) {
     std::erase(inherited_, orphan);
   }
   co_return Status();
+}
+
+Task<Status> Orphans::discard_segment(Orphan segment) {
+  const disk::Address whole{disk::Segment{segment.number}, 0};
+  const Status status = co_await core_.disk.discard(whole, ~std::uint64_t{0}, core_.lease);
+  warn_unless_reclaimed(segment, status);
+  if (!stopping_) reclaiming_since_ = core_.world.clock.now();
+  co_return status;
 }
 
 // An inode that is in use here is looked at again when that use ends.

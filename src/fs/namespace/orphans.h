@@ -89,6 +89,7 @@ class Orphans {
   Task<Result<std::optional<BlockRef>>> load(std::uint32_t slot, std::uint64_t number);
   Task<void> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
+  Task<Status> discard_segment(Orphan segment);
   bool is_in_use_here(InodeNumber inode);
   Task<Result<Pin>> keep_openers_out(InodeNumber inode);
   Task<Status> reclaim_inode(InodeNumber inode);
