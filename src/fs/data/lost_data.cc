@@ -36,7 +36,13 @@ std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) co
 
 void LostData::note_lost(InodeNumber inode) { note({inode, known_generation(inode), true}); }
 
+void LostData::note_no_space(InodeNumber inode) {
+  note_lost(inode);
+  without_space_.insert(inode);
+}
+
 void LostData::note(const Loss& loss) {
+  without_space_.erase(loss.inode);
   FileState* file = core_.find_file(loss.inode);
   if (file != nullptr && are_of_two_files(loss.generation, file->generation)) return;
   if (file != nullptr && file->handles > 0) file->lost = true;
@@ -64,8 +70,8 @@ bool LostData::has_lost_data(InodeNumber inode) const {
 Status LostData::check_lost(InodeNumber inode) {
   if (!has_lost_data(inode)) return {};
   if (core_.file(inode).writers > 0) unreported_.erase(inode);
-  return fail(Errc::io, absl::StrCat("inode ", raw(inode),
-                                     " lost data: writing them failed, or the lease ended"));
+  return fail(error_of(inode), absl::StrCat("inode ", raw(inode),
+                                            " lost data: writing them failed, or the lease ended"));
 }
 
 // A kernel that has cached the later file refuses calls on the earlier one by itself.
@@ -81,7 +87,7 @@ Status LostData::report_loss(InodeNumber inode) {
   const auto unreported = unreported_.extract(inode);
   TRY_STATUS(check_lost(inode));
   if (!unreported || are_of_two_files(unreported.mapped(), known_generation(inode))) return {};
-  return fail(Errc::io, absl::StrCat("inode ", raw(inode), " lost changes"));
+  return fail(error_of(inode), absl::StrCat("inode ", raw(inode), " lost changes"));
 }
 
 std::size_t LostData::lost_files() const {

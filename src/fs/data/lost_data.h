@@ -4,7 +4,7 @@
 // Invariant  A file that was open when it lost something fails with Errc::io until its last handle
 //            is closed (FileState::lost). Lost changes also fail the next fsync, link or rename of
 //            the file, once, unless a call has failed already while the file was open for writing,
-//            or the file was truncated to 0.
+//            or the file was truncated to 0. After note_no_space() the error is Errc::no_space.
 // Threads    The executor's. Nothing here waits.
 #pragma once
 
@@ -35,8 +35,13 @@ class LostData {
   void note(const Loss& loss);
   // Records that changes of the file that now has this number were lost.
   void note_lost(InodeNumber inode);
+  // Like note_lost(), for data that were accepted although the disk had no space for them.
+  void note_no_space(InodeNumber inode);
   // Drops an unreported loss that no longer matters: the file was emptied, or its number reused.
-  void forget(InodeNumber inode) { unreported_.erase(inode); }
+  void forget(InodeNumber inode) {
+    unreported_.erase(inode);
+    without_space_.erase(inode);
+  }
 
   bool has_lost_data(InodeNumber inode) const;
   // Errc::io if has_lost_data(). The caller must pass the error on, because the loss may now count
@@ -54,11 +59,15 @@ class LostData {
 
  private:
   std::uint64_t known_generation(InodeNumber inode) const;  // 0: unknown
+  Errc error_of(InodeNumber inode) const {
+    return without_space_.contains(inode) ? Errc::no_space : Errc::io;
+  }
 
   Core& core_;
   Upcalls& upcalls_;
   // Lost changes that no writer has seen an error for, with the generation of the inode (0: any).
   std::map<InodeNumber, std::uint64_t> unreported_;
+  std::set<InodeNumber> without_space_;  // files whose last loss was for lack of space
   std::uint64_t losses_noted_ = 0;
 };
 

@@ -67,7 +67,12 @@ Task<Status> WriteBack::commit_or_lose(InodeNumber inode) {
     core_.clean_tails.erase(inode);  // Some may have been written.
     if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
   }
-  lost_data_.note_lost(inode);
+  // A disk that reserves no space also tells late that it is full, so this is how it fills up.
+  if (code == Errc::no_space && !core_.disk.traits().reserves_space) {
+    lost_data_.note_no_space(inode);
+  } else {
+    lost_data_.note_lost(inode);
+  }
   upcalls_.lost_data(inode);
   // Writes that did go out must not be retried once another mount may own their blocks.
   co_return co_await core_.disk.flush_retained();
