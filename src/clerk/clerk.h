@@ -128,6 +128,9 @@ struct ClerkOptions {
   LockObserver* observer = nullptr;  // outlives the clerk
   // Shared with the disk of the same server; outlives the clerk. Null: the clerk has its own.
   lock::SeenPosition* seen_position = nullptr;
+  // A counter that grows while the mount does long work that may delay the release of a lock. The
+  // coordinator then extends the revoke deadline. May be empty.
+  std::function<std::uint64_t()> progress;
 };
 
 // The result of a join.

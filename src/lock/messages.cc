@@ -43,6 +43,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Unreachable>) return 12;
   if constexpr (std::is_same_v<T, Serve>) return 13;
   if constexpr (std::is_same_v<T, Evict>) return 14;
+  if constexpr (std::is_same_v<T, Working>) return 15;
   if constexpr (std::is_same_v<T, Joined>) return 65;
   if constexpr (std::is_same_v<T, JoinRefused>) return 66;
   if constexpr (std::is_same_v<T, Renewed>) return 67;
@@ -351,7 +352,19 @@ std::string range_text(const T& item) {
   return "";
 }
 
+template <class... Kinds>
+bool has_item(const Message& message) {
+  return std::ranges::any_of(
+      message.items, [](const Item& item) { return (std::holds_alternative<Kinds>(item) || ...); });
+}
+
 }  // namespace
+
+bool asks_about_lease(const Message& message) { return has_item<Join, Renew, Leave>(message); }
+
+bool answers_about_lease(const Message& message) {
+  return has_item<Joined, JoinRefused, Renewed, Left, Lost>(message);
+}
 
 void Outbox::add(const Item& item) {
   Writer encoded(usual_item_size);
@@ -434,6 +447,7 @@ std::string to_string(const Item& item) {
   struct Printer {
     std::string operator()(const Join& i) { return absl::StrCat("join label=", i.label); }
     std::string operator()(const Renew&) { return "renew"; }
+    std::string operator()(const Working&) { return "working"; }
     std::string operator()(const Leave&) { return "leave"; }
     std::string operator()(const Abandon& i) { return absl::StrCat("abandon why=", i.why); }
     std::string operator()(const Request& i) {

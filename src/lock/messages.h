@@ -48,6 +48,11 @@ struct Renew {
   TimePoint sent{};
   friend bool operator==(const Renew&, const Renew&) = default;
 };
+// Goes with a renewal if a long discard of the mount has made progress since the last one, so that
+// the mount is not taken for hung. Only mounts of a store on a pool send it.
+struct Working {
+  friend bool operator==(const Working&, const Working&) = default;
+};
 struct Leave {
   friend bool operator==(const Leave&, const Leave&) = default;
 };
@@ -249,7 +254,7 @@ struct FileLockAnswer {
 using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, Report, FileLockCall,
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
-                          Evict, Pong, MembershipList, Removed, RolledBack>;
+                          Evict, Pong, MembershipList, Removed, RolledBack, Working>;
 
 struct Header {
   Direction direction = Direction::from_clerk;
@@ -279,6 +284,11 @@ class Outbox {
 
 // An item that belongs to the other direction makes the message corrupt.
 Result<Message> decode_message(ByteView bytes, Direction from);
+
+// Whether a clerk's message has a join, a renewal or a leave, which a coordinator answers promptly.
+bool asks_about_lease(const Message& message);
+// Whether a coordinator's message has the answer to one of these.
+bool answers_about_lease(const Message& message);
 
 // How many entries fit into one page of a report or of a membership list.
 constexpr std::size_t report_holds_max = 1800;

@@ -13,11 +13,13 @@ namespace plumeria::lock {
 namespace {
 
 constexpr std::uint32_t view_magic = 0x57564c50;  // "PLVW"
-constexpr std::uint16_t view_version = 1;
+// A view without an elected coordinator keeps the first layout, which older programs can read.
+constexpr std::uint16_t view_version_plain = 1, view_version_elected = 2;
 constexpr std::uint64_t checksum_seed = view_magic;
 constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
 constexpr std::uint8_t flag_in_process = 2;
+constexpr std::uint8_t flag_provisional = 1;  // of the coordinator
 
 Error corrupt(const std::string& why) {
   return Error{Errc::corrupt, absl::StrCat("register view: ", why)};
@@ -100,7 +102,8 @@ Bytes encode_view(const View& view) {
   CHECK(check(view).has_value());
   Writer writer;
   writer.put(view_magic);
-  writer.put(view_version);
+  const bool is_elected = view.coordinator != Coordinator{};
+  writer.put(is_elected ? view_version_elected : view_version_plain);
   writer.put(std::uint16_t{0});
   writer.put(view.epoch);
   writer.put(view.next_lease);
@@ -119,6 +122,12 @@ Bytes encode_view(const View& view) {
     writer.put(record.recoverer);
     writer.put_text(record.label);
   }
+  if (is_elected) {
+    writer.put(view.coordinator.lease);
+    writer.put(view.coordinator.beat);
+    writer.put(view.coordinator.is_provisional ? flag_provisional : std::uint8_t{0});
+    writer.put_text(view.coordinator.address);
+  }
   writer.put(checksum(writer.view(), checksum_seed));
   return writer.take();
 }
@@ -132,9 +141,9 @@ Result<View> decode_view(ByteView bytes) {
   if (load<std::uint64_t>(bytes.data() + body.size()) != checksum(body, checksum_seed)) {
     return fail(corrupt("wrong checksum"));
   }
-  if (version != view_version) {
+  if (version != view_version_plain && version != view_version_elected) {
     return fail(Errc::version, absl::StrCat("register view has layout ", version,
-                                            ", this program knows ", view_version));
+                                            ", this program knows ", view_version_elected));
   }
   reader = Reader(body);
   reader.get_raw(8);
@@ -156,6 +165,12 @@ Result<View> decode_view(ByteView bytes) {
     record.recoverer = reader.get<LeaseNumber>();
     record.label = reader.get_text();
     view.leases.push_back(std::move(record));
+  }
+  if (version == view_version_elected) {
+    view.coordinator.lease = reader.get<LeaseNumber>();
+    view.coordinator.beat = reader.get<std::uint64_t>();
+    view.coordinator.is_provisional = (reader.get<std::uint8_t>() & flag_provisional) != 0;
+    view.coordinator.address = reader.get_text();
   }
   if (!reader.finished()) return fail(corrupt("wrong length"));
   if (view.lease_duration < Duration::zero()) return fail(corrupt("negative lease duration"));

@@ -48,12 +48,13 @@ struct LeaseRecord {
   friend bool operator==(const LeaseRecord&, const LeaseRecord&) = default;
 };
 
-// What an elected coordinator publishes about itself. All zero or empty where the process that has
-// the store is the coordinator.
+// What an elected coordinator publishes about itself (docs/protocol.md, "Election"). All zero or
+// empty where the process that has the store is the coordinator.
 struct Coordinator {
   std::string address;     // HOST:PORT; empty: it serves no clerks, as `fsck --repair` does not
-  std::uint64_t beat = 0;  // raised many times in each lease duration
-  bool is_provisional = false;  // started by a mount; it resigns when a `plumeria lockd` appears
+  std::uint64_t beat = 0;  // raised by each of its changes of the view
+  bool is_provisional = false;  // started by a mount; a `plumeria lockd` takes over from it
+  LeaseNumber lease{};          // its own, which names its term; none: it has resigned
 
   friend bool operator==(const Coordinator&, const Coordinator&) = default;
 };

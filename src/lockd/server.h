@@ -24,6 +24,7 @@
 #include "lock/layout.h"
 #include "lock/lease.h"
 #include "lock/store_history.h"
+#include "lock/view.h"
 #include "lockd/listing.h"
 #include "net/transport.h"
 
@@ -51,6 +52,13 @@ struct LockServerOptions {
   // The history of the disk, which outlives the server. If null, no client is refused for its
   // position.
   const lock::StoreHistory* history = nullptr;
+};
+
+// What a process publishes about itself if it wins an election.
+struct Candidacy {
+  std::string address;  // at which clerks reach it; empty: it serves none
+  std::string label;    // for people
+  bool is_provisional = false;
 };
 
 struct LeaseStatus {
@@ -87,7 +95,14 @@ class LockServer {
   // both durable. Clerks are not served yet: the caller replays what must be replayed first, with
   // own_lease().
   Task<Status> prepare();
+  // Takes the place of prepare() on a store whose coordinator is elected (docs/protocol.md,
+  // "Election"). Tries one compare-and-swap against `version` of the view, and returns
+  // Errc::mismatch if the view has changed. After a success call serve() at once: the mounts go on
+  // writing, so their logs must not be replayed. After an error the server may only be destroyed.
+  Task<Status> claim(std::uint64_t version, Candidacy candidacy);
   LeaseNumber own_lease() const;
+  // The view as this server last read or wrote it.
+  const lock::View& view() const;
   // The slots of all leases that the view records as not yet gone, and of these the ones that
   // surely have no living owner (in-process clerks of a former process; leases already expired).
   std::vector<std::uint32_t> slots_in_use() const;
@@ -100,7 +115,13 @@ class LockServer {
   // they hold (rebuild); nothing is granted before every one has, or is expired and recovered.
   void serve();
 
-  // Stops serving, and ends the server's own lease.
+  // Whether it has been stopped, or has noticed that another coordinator has taken over.
+  bool is_over() const;
+  // Whether no clerk has a live lease, and every recovery has ended or keeps failing.
+  bool is_idle() const;
+
+  // Stops serving, and ends the server's own lease. An elected coordinator first resigns, so that a
+  // successor need not wait. When this returns, the server may be destroyed.
   Task<Status> stop();
 
   LockServerStatus status() const;

@@ -19,6 +19,7 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/geometry.h"
+#include "lockd/member.h"
 #include "lockd/server.h"
 #include "net/transport.h"
 #include "serve/server.h"
@@ -33,8 +34,8 @@ struct CandidateOptions {
   std::uint64_t log_size = 0;   // bytes, from the store's superblock
   format::Geometry geometry;    // from the store's superblock
   // A provisional candidate was started by a mount or a command that found no coordinator. It never
-  // serves as a member. It ends when another candidate wins, when a permanent one appears, and when
-  // no lease has been live for a moment.
+  // serves as a member. It ends when another candidate wins, when a permanent one takes over, and
+  // when no lease has been live for a moment.
   bool is_provisional = false;
   // The starter has already seen the view stand still at this version of the register, so the
   // candidate may claim that version at once.
@@ -63,6 +64,8 @@ class Candidate {
   // Requires for both: role() == Role::coordinator. The reference is valid until the next wait.
   ServerStatus status() const;
   lockd::LockServer& locks();
+  // Requires: role() == Role::member. The reference is valid until the next wait.
+  const lockd::Member& member() const;
 
  private:
   struct State;

@@ -21,6 +21,7 @@
 #include "disk/disk.h"
 #include "format/geometry.h"
 #include "fsck/repair/repair_report.h"
+#include "fsck/repair/store_claim.h"
 #include "lock/view.h"
 #include "wal/log.h"
 

@@ -25,7 +25,7 @@
 // Limits      It cannot repair the registers, a block that the disk refuses to read, or file data,
 //             which have no checksums. A superblock with more than one flipped bit needs an intact
 //             spare.
-// Ownership   Borrows the disk, which no other process has open.
+// Ownership   Borrows the disk, which no other process has open unless RepairOptions::is_shared.
 // Memory      That of salvage_table.h, plus twice the entries of the largest directory, or about
 //             three times if it is rebuilt.
 // Errors      Errc::corrupt, not_a_store and version mean that the store cannot be repaired. After
@@ -47,6 +47,10 @@ namespace plumeria::fsck {
 struct RepairOptions {
   ReportWriter::Tell tell;       // one line for each thing that was changed or lost
   Observer* observer = nullptr;  // sees the progress, and may end it
+  // Other processes can open the store meanwhile, as on a pool. The repair then makes sure by
+  // itself that the store is not in use, or fails with Errc::in_use, and keeps others out while it
+  // runs (store_claim.h). If one takes the store over, it fails with Errc::fenced or lost.
+  bool is_shared = false;
 };
 
 struct RepairReport {
