@@ -105,6 +105,7 @@ const FileLock some_file_lock{5, true, 6, 7, 8, Mode::shared, 9};
 std::vector<Item> clerk_items() {
   return {Join{1, TimePoint(2ns), "host:/mnt", false},
           Renew{TimePoint(3ns)},
+          Working{},
           Leave{},
           Abandon{"broken disk"},
           Request{some_name, Sequence{4}, Mode::exclusive, true},

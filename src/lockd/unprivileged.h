@@ -37,6 +37,7 @@ struct UnprivilegedPolicy {
 
   // Only mounts and lock servers send these.
   bool operator()(const lock::FileLockCall&) const { return false; }
+  bool operator()(const lock::Working&) const { return false; }
   bool operator()(const lock::Serve&) const { return false; }
   bool operator()(const lock::Evict&) const { return false; }
   bool operator()(const lock::Joined&) const { return false; }
