@@ -15,7 +15,9 @@ import sys
 # The background is transparent, so these colours must be readable on both white and black.
 TEXT, OURS, PEER, LOCAL = "#777e87", "#e0457b", "#3d86c6", "#9aa0a8"
 FILE_SYSTEMS = [  # name in the results, label, colour
-    ("plumeria", "Plumeria", OURS),
+    ("plumeria-rados", "Plumeria, pool", OURS),
+    ("cephfs-pool", "CephFS, strict", PEER),
+    ("plumeria", "Plumeria, served", OURS),
     ("moosefs", "MooseFS", PEER),
     ("cephfs-strict", "CephFS, strict", PEER),
     ("passthrough", "bare FUSE", LOCAL),
@@ -31,19 +33,21 @@ CHARTS = [  # workload, metric, title
     ("samedir", "samedir.two_mounts.create", "Two mounts create in one directory (per second)"),
     ("pingpong", "pingpong_open.roundtrips", "Two mounts take turns at a file (round trips/s)"),
 ]
-NOTES = [
-    "MooseFS and CephFS keep two copies of the data, Plumeria one. A broken bar is cut short.",
-    "Bare FUSE (libfuse's passthrough) and ext4 are local; two bare FUSE mounts are not coherent.",
+NOTES = [  # the file system that calls for the note, and its text
+    ("plumeria-rados", "Plumeria on a pool and CephFS keep two copies, on the same OSDs."),
+    ("plumeria", "A served Plumeria keeps one copy of the data, MooseFS and CephFS two."),
+    ("passthrough", "Bare FUSE (libfuse's passthrough) and ext4 are local; "
+                    "two bare FUSE mounts are not coherent."),
 ]
 # A bar is cut short if it is more than this many times as long as the second longest.
 OUTLIER = 3
 # The layout, in pixels.
-COLUMNS, MARGIN, CHART_WIDTH, CHART_HEIGHT = 2, 10, 420, 136
-LABEL_WIDTH, BAR_WIDTH, CUT_EXTRA, LINE_HEIGHT, BAR_HEIGHT = 100, 210, 30, 19, 13
+COLUMNS, MARGIN, CHART_WIDTH, CHART_GAP = 2, 10, 430, 22
+LABEL_WIDTH, BAR_WIDTH, CUT_EXTRA, LINE_HEIGHT, BAR_HEIGHT = 115, 210, 30, 19, 13
 
 
-def read(paths):
-    """Returns {(workload, metric): {file system: median}}."""
+def read(paths, summary=statistics.median):
+    """Returns {(workload, metric): {file system: the summary of its values}}."""
     values = collections.defaultdict(lambda: collections.defaultdict(list))
     for path in paths:
         with open(path, encoding="utf-8") as lines:
@@ -51,7 +55,7 @@ def read(paths):
                 one = json.loads(line)
                 if one["value"] is not None:
                     values[one["workload"], one["metric"]][one["fs"]].append(float(one["value"]))
-    return {figure: {name: statistics.median(all_of) for name, all_of in by_name.items()}
+    return {figure: {name: summary(all_of) for name, all_of in by_name.items()}
             for figure, by_name in values.items()}
 
 
@@ -93,16 +97,19 @@ def image(medians):
     """Yields the lines of the SVG image."""
     charts = [(title, medians[workload, metric]) for workload, metric, title in CHARTS
               if (workload, metric) in medians]
-    notes_top = MARGIN + (len(charts) + COLUMNS - 1) // COLUMNS * CHART_HEIGHT
+    drawn = {name for name, _, _ in FILE_SYSTEMS if any(name in by_name for _, by_name in charts)}
+    notes = [note for name, note in NOTES if name in drawn] + ["A broken bar is cut short."]
+    chart_height = (1 + len(drawn)) * LINE_HEIGHT + CHART_GAP
+    notes_top = MARGIN + (len(charts) + COLUMNS - 1) // COLUMNS * chart_height
     width = 2 * MARGIN + COLUMNS * CHART_WIDTH
-    height = notes_top + len(NOTES) * LINE_HEIGHT + MARGIN
+    height = notes_top + len(notes) * LINE_HEIGHT + MARGIN
     yield (f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
            f'viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="13" fill="{TEXT}">')
     yield "<title>Plumeria beside other file systems</title>"
     for index, (title, by_name) in enumerate(charts):
         row, column = divmod(index, COLUMNS)
-        yield from chart(MARGIN + column * CHART_WIDTH, MARGIN + row * CHART_HEIGHT, title, by_name)
-    for index, note in enumerate(NOTES):
+        yield from chart(MARGIN + column * CHART_WIDTH, MARGIN + row * chart_height, title, by_name)
+    for index, note in enumerate(notes):
         yield text(MARGIN, notes_top + BAR_HEIGHT + index * LINE_HEIGHT, note)
     yield "</svg>"
 

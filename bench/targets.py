@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Prints a Markdown table that compares the speed of one mount with its targets.
+"""Prints a Markdown table that compares the speed of a mount with its targets.
 
     bench/targets.py OUT.jsonl...      of plumeria-embedded, plumeria, ceiling, passthrough, ext4
+    bench/targets.py --pool OUT.jsonl...      of bench/pool.sh
 
-Ratios are of medians; those that fall short are bold. The last two columns say what the ceiling
-of FUSE (ceiling.cc) reaches, where no disk is waited for, and how near the two mounts come to it.
+Ratios are of medians; those that fall short are bold. The last two columns of the first table say
+what the ceiling of FUSE (ceiling.cc) reaches, where no disk is waited for, and how near the two
+mounts come to it.
 """
 import sys
 
@@ -35,6 +37,35 @@ TARGETS = [(workload, f"t{threads}.{metric}", factor, peer)
 ]
 TIMES = {"andrew"}  # Less is better.
 
+ON_POOL, CEPHFS = "plumeria-rados", "cephfs-pool"
+POOL_PEERS = {CEPHFS: "CephFS", "rados-bench": "`rados bench`",
+              "plumeria-rados-size1": "pool of size 1"}
+ANDREW_PHASES = ("1_untar", "2_copy", "3_stat", "4_grep")
+HAND_OVERS = ("write_read_held_fd", "close_to_open", "chmod_stat", "truncate_rewrite",
+              "append_stat_size", "create_after_negative_lookup", "unlink_then_stat",
+              "rename_over_then_open", "create_then_readdir")
+POOL_TARGETS = [  # workload, metric, how many times as fast (None: no target), peer
+    ("meta", "t1.create", 8, CEPHFS),
+    ("meta", "t1.rename", 8, CEPHFS),
+    ("meta", "t1.unlink", 8, CEPHFS),
+    ("meta4k", "t1.create+write", 8, CEPHFS),
+    ("andrew", "without compile", 8, CEPHFS),
+    ("metafsync", "t1.create+write+fsync", 2, CEPHFS),
+    ("seq", "write_1M_fsync", 1, CEPHFS),
+    ("seq", "read_cold", 1, CEPHFS),
+    ("seq", "write_1M_fsync", 0.8, "rados-bench"),
+    ("seq", "read_cold", 0.8, "rados-bench"),
+    ("pingpong", "pingpong_fd.roundtrips", 0.8, CEPHFS),
+    ("pingpong", "pingpong_open.roundtrips", 0.8, CEPHFS),
+    ("lock", "fcntl.rate", 0.8, CEPHFS),
+    ("lock", "flock.rate", 0.8, CEPHFS),
+    *(("stale", f"stale.{kind}.rate", 0.8, CEPHFS) for kind in HAND_OVERS),
+    ("metafsync", "t1.create+write+fsync", None, "plumeria-rados-size1"),
+    ("seq", "write_1M_fsync", None, "plumeria-rados-size1"),
+]
+# The endings of the metrics that count stale reads and other failures.
+FAILURES = (".violations", ".lost_updates", ".stuck_12s", ".missing_in_readdir", ".failed")
+
 
 def waits_for_disk(metric):
     """Whether the metric depends on a disk. The ceiling has no disk, so it has no such figure."""
@@ -62,10 +93,36 @@ def cells(target, by_name):
     yield ", ".join(f"{100 * (by_name[name] / by_name['ceiling']) ** power:.0f}" for name in OURS)
 
 
-def main():
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
-    medians = plot.read(sys.argv[1:])
+def pool_cells(target, by_name):
+    """The cells of one row of the table of a store on a pool."""
+    workload, metric, factor, peer = target
+    yield f"{workload} {metric.removeprefix(workload + '.')}"
+    if ON_POOL not in by_name or not by_name.get(peer):
+        yield from ("no figure", POOL_PEERS[peer], "", "", "")
+        return
+    yield from (plot.number(by_name[ON_POOL]), POOL_PEERS[peer], plot.number(by_name[peer]))
+    speed = (by_name[ON_POOL] / by_name[peer]) ** (-1 if workload in TIMES else 1)
+    yield f"**{speed:.2f}**" if factor and speed < factor else f"{speed:.2f}"
+    yield str(factor or "")
+
+
+def print_pool_table(paths):
+    medians = plot.read(paths)
+    phases = [medians.get(("andrew", phase), {}) for phase in ANDREW_PHASES]
+    medians["andrew", "without compile"] = {
+        name: sum(phase[name] for phase in phases)
+        for name in (ON_POOL, CEPHFS) if all(name in phase for phase in phases)}
+    print("| | Plumeria | beside | its figure | times as fast | target |")
+    print("|---|---:|---|---:|---:|---:|")
+    for target in POOL_TARGETS:
+        print("|", " | ".join(pool_cells(target, medians.get(target[:2], {}))), "|")
+    failed = [metric for (_, metric), worst in plot.read(paths, max).items()
+              if metric.endswith(FAILURES) and worst.get(ON_POOL)]
+    print(f"\nPlumeria's stale reads, lost updates and failures: {', '.join(failed) or 'none'}.")
+
+
+def print_table(paths):
+    medians = plot.read(paths)
     print("| | embedded | served | passthrough | ext4 | target | embedded | served | ceiling "
           "| % of it |")
     print("|---|---:|---:|---:|---:|---|---:|---:|---:|---:|")
@@ -75,6 +132,14 @@ def main():
         if missing := set(needed) - set(by_name):
             sys.exit(f"no figure for {' '.join(target[:2])} of {', '.join(sorted(missing))}")
         print("|", " | ".join(cells(target, by_name)), "|")
+
+
+def main():
+    on_pool = sys.argv[1:2] == ["--pool"]
+    paths = sys.argv[2 if on_pool else 1:]
+    if not paths:
+        sys.exit(__doc__)
+    (print_pool_table if on_pool else print_table)(paths)
 
 
 if __name__ == "__main__":
