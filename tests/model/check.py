@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Has SPIN search a model of the protocol (docs/protocol.md, "The model"), and find its faults.
 
-    check.py MODEL [--only NAME] [--trail]     MODEL: groups, locks, lease, view
+    check.py MODEL [--only NAME] [--trail]     MODEL: election, groups, locks, lease, view
 
 Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
 found, and with one something must be. Prints for each search what it found, how many states there
@@ -135,6 +135,24 @@ MODELS = {
         ]),
         Search("gainer_does_not_wait", "-DCRASHES_MAX=0 -DFAULT_GAINER_DOES_NOT_WAIT", "holds",
                long=True),
+    ],
+    "election": [
+        Search("2 clerks, 2 coordinators, 2 changes", "-DMODS=2"),
+        Search("2 clerks, 3 coordinators, clocks at will", "-DEPOCHS=3 -DCLOCKS_AT_WILL"),
+        *faults("", [
+            ("renewal_answered_from_memory", "holds"),
+            ("renewal_answered_by_earlier_beat", "holds"),
+            ("neighbour_expired_at_once", "holds"),
+            ("claim_without_compare", "holds"),
+            ("replay_before_fence", "replayed"),
+            ("fence_without_barrier", "acknowledged|block"),
+        ]),
+        *faults("-DMODS=2", [
+            ("live_logs_replayed", "replayed"),
+        ]),
+        *faults("-DEPOCHS=3 -DCLOCKS_AT_WILL", [
+            ("forgotten_before_fence", "replayed"),
+        ]),
     ],
 }
 
