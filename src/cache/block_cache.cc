@@ -272,6 +272,8 @@ void BlockCache::changed(Block* block, LogPosition position) {
   }
   block->last_ = position;
   block->needs_image_ = false;
+  if (std::exchange(newest_id_, block->id_) != block->id_) newest_other_record_ = newest_record_;
+  newest_record_ = position;
 }
 
 Task<Status> BlockCache::write_back(LockName lock) {
@@ -351,11 +353,13 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
     taken.push_back(reference);
   }
   Status status;
+  const bool skips_log = taken.size() == 1 && commits_itself(*taken.front());
   // Durable records need no further flush: theirs also covered the file data written before them.
-  if (last > log_.durable() && !planted(Fault::release_before_flush)) {
+  if (last > log_.durable() && !skips_log && !planted(Fault::release_before_flush)) {
     status = co_await log_.sync(last);
   }
   if (status) status = co_await write_copies(std::move(copies));
+  if (status && skips_log) committed_in_place_ = std::max(committed_in_place_, last);
   for (BlockRef& reference : taken) {
     Block* block = reference.block_;
     block->writing_ = false;
@@ -370,6 +374,13 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
   }
   progress_.notify_all();
   co_return status;
+}
+
+// Whether writing the block in place takes the disk from one consistent state to the next, so that
+// its records need not be durable first.
+bool BlockCache::commits_itself(const Block& block) const {
+  return disk_.traits().is_write_through && block.id_ == newest_id_ &&
+         newest_other_record_ <= std::max(log_.durable(), committed_in_place_);
 }
 
 Task<Status> BlockCache::write_copies(std::vector<std::pair<BlockId, Bytes>> copies) {

@@ -10,6 +10,8 @@
 //            write-back, is a full image (docs/format.md, "Log"). Call that record `first`. The
 //            records from `first` on suffice to rebuild the block, so the log can be trimmed up to
 //            the lowest `first` of all blocks that are not yet in place and flushed.
+// Shortcut   On a write-through disk, a block goes in place without a sync of the log if no other
+//            block has changed since the last durable state (docs/protocol.md, "Revoke").
 // Invariant  A block is dirty only while this mount holds its lock exclusively.
 // Ownership  Borrows the disk, the log and the clerk, which outlive it.
 // Threads    The executor's. Transactions do not wait, so they are atomic for everyone else.
@@ -225,6 +227,7 @@ class BlockCache {
   void changed(Block* block, LogPosition position);
   void add_neighbours(std::vector<BlockRef>& blocks);
   Task<Status> write_blocks(std::vector<BlockRef> blocks);
+  bool commits_itself(const Block& block) const;
   Task<Status> write_copies(std::vector<std::pair<BlockId, Bytes>> copies);
   LogPosition lowest_needed() const;
 
@@ -247,6 +250,10 @@ class BlockCache {
   Block lru_{&memory_};                 // anchor: newer_ is the oldest, older_ the newest
   Event progress_;                      // a block was loaded, or its write ended
   Mutex checkpointing_;
+  // The block that changed last, its newest record, and the newest record of any other block.
+  BlockId newest_id_{};
+  LogPosition newest_record_{}, newest_other_record_{};
+  LogPosition committed_in_place_{};  // All records up to this one are durable or in place.
   BlockCacheStatus counters_;
   Callback pressure_callback_;
 };

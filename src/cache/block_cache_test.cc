@@ -12,6 +12,12 @@ constexpr LockName lock{lock::LockClass::inode, 1}, other_lock{lock::LockClass::
 
 BlockId id_of(std::uint64_t number) { return {2, number}; }
 
+struct DiskWithTraits : wal::TestDisk {
+  using TestDisk::TestDisk;
+  disk::Traits traits() const override { return {.is_write_through = is_write_through}; }
+  bool is_write_through = false;
+};
+
 class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
  public:
   BlockCacheTest() {
@@ -32,7 +38,7 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
     CHECK(transaction.commit(*reservation).has_value());
   }
 
-  wal::TestDisk disk{executor, 1};
+  DiskWithTraits disk{executor, 1};
   wal::Log log{world, disk, 0, wal::log_size_min, lock::LeaseNumber{7}};
   net::Loopback loopback{executor};
   clerk::Clerk clerk{world, loopback.client(), net::PeerId{1}, {}};
@@ -84,6 +90,34 @@ TEST_F(BlockCacheTest, WhatIsNotDurableYetIsWrittenBackAlone) {
   change(5, other_lock);
   ASSERT_TRUE(wait_for(cache.write_back(lock)));
   EXPECT_TRUE(cache.is_dirty(other_lock));
+}
+
+TEST_F(BlockCacheTest, TheOnlyChangedBlockSkipsTheLogOnlyOnAWriteThroughDisk) {
+  change(4, lock);
+  ASSERT_TRUE(wait_for(cache.write_back(lock)));
+  EXPECT_EQ(log.durable(), log.end());
+
+  disk.is_write_through = true;
+  const LogPosition durable = log.durable();
+  for (int turn = 0; turn < 2; ++turn) {
+    change(4, lock);
+    ASSERT_TRUE(wait_for(cache.write_back(lock)));
+    change(5, other_lock);
+    ASSERT_TRUE(wait_for(cache.write_back(other_lock)));
+  }
+  EXPECT_EQ(log.durable(), durable);
+  EXPECT_EQ(cache.status().dirty, 0u);
+}
+
+// Otherwise a crash could keep half of a transaction, or a later one without an earlier one.
+TEST_F(BlockCacheTest, NoBlockSkipsTheLogWhileTheChangeOfAnotherIsNotDurable) {
+  disk.is_write_through = true;
+  for (const LockName written : {lock, other_lock}) {
+    change(4, lock);
+    change(5, other_lock);
+    ASSERT_TRUE(wait_for(cache.write_back(written)));
+    EXPECT_EQ(log.durable(), log.end());
+  }
 }
 
 constexpr LockName alloc_group{lock::LockClass::alloc_group, 0};

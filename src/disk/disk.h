@@ -97,9 +97,9 @@ struct Usage {
 struct Traits {
   bool reserves_space = true;   // preallocate() allocates; otherwise it only checks the lease
   bool has_exact_holes = true;  // next_extent() and allocated() are exact to 4 KiB
-  // A change is durable when it is acknowledged, and flushes cost nothing. Each request then waits
-  // for several devices, so callers should keep many in flight, and should not ask for allocated()
-  // on a hot path.
+  // A change is durable when it is acknowledged, no crash tears an aligned block of 4 KiB, and
+  // flushes cost nothing. Each request waits for several devices, so callers should keep many in
+  // flight, and should not ask for allocated() on a hot path.
   bool is_write_through = false;
 };
 
