@@ -10,3 +10,4 @@ add_layer(store
 add_unit_tests(store
   SOURCES directory/directory_store_test.cc directory/shared_syncs_test.cc
     directory/snapshots/cow_extents_test.cc directory/snapshots/snapshots_test.cc)
+add_subdirectory(rados)

@@ -1,6 +1,10 @@
 // disk::ObjectStore on librados. This directory is the only code that knows Ceph's interface.
 //
-// Threads    Every call comes from the executor. Calls of librados that block run on other threads.
+// Threads    Every call comes from the executor. Each call of librados that blocks has a thread of
+//            its own, so one that hangs delays nothing else. None of the threads takes signals.
+//            They do not survive fork(2): a daemon forks before it connects.
+// Exit       Once a process has begun to connect, exit(3) flushes the streams and ends it without
+//            destroying older static objects, which librados's threads may still be using.
 // Errors     Each message names the pool, the user or the file concerned, and says what to do.
 #pragma once
 
@@ -35,10 +39,15 @@ struct CephOptions {
   bool encrypts = false;   // Requires encrypted connections (ms_client_mode = secure).
 };
 
+// Makes the paths in CEPH_CONF, CEPH_KEYRING and CEPH_ARGS absolute, so that they still hold for a
+// daemon, which works in /, and for its children. Call it before any thread is started.
+void make_ceph_environment_absolute();
+
 // False in a build without librados, where connect_to_pool() fails with Errc::not_supported.
 bool has_librados();
 
-// Connects, and checks that the pool can hold a store and that the user may read it. Writes nothing.
+// Connects, and checks that the pool can hold a store and that the user may read it. Writes
+// nothing.
 // Errors: Errc::unavailable (no answer in time), access (wrong key, missing capability), no_entry
 // (no configuration, no such pool), not_supported (erasure-coded, has pool snapshots, of CephFS).
 Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecutor& executor,

@@ -1,0 +1,73 @@
+#include "store/rados/bridge.h"
+
+#include <cstdio>
+#include <cstdlib>
+
+#include "os/loop/library_threads.h"
+
+namespace plumeria::stores {
+namespace {
+
+struct PendingRequest {
+  std::shared_ptr<Bridge::Inbox> inbox;
+  Promise<int> promise;
+  std::shared_ptr<void> owned;
+  librados::AioCompletion* completion = nullptr;
+};
+
+// Takes ownership of `request`.
+void finish_request(PendingRequest* request, int code) {
+  const std::unique_ptr<PendingRequest> finished(request);
+  finished->completion->release();
+  finished->inbox->post([promise = finished->promise, owned = std::move(finished->owned), code] {
+    promise.set(code);
+  });
+}
+
+void on_completion(librados::completion_t, void* argument) {
+  auto* const request = static_cast<PendingRequest*>(argument);
+  finish_request(request, request->completion->get_return_value());
+}
+
+// A thread that waits for the monitors cannot be cancelled, and exit() must not wait for it. Nor
+// may exit() go on to destroy librados's static objects under that thread. Handlers run in reverse
+// order, so this one comes before those destructors.
+void end_without_destructors(int status, void*) {
+  std::fflush(nullptr);
+  std::_Exit(status);
+}
+
+}  // namespace
+
+void run_detached(std::function<void()> work) {
+  [[maybe_unused]] static const int registered = ::on_exit(end_without_destructors, nullptr);
+  os::thread_without_signals(std::move(work)).detach();
+}
+
+void Bridge::Inbox::post(Callback callback) {
+  const std::lock_guard lock(mutex_);
+  if (executor_ == nullptr) return;
+  executor_->post_from_any_thread(
+      [inbox = shared_from_this(), callback = std::move(callback)]() mutable {
+        if (inbox->executor_ != nullptr) callback();
+      });
+}
+
+Bridge::Bridge(os::RealExecutor& executor)
+    : executor_(executor), inbox_(std::make_shared<Inbox>(executor)) {}
+
+Bridge::~Bridge() {
+  const std::lock_guard lock(inbox_->mutex_);
+  inbox_->executor_ = nullptr;
+}
+
+Future<int> Bridge::submit(std::shared_ptr<void> owned,
+                           absl::FunctionRef<int(librados::AioCompletion*)> start) {
+  const Promise<int> promise(executor_);
+  auto* const request = new PendingRequest{inbox_, promise, std::move(owned)};
+  request->completion = librados::Rados::aio_create_completion(request, on_completion);
+  if (const int refused = start(request->completion); refused < 0) finish_request(request, refused);
+  return promise.future();
+}
+
+}  // namespace plumeria::stores

@@ -1,0 +1,83 @@
+#include "store/rados/ceph_arguments.h"
+
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_split.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <initializer_list>
+#include <vector>
+
+#include "os/file/host_path.h"
+#include "store/rados/rados_store.h"
+
+namespace plumeria::stores {
+namespace {
+
+std::vector<std::string> words_of(const std::string& text) {
+  return absl::StrSplit(text, ' ', absl::SkipEmpty());
+}
+
+bool is_one_of(std::string_view word, std::initializer_list<std::string_view> options) {
+  return std::ranges::find(options, word) != options.end();
+}
+
+// Calls `visit(option, value)` for each "OPTION=VALUE" and "OPTION VALUE". It may change the value.
+template <class Visit>
+void for_each_option(std::vector<std::string>& words, Visit visit) {
+  for (std::size_t i = 0; i < words.size(); ++i) {
+    if (!words[i].starts_with('-')) continue;
+    if (const std::size_t equals = words[i].find('='); equals != std::string::npos) {
+      std::string value = words[i].substr(equals + 1);
+      visit(words[i].substr(0, equals), value);
+      words[i].replace(equals + 1, std::string::npos, value);
+    } else if (i + 1 < words.size()) {
+      visit(words[i], words[i + 1]);
+    }
+  }
+}
+
+// Ceph takes a list of paths, each of which may begin with a variable such as $home.
+std::string absolute_list(const std::string& list) {
+  std::vector<std::string> paths = absl::StrSplit(list, ',');
+  for (std::string& path : paths) {
+    if (!path.empty() && path[0] != '/' && path[0] != '$') path = os::absolute_path(path);
+  }
+  return absl::StrJoin(paths, ",");
+}
+
+void rewrite_variable(const char* name, std::string (*rewrite)(const std::string&)) {
+  if (const char* value = std::getenv(name)) ::setenv(name, rewrite(value).c_str(), 1);
+}
+
+}  // namespace
+
+CephArguments parse_ceph_arguments(const std::string& text) {
+  CephArguments found;
+  std::vector<std::string> words = words_of(text);
+  for_each_option(words, [&](const std::string& option, const std::string& value) {
+    if (is_one_of(option, {"--id", "--user", "-i"})) found.name = "client." + value;
+    if (is_one_of(option, {"--name", "-n"})) found.name = value;
+    if (is_one_of(option, {"--conf", "-c"})) found.config = value;
+    if (option == "--cluster") found.cluster = value;
+  });
+  return found;
+}
+
+std::string with_absolute_paths(const std::string& text) {
+  std::vector<std::string> words = words_of(text);
+  for_each_option(words, [](const std::string& option, std::string& value) {
+    if (is_one_of(option, {"--conf", "-c", "--keyring", "-k", "--keyfile", "-K"})) {
+      value = absolute_list(value);
+    }
+  });
+  return absl::StrJoin(words, " ");
+}
+
+void make_ceph_environment_absolute() {
+  rewrite_variable("CEPH_CONF", absolute_list);
+  rewrite_variable("CEPH_KEYRING", absolute_list);
+  rewrite_variable("CEPH_ARGS", with_absolute_paths);
+}
+
+}  // namespace plumeria::stores

@@ -1,0 +1,20 @@
+// The options in CEPH_ARGS that Ceph's tools read by themselves, because librados does not: who
+// the user is, and where the configuration is. librados reads all others, such as --keyring.
+#pragma once
+
+#include <string>
+
+namespace plumeria::stores {
+
+// Each is empty if it is not given.
+struct CephArguments {
+  std::string name;     // such as "client.admin": --name, -n; or --id, --user, -i
+  std::string config;   // --conf, -c
+  std::string cluster;  // --cluster
+};
+CephArguments parse_ceph_arguments(const std::string& text);
+
+// Returns `text` with the relative paths of configuration, keyring and key file made absolute.
+std::string with_absolute_paths(const std::string& text);
+
+}  // namespace plumeria::stores

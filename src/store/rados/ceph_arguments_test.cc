@@ -1,0 +1,33 @@
+#include "store/rados/ceph_arguments.h"
+
+#include <gtest/gtest.h>
+
+#include "os/file/host_path.h"
+
+namespace plumeria::stores {
+namespace {
+
+TEST(CephArguments, UserIsNamedInAnyOfCephsWays) {
+  for (const char* text : {"--id a", "--id=a", "--user a", "-i a", "--name client.a", "-n client.a",
+                           "--no-mon-config  --id b --keyring /k --name=client.a"}) {
+    EXPECT_EQ(parse_ceph_arguments(text).name, "client.a") << text;
+  }
+  for (const char* text : {"", "--id", "--identity a", "id a"}) {
+    EXPECT_EQ(parse_ceph_arguments(text).name, "") << text;
+  }
+}
+
+TEST(CephArguments, ConfigurationAndClusterAreFound) {
+  const CephArguments found = parse_ceph_arguments("-c /etc/x.conf --cluster=backup");
+  EXPECT_EQ(found.config, "/etc/x.conf");
+  EXPECT_EQ(found.cluster, "backup");
+}
+
+TEST(CephArguments, OnlyRelativePathsAreChanged) {
+  EXPECT_EQ(with_absolute_paths("--id a -c c --keyring=k,/k,$home/k --key=AQ=="),
+            "--id a -c " + os::absolute_path("c") + " --keyring=" + os::absolute_path("k") +
+                ",/k,$home/k --key=AQ==");
+}
+
+}  // namespace
+}  // namespace plumeria::stores

@@ -1,0 +1,199 @@
+#include "store/rados/ceph_client.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include "store/rados/bridge.h"
+#include "store/rados/ceph_arguments.h"
+
+namespace plumeria::stores {
+namespace {
+
+// Ceph's own meanings of two codes.
+constexpr int blocklisted = -ESHUTDOWN;
+constexpr int old_snapshot_context = -ERESTART;
+
+std::string variable(const char* name) {
+  const char* const value = std::getenv(name);
+  return value != nullptr ? value : "";
+}
+
+std::string reason(int code) { return std::generic_category().message(-code); }
+
+bool is_refusal(int code) { return code == -EPERM || code == -EACCES; }
+
+}  // namespace
+
+std::shared_ptr<CephClient> CephClient::make(RadosUrl url) {
+  return {new CephClient(std::move(url)),
+          [](CephClient* client) { run_detached([client] { delete client; }); }};
+}
+
+Result<std::shared_ptr<CephClient>> CephClient::configure(RadosUrl url,
+                                                          const CephOptions& options) {
+  const CephArguments arguments = parse_ceph_arguments(variable("CEPH_ARGS"));
+  const std::shared_ptr<CephClient> client = make(std::move(url));
+  client->user_ = arguments.name.empty() ? "client.admin" : arguments.name;
+  if (!options.user.empty()) {
+    client->user_ = options.user.starts_with("client.") ? options.user : "client." + options.user;
+  }
+  if (client->cluster_.init2(client->user_.c_str(), arguments.cluster.c_str(), 0) < 0) {
+    return fail(Errc::invalid, absl::StrCat("the Ceph user ", client->user_,
+                                            " in CEPH_ARGS (write --name client.ID, or --id ID)"));
+  }
+  std::string file = options.config.empty() ? arguments.config : options.config;
+  if (file.empty()) file = variable("CEPH_CONF");
+  TRY_STATUS(client->read_configuration(file));
+  TRY_STATUS(client->apply(options));
+  return client;
+}
+
+Status CephClient::read_configuration(const std::string& named_file) {
+  const int code = cluster_.conf_read_file(named_file.empty() ? nullptr : named_file.c_str());
+  const std::string file = named_file.empty() ? "/etc/ceph/ceph.conf" : named_file;
+  const std::string hosts = setting("mon_host");
+  monitors_ = hosts.empty() ? "the monitors of " + file : "the monitors at " + hosts;
+  // CEPH_ARGS can say all that is needed, but a file that the user has named must be there.
+  if (code == 0 || (code == -ENOENT && named_file.empty() && !hosts.empty())) return {};
+  const std::string subject = "the Ceph configuration " + file;
+  if (code == -ENOENT) {
+    return fail(Errc::no_entry, subject + " (copy it from a machine of the cluster, or name it " +
+                                    "with --ceph-conf or CEPH_CONF)");
+  }
+  return fail(Errc::invalid, subject + " cannot be read or parsed (`ceph-conf -c " + file +
+                                 " --list-all-sections` shows why)");
+}
+
+Status CephClient::apply(const CephOptions& options) {
+  const auto seconds = std::chrono::ceil<std::chrono::seconds>(options.timeout).count();
+  std::vector<std::pair<const char*, std::string>> settings = {
+      // A write that has timed out could still land, after its lock has moved on.
+      {"rados_osd_op_timeout", "0"},
+      {"rados_mon_op_timeout", "0"},
+      // No limits, because librados enforces them by blocking the executor. A queue of our own
+      // would let the requests to one stalled placement group hold up all others. The callers
+      // bound the memory that they have in flight.
+      {"objecter_inflight_ops", "0"},
+      {"objecter_inflight_op_bytes", "0"},
+      {"client_mount_timeout", absl::StrCat(seconds)}};
+  if (!options.keyring.empty()) settings.emplace_back("keyring", options.keyring);
+  if (options.encrypts) {
+    settings.emplace_back("ms_client_mode", "secure");
+    settings.emplace_back("ms_mon_client_mode", "secure");
+  }
+  for (const auto& [name, value] : settings) {
+    if (const int code = cluster_.conf_set(name, value.c_str()); code < 0) {
+      return fail(Errc::invalid,
+                  absl::StrCat("librados refuses ", name, " = ", value, " (", reason(code), ")"));
+    }
+  }
+  return {};
+}
+
+std::string CephClient::setting(const char* name) {
+  std::string value;
+  (void)cluster_.conf_get(name, value);
+  return value;
+}
+
+Status CephClient::connect() {
+  const int code = cluster_.connect();
+  if (code == 0) return {};
+  if (code == -ETIMEDOUT) {
+    return fail(Errc::unavailable,
+                absl::StrCat(url_.text(), ": ", monitors_, " do not answer (check mon_host in ",
+                             "ceph.conf, the network, and that `ceph status` works here)"));
+  }
+  const std::string keyring = setting("keyring");
+  const std::string advice =
+      absl::StrCat(" (`ceph auth get ", user_, "` prints the right ",
+                   "keyring; name it with --ceph-keyring, and the user ", "with --ceph-user)");
+  if (is_refusal(code)) {
+    return fail(Errc::access, absl::StrCat(url_.text(), ": ", monitors_, " refuse the key of ",
+                                           user_, " from ", keyring, advice));
+  }
+  // librados has the same codes for a bad keyring and for bad addresses.
+  return fail(Errc::access,
+              absl::StrCat(url_.text(), ": either ", keyring, " has no usable key of ", user_,
+                           advice, ", or ", monitors_, " cannot be found (check mon_host); ",
+                           "librados says \"", reason(code), "\""));
+}
+
+Status CephClient::open_pool() {
+  if (const int code = cluster_.ioctx_create(url_.pool.c_str(), pool_); code < 0) {
+    return fail(monitor_error(code, "open the pool"));
+  }
+  pool_.set_namespace(url_.name);
+  pool_.set_pool_full_try();  // Otherwise a change waits for as long as the pool is full.
+  return {};
+}
+
+// The instances share the configuration and the network threads. Each draws a random nonce for its
+// address, so addresses also differ between containers that have the same process ids.
+Result<std::shared_ptr<CephClient>> CephClient::connect_another() {
+  const std::shared_ptr<CephClient> other = make(url_);
+  other->user_ = user_;
+  other->monitors_ = monitors_;
+  CHECK(other->cluster_.init_with_context(cluster_.cct()) == 0);
+  Status connected = other->connect();
+  while (!connected && connected.error().code == Errc::unavailable) connected = other->connect();
+  TRY_STATUS(connected);
+  TRY_STATUS(other->open_pool());
+  return other;
+}
+
+Place CephClient::placement() {
+  return [this](const std::string& name) -> std::optional<Placement> {
+    Placement where;
+    if (pool_.get_object_hash_position2(name, &where.hash) < 0) return std::nullopt;
+    if (pool_.get_object_pg_hash_position2(name, &where.group) < 0) return std::nullopt;
+    return where;
+  };
+}
+
+Error CephClient::lacks_capability(const std::string& action) const {
+  return {Errc::access,
+          absl::StrCat(url_.text(), ": ", user_, " lacks the capability to ", action,
+                       " (grant it: ceph auth caps ", user_, " mon 'allow r, allow command \"osd ",
+                       "blocklist\" with blocklistop=add' osd 'allow rw pool=", url_.pool,
+                       " namespace=", url_.name, "')")};
+}
+
+Error CephClient::osd_error(int code, const std::string& object) {
+  if (is_refusal(code)) return lacks_capability("read and write the store's objects");
+  const std::string place = absl::StrCat(url_.text(), ", object ", object);
+  switch (code) {
+    case -ENOENT:
+      // Objects that have gone with their pool must not be taken for holes.
+      if (!placement()(object)) {
+        return {Errc::io, url_.text() + ": the pool has been deleted"};
+      }
+      return {Errc::no_entry, place};
+    case -EEXIST:
+      return {Errc::exist, place};
+    case -ECANCELED:
+      return {Errc::mismatch, place};
+    case blocklisted:
+      return {Errc::fenced, url_.text() + ": this client is blocklisted"};
+    case -EDQUOT:
+      return {Errc::no_space, url_.text() + ": the pool is over its quota"};
+    case -ENOSPC:
+      return {Errc::no_space, url_.text() + ": an OSD of the pool is full"};
+    case old_snapshot_context:
+      return {Errc::stale, place + " has a newer snapshot than this client knows"};
+    default:
+      return {Errc::io, absl::StrCat(place, " (", reason(code), ")")};
+  }
+}
+
+Error CephClient::monitor_error(int code, const std::string& request) const {
+  if (is_refusal(code)) return lacks_capability(request);
+  return {Errc::io, absl::StrCat(url_.text(), ": cannot ", request, " (", reason(code), ")")};
+}
+
+}  // namespace plumeria::stores

@@ -1,0 +1,58 @@
+// Hands the data of writes to librados without copying them.
+//
+// The end of a request does not show that librados has finished with its data: after an OSD has
+// failed, the first copy of a resent message may still be queued. So each buffer is kept until
+// librados has dropped its last reference.
+//
+// Threads    One.
+#pragma once
+
+#include <rados/librados.hpp>
+#include <vector>
+
+#include "base/bytes.h"
+
+namespace plumeria::stores {
+
+inline librados::bufferlist copy_to_buffer(ByteView bytes) {
+  librados::bufferlist buffer;
+  if (!bytes.empty()) buffer.append(as_text(bytes).data(), bytes.size());
+  return buffer;
+}
+
+inline Bytes copy_from_buffer(const librados::bufferlist& buffer) {
+  Bytes bytes;
+  bytes.reserve(buffer.length());
+  for (const auto& part : buffer.buffers()) {
+    const auto* const begin = reinterpret_cast<const std::byte*>(part.c_str());
+    bytes.insert(bytes.end(), begin, begin + part.length());
+  }
+  return bytes;
+}
+
+class LentBuffers {
+ public:
+  librados::bufferlist lend(const SharedBytes& bytes) {
+    if (bytes.size() < lent_size_min) return copy_to_buffer(bytes.view());
+    char* const begin = const_cast<char*>(as_text(bytes.view()).data());  // librados only reads.
+    librados::bufferlist buffer = librados::bufferlist::static_from_mem(begin, bytes.size());
+    loans_.push_back({bytes, buffer.front()});
+    return buffer;
+  }
+  // Releases the buffers that librados no longer refers to.
+  void reclaim() {
+    std::erase_if(loans_, [](const Loan& loan) { return loan.reference.raw_nref() == 1; });
+  }
+
+ private:
+  // Smaller buffers are copied, which keeps the list short that reclaim() goes through.
+  static constexpr std::size_t lent_size_min = 128 << 10;
+
+  struct Loan {
+    SharedBytes bytes;
+    ceph::bufferptr reference;
+  };
+  std::vector<Loan> loans_;
+};
+
+}  // namespace plumeria::stores

@@ -1,0 +1,127 @@
+#include "store/rados/monitor_requests.h"
+
+#include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <nlohmann/json.hpp>
+
+namespace plumeria::stores {
+namespace {
+
+using Json = nlohmann::json;
+
+// Ceph's default of an hour would let a machine that was suspended write again.
+constexpr std::uint32_t blocklist_seconds = 5 * 365 * 24 * 3600;
+constexpr std::uint64_t replicated_pool_type = 1;
+
+// These three tolerate answers of any shape, since they differ between releases of Ceph.
+const Json& member(const Json& object, const char* name) {
+  static const Json nothing;
+  const auto found = object.find(name);
+  return found != object.end() ? *found : nothing;
+}
+std::uint64_t number(const Json& object, const char* name) {
+  const Json& value = member(object, name);
+  return value.is_number_unsigned() ? value.get<std::uint64_t>() : 0;
+}
+std::string text(const Json& object, const char* name) {
+  const Json& value = member(object, name);
+  return value.is_string() ? value.get<std::string>() : "";
+}
+
+Result<Json> ask_in_detail(CephClient& client, const std::string& command) {
+  const std::string request =
+      absl::StrCat(R"({"prefix": ")", command, R"(", "detail": "detail", "format": "json"})");
+  librados::bufferlist answer;
+  if (const int code = client.cluster().mon_command(request, {}, &answer, nullptr); code < 0) {
+    return fail(client.monitor_error(code, "ask the monitors for `" + command + "`"));
+  }
+  Json parsed = Json::parse(answer.to_str(), nullptr, /*allow_exceptions=*/false);
+  if (parsed.is_discarded()) return fail(Errc::io, "the monitors' answer to `" + command + "`");
+  return parsed;
+}
+
+// Returns the pool's entry in the OSD map.
+Result<Json> describe_pool(CephClient& client) {
+  const RadosUrl& url = client.url();
+  TRY(const Json pools, ask_in_detail(client, "osd pool ls"));
+  for (const Json& pool : pools) {
+    if (text(pool, "pool_name") == url.pool) return pool;
+  }
+  return fail(Errc::no_entry,
+              absl::StrCat(url.text(), ": the cluster has no pool ", url.pool, " (`ceph osd pool ",
+                           "ls` lists its pools; `ceph osd pool create ", url.pool, "` makes it)"));
+}
+
+bool has_flag(const Json& pool, const char* flag) {
+  return absl::StrContains(text(pool, "flags_names"), flag);
+}
+
+// Returns why a store cannot be in the pool, or null.
+const char* objection_to(const Json& pool) {
+  if (number(pool, "type") != replicated_pool_type) {
+    return "is erasure-coded, and so cannot hold the keys (omap) that a store needs";
+  }
+  if (member(pool, "application_metadata").contains("cephfs")) {
+    return "belongs to CephFS, whose snapshot ids would collide with those of a store";
+  }
+  if (has_flag(pool, "pool_snaps")) {
+    return "has had pool snapshots, which rule out the snapshots of a store";
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+Status check_pool(CephClient& client) {
+  TRY(const Json pool, describe_pool(client));
+  const char* const objection = objection_to(pool);
+  if (objection == nullptr) return {};
+  return fail(Errc::not_supported,
+              absl::StrCat(client.url().text(), ": the pool ", client.url().pool, " ", objection,
+                           " (use a replicated pool of its own: `ceph osd pool create POOL`)"));
+}
+
+Result<disk::Usage> ask_usage(CephClient& client) {
+  TRY(const Json answer, ask_in_detail(client, "df"));
+  const Json& pools = member(answer, "pools");
+  const auto pool = std::find_if(pools.begin(), pools.end(), [&](const Json& one) {
+    return text(one, "name") == client.url().pool;
+  });
+  if (pool == pools.end() || number(member(answer, "stats"), "total_bytes") == 0) {
+    return fail(Errc::unavailable,
+                client.url().text() + ": the cluster has no figures of usage (does ceph-mgr run?)");
+  }
+  const Json& figures = member(*pool, "stats");
+  const std::uint64_t stored = number(figures, "stored"), quota = number(figures, "quota_bytes");
+  std::uint64_t available = number(figures, "max_avail");  // which ignores quotas
+  if (quota > 0) available = std::min(available, quota - std::min(quota, stored));
+  disk::Usage usage{.total = quota > 0 ? std::min(quota, stored + available) : stored + available,
+                    .available = available};
+  // A quota also counts the holes inside objects, so it can be reached before `stored` shows that.
+  if (quota > 0 || number(figures, "quota_objects") > 0) {
+    TRY(const Json described, describe_pool(client));
+    if (has_flag(described, "full_quota")) usage.available = 0;
+  }
+  return usage;
+}
+
+Status add_to_blocklist(CephClient& client, const std::string& address) {
+  int code = client.cluster().blocklist_add(address, blocklist_seconds);
+  if (code >= 0) code = client.cluster().wait_for_latest_osdmap();
+  if (code < 0) return fail(client.monitor_error(code, "blocklist " + address));
+  return {};
+}
+
+// A monitor checks the capability before it parses the address. So a request for a malformed
+// address tells, without leaving an entry. The address has the form that `profile rbd` allows.
+Status check_may_blocklist(CephClient& client) {
+  const char* const request = R"({"prefix": "osd blocklist", "blocklistop": "add", "addr": "x/1"})";
+  const int code = client.cluster().mon_command(request, {}, nullptr, nullptr);
+  if (code >= 0 || code == -EINVAL) return {};
+  return fail(client.monitor_error(code, "blocklist a dead mount"));
+}
+
+}  // namespace plumeria::stores
