@@ -403,6 +403,7 @@ class Data(harness.SharedCase):
                 self.assertEqual(os.stat(one / "f").st_blocks, again.st_blocks)
 
 
+@harness.not_on_a_pool("needs a store in a directory")
 class FreeSpace(harness.Case):
     @harness.alone
     def test_both_mounts_tell_the_same_free_space(self):

@@ -209,6 +209,7 @@ class Locks(harness.SharedCase):
         workers[1][0].do(fcntl.lockf, workers[1][1], UNLOCK)
         workers[0][0].result(5)
 
+    @harness.not_on_a_pool("needs an embedded mount")
     def test_an_embedded_mount_ends_waits_and_refuses_deadlocks_too(self):
         mount = self.world.mount(self.world.mkfs("own"), "embedded")
         (mount / "f").touch()

@@ -32,6 +32,14 @@ exec "$@"
 """
 
 
+def enter_namespace_with_helpers():
+    """Starts the test program again in that namespace, unless it is there."""
+    if os.environ.get("PLUMERIA_NAMESPACE") != "1":
+        os.environ |= {"PLUMERIA_NAMESPACE": "1", "PLUMERIA": PLUMERIA}
+        os.execvp("unshare", ["unshare", "-m", "sh", "-c", NAMESPACE, "sh", str(HELPER),
+                              sys.executable, *sys.argv])
+
+
 class Helper(harness.Case):
     def setUp(self):
         super().setUp()
@@ -227,8 +235,5 @@ class Helper(harness.Case):
 
 
 if __name__ == "__main__":
-    if os.environ.get("PLUMERIA_NAMESPACE") != "1":
-        os.environ |= {"PLUMERIA_NAMESPACE": "1", "PLUMERIA": PLUMERIA}
-        os.execvp("unshare", ["unshare", "-m", "sh", "-c", NAMESPACE, "sh", str(HELPER),
-                              sys.executable, *sys.argv])
+    enter_namespace_with_helpers()
     harness.main()

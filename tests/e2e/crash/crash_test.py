@@ -13,7 +13,7 @@ import harness
 from harness.loads import FsyncLoad, read_all, start_loads, write_synced
 
 UNTAR_SOURCE = pathlib.Path("/usr/include")
-LEASE = 2.0  # seconds
+LEASE = harness.short_lease(2.0)  # seconds
 DEFAULT_LEASE = 10.0
 ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
 # What the others may wait is the lease of the dead from its death on, the replay of its log, and

@@ -9,7 +9,7 @@ import harness
 RWF_DSYNC = 2
 CREATE = os.O_CREAT | os.O_RDWR
 DATA = b"durable " * 512
-LEASE = 2.0
+LEASE = harness.short_lease(2.0)
 
 
 def write(path, flags):

@@ -15,7 +15,7 @@ from concurrent import futures
 
 import harness
 
-LEASE = 1.5  # seconds
+LEASE = harness.short_lease(1.5)  # seconds
 # What others may wait: the lease, as the lock server counts it, the replay, and a busy machine.
 TIMEOUT = LEASE + 6
 PAGE = 4096
@@ -223,6 +223,8 @@ class Lease(harness.Case):
 
     def late_changes(self):
         """The changes that were tried after a lease was over; each was refused."""
+        if harness.ON_A_POOL:  # Ceph keeps no count.
+            return sum(mount.status()["mount"]["refused_writes"] for mount in (self.a, self.b))
         late = self.server.status()["store"]["late_changes"]
         self.assertEqual([one["tried"] for one in late], [one["refused"] for one in late])
         return sum(one["tried"] for one in late)
@@ -707,8 +709,9 @@ class Lease(harness.Case):
 
     @harness.slow
     def test_a_server_away_for_longer_than_a_lease(self):
-        """Frozen, stopped, or killed and started again."""
-        for way in ("frozen", "stopped", "killed"):
+        """Frozen, stopped, or killed and started again. On a pool a mount would replace one that
+        has ended."""
+        for way in ("frozen",) if harness.ON_A_POOL else ("frozen", "stopped", "killed"):
             self.pair()
             dirty = Dirty(self, self.a)
             if way == "frozen":

@@ -51,7 +51,7 @@ def store_into_mapping(path):
 class Syncfs(harness.Case):
     def setUp(self):
         super().setUp()
-        self.store = self.world.mkfs("store", "--lease", 2)
+        self.store = self.world.mkfs("store", "--lease", harness.short_lease(2))
 
     def survives(self, sync, target, *options):
         """Data, sizes, times, names and mapped pages, when the daemon is killed after sync()."""
@@ -118,6 +118,7 @@ class Syncfs(harness.Case):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("has died", done.stderr)
 
+    @harness.not_on_a_pool("needs `serve`")
     def test_with_nothing_unsynced_no_server_is_needed(self):
         server = self.world.serve(self.store)
         mount = self.world.mount(server, "m")

@@ -7,7 +7,7 @@ kernel fails the test and does not block the machine. If the test program itself
 process, the janitor, cleans up.
 
 Test programs run in parallel, each in its own mount and network namespace. A test declares further
-needs with the decorators slow(), timed() and alone().
+needs with the decorators slow(), timed() and alone(), and with not_on_a_pool().
 
 Environment:
   PLUMERIA             The program to test. The default is that of the release build.
@@ -16,6 +16,8 @@ Environment:
   PLUMERIA_TIMED       1: only the tests that need an idle machine. 0: only the others.
   PLUMERIA_LONG=1      Longer loads, and different seeds each time.
   PLUMERIA_SEED        Repeats the run with this seed.
+  PLUMERIA_POOL        memstore or bluestore: the stores are on a Ceph cluster of that kind, which
+                       the program starts (harness/pool.py).
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
   PLUMERIA_NAME_CACHE  The values of `--name-cache` that the mounts of a SharedCase get in turn. The
                        default is "auto,always", because with auto a directory whose lock keeps
@@ -43,6 +45,9 @@ TREE = pathlib.Path(__file__).resolve().parents[3]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
 LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
+POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
+ON_A_POOL = bool(POOL_BACKEND)
+POOL_LEASE = 4.0  # seconds
 HANG_SECONDS = 30
 FUSE_CONNECTIONS = pathlib.Path("/sys/fs/fuse/connections")
 MOUNT_TYPES = ("fuse.plumeria", "fuseblk.plumeria")
@@ -53,6 +58,7 @@ fork = multiprocessing.get_context("fork")
 # All directories of this program lie below base_directory. Each command that it starts has a path
 # below it in PLUMERIA_RUN.
 base_directory = None
+final_cleanups = []  # for what outlives a test
 
 
 class Hung(Exception):
@@ -75,6 +81,16 @@ def timed(test):
 def alone(test):
     """Marks a test, or a class of tests, that means nothing unless the machine is quiet."""
     return slow(timed(test))
+
+
+def not_on_a_pool(reason):
+    """Marks a test, or a class of tests, that is skipped on a pool because of what it needs."""
+    return unittest.skipIf(ON_A_POOL, reason)
+
+
+def short_lease(seconds):
+    """The lease for a test that waits for leases to end. On a pool it also times the election."""
+    return POOL_LEASE if ON_A_POOL else seconds
 
 
 def limit(seconds):
@@ -476,6 +492,14 @@ class World:
             shutil.rmtree(self.directory, ignore_errors=True)
 
 
+def new_world(seconds, mount_options, **pool_options):
+    """A World with the kind of store that PLUMERIA_POOL asks for."""
+    if not ON_A_POOL:
+        return World(seconds, mount_options)
+    from harness.pool import PoolWorld  # pylint: disable=import-outside-toplevel
+    return PoolWorld(seconds, mount_options, **pool_options)
+
+
 def together(work, *arguments, count=2, seconds=90):
     """Runs work(side, …) in `count` processes at once; all must succeed."""
     barrier = fork.Barrier(count)
@@ -598,7 +622,7 @@ class SharedCase(AnyCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.world = World(cls.seconds, cls.mount_options)
+        cls.world = new_world(cls.seconds, cls.mount_options, lease=10)
         try:
             cls.server = cls.world.serve(cls.world.mkfs())
             caches = os.environ.get("PLUMERIA_NAME_CACHE", "auto,always").split(",") * 4
@@ -632,10 +656,12 @@ class SharedCase(AnyCase):
 class Case(AnyCase):
     """Each test gets a World of its own. `seconds` is the timeout of one test."""
     seconds = 120
+    new_world = staticmethod(new_world)
 
     def setUp(self):
         test = getattr(self, self._testMethodName)
-        self.world = World(self.seconds, getattr(test, "mount_options", self.mount_options))
+        self.world = self.new_world(self.seconds,
+                                    getattr(test, "mount_options", self.mount_options))
         self.addCleanup(self.close_world)
 
     def close_world(self):
@@ -719,6 +745,8 @@ def main():
         print("ended early; what is left goes now", file=sys.stderr, flush=True)
         os._exit(1)  # Whatever else would be waited for may hang. The janitor does the rest.
     finally:
+        for cleanup in final_cleanups[::-1]:
+            cleanup()
         janitor.kill()
         try:
             os.rmdir(base_directory)  # What is kept for people stays.

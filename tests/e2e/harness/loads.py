@@ -9,8 +9,9 @@ from harness import fork
 class Load:
     """A process that works on a mount, and keeps count outside of what is tested."""
 
-    def __init__(self, directory):
-        self.directory = directory
+    def __init__(self, directory, pause=0.0):
+        """`pause`: seconds between two steps."""
+        self.directory, self.pause = directory, pause
         self.done = fork.RawValue("q", 0)
         self.longest = fork.RawValue("d", 0)
         self.error = fork.RawValue("i", 0)
@@ -26,6 +27,8 @@ class Load:
                 self.step(self.done.value)
                 self.done.value += 1
                 self.longest.value = max(self.longest.value, time.monotonic() - start)
+                if self.pause:
+                    time.sleep(self.pause)
         except OSError as error:
             self.error.value = error.errno
 
@@ -53,24 +56,28 @@ def write_synced(path, content, flags=os.O_CREAT | os.O_EXCL):
 
 
 class FsyncLoad(Load):
-    """Creates files and fsyncs each."""
+    """Creates files and fsyncs each. Loads with different prefixes can share a directory."""
 
-    def __init__(self, directory, size=4096):
-        self.size = size
-        super().__init__(directory)
+    def __init__(self, directory, size=4096, prefix="f", pause=0.0):
+        self.size, self.prefix = size, prefix
+        super().__init__(directory, pause)
 
     @staticmethod
     def content(i, size):
         return (b"%08d" % i) * (size // 8)
 
     def step(self, i):
-        write_synced(self.directory / f"f{i:06d}", self.content(i, self.size))
+        write_synced(self.directory / f"{self.prefix}{i:06d}", self.content(i, self.size))
 
     def check(self, directory):
-        for i in range(self.done.value):
-            data = (directory / f"f{i:06d}").read_bytes()
-            assert data == self.content(i, self.size), f"f{i:06d}: {len(data)} bytes, or wrong ones"
-        return self.done.value
+        return self.check_first(self.done.value, directory)
+
+    def check_first(self, count, directory):
+        for i in range(count):
+            path = directory / f"{self.prefix}{i:06d}"
+            data = path.read_bytes()
+            assert data == self.content(i, self.size), f"{path}: {len(data)} bytes, or wrong ones"
+        return count
 
 
 class ReplaceLoad(Load):
@@ -147,7 +154,8 @@ def read_all(directory):
     return files
 
 
-def start_loads(mount, name):
+def start_loads(mount, name, pause=0.0):
     """One load of each kind, in directories whose names begin with `name`."""
-    return [FsyncLoad(mount / f"{name}-files"), ReplaceLoad(mount / f"{name}-replace"),
-            AppendLoad(mount / f"{name}-append")]
+    return [FsyncLoad(mount / f"{name}-files", pause=pause),
+            ReplaceLoad(mount / f"{name}-replace", pause),
+            AppendLoad(mount / f"{name}-append", pause)]

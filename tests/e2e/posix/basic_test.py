@@ -218,6 +218,7 @@ class Embedded(harness.Case):
         self.eventually(lambda: not os.path.exists(f"/proc/{pid}"), 10, "the daemon ends")
         self.assertNotIn(str(point), harness.mount_table())
 
+    @harness.not_on_a_pool("needs an embedded mount")
     def test_locks_are_the_kernels(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         with open(mount / "file", "w", encoding="utf-8") as file:
@@ -227,6 +228,7 @@ class Embedded(harness.Case):
             self.assertRegex(listed, rf"FLOCK +ADVISORY +WRITE {os.getpid()} \S+:{inode} ")
 
     @harness.stops_daemons
+    @harness.not_on_a_pool("needs an embedded mount")
     def test_a_writer_closes_and_drops_its_locks_without_the_daemon(self):
         mount = self.world.mount(self.world.mkfs(), "m")
         writer, other = self.hands(), self.hands()
@@ -271,6 +273,7 @@ class Embedded(harness.Case):
         self.assertLess(look(1000), 200)
         os.close(fd)
 
+    @harness.not_on_a_pool("needs `serve`")
     def test_a_large_file_is_read_in_large_requests(self):
         size = 64  # MiB
         server, a, b = self.world.served_pair()

@@ -854,13 +854,14 @@ class Posix(harness.SharedCase):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cls.embedded = cls.world.mount(cls.world.mkfs("alone"), "embedded")
+        cls.own_store = cls.world.mkfs("alone")
+        cls.embedded = cls.world.mount(cls.own_store, "embedded")
 
     @classmethod
     def tearDownClass(cls):
         try:
             cls.embedded.umount()
-            cls.world.fsck(cls.world.directory / "alone")
+            cls.world.fsck(cls.own_store)
         finally:
             super().tearDownClass()
 

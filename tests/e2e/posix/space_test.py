@@ -258,6 +258,7 @@ class Space(harness.SharedCase):
                 self.assertEqual(content_of(self.b / "f")[i * PAGE:], buffer[:])
 
 
+@harness.not_on_a_pool("needs a store in a directory")
 class OtherHost(harness.Case):
     def test_the_last_page_of_a_file_is_given_back_on_tmpfs_too(self):
         disk = self.world.directory / "disk"
@@ -274,6 +275,7 @@ class OtherHost(harness.Case):
         self.assertEqual(os.stat(mount / "f").st_blocks * 512, 2 * PAGE)
 
 
+@harness.not_on_a_pool("needs a store in a directory")
 class InodeSize(harness.Case):
     @harness.slow
     def test_an_inode_takes_what_mkfs_was_told(self):
