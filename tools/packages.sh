@@ -2,12 +2,14 @@
 # get them.
 
 packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
-  libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libspdlog-dev
-  libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
+  libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
+  libspdlog-dev libssl-dev libxxhash-dev nlohmann-json3-dev fuse3"
 packages_test="clang-14 clang-format-14 clang-tidy-16 dpkg-dev e2fsprogs file fio gcc iproute2
   libclang-rt-14-dev libeatmydata1 libsqlite3-dev make man-db mount perl-modules-5.36 procps psmisc
   python3 spin sqlite3 strace stress-ng systemd tar util-linux xz-utils"
 
+# For the cluster of tests/ceph/start.
+packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
 packages_package="dpkg-dev file"
 
 # So that ccache knows a file again in another clone.
@@ -26,20 +28,25 @@ as_root() {
   fi
 }
 
-# install_packages build [test] [package]: what is missing, and nothing if nothing is.
+# install_packages [build] [test] [ceph] [package]: what is missing, and nothing if nothing is.
 install_packages() {
-  local wanted="" package missing=()
+  local list names package missing is_updated=""
   for list; do
-    wanted="$wanted $(eval "echo \$packages_$list")"
-  done
-  for package in $wanted; do
-    if [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" != installed ]; then
-      missing+=("$package")
+    names=packages_$list missing=()
+    for package in ${!names}; do
+      if [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" != installed ]; then
+        missing+=("$package")
+      fi
+    done
+    [ "${#missing[@]}" != 0 ] || continue
+    echo "== install ${missing[*]}"
+    [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq
+    is_updated=yes
+    if [ "$list" = ceph ]; then
+      as_root tools/install_without_services "${missing[@]}"
+    else
+      as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+        "${missing[@]}"
     fi
   done
-  [ "${#missing[@]}" = 0 ] && return 0
-  echo "== install ${missing[*]}"
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-    "${missing[@]}"
 }
