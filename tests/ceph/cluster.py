@@ -169,7 +169,7 @@ class Cluster:
         (self.data / "complete").touch()
 
     def resume(self):
-        """Starts the daemons that do not run."""
+        """Starts the daemons that have ended, and continues those that are stopped."""
         self._start_monitor()
         if (self.data / "mgr").exists():
             self._start_manager()
@@ -236,7 +236,7 @@ class Cluster:
         # The map may still show a killed OSD as up, so only a later start counts.
         epoch = self._command("osd dump")["epoch"]
         started = {number for number in numbers if not self._pid(f"osd.{number}")}
-        for number in sorted(started):
+        for number in numbers:
             if number not in self.osds():
                 self._make_osd(number)
             self._spawn(f"osd.{number}", "ceph-osd", "-i", number)
@@ -289,7 +289,8 @@ class Cluster:
             raise Failure(f"{program} failed:\n{done.stdout}{done.stderr}")
 
     def _spawn(self, name, program, *arguments):
-        if self._pid(name):
+        if pid := self._pid(name):
+            os.kill(pid, signal.SIGCONT)
             return
         with open(self.root / "log" / f"{name}.out", "a") as output:
             child = subprocess.Popen(self._words(program, [*arguments, "--foreground"]), cwd="/",

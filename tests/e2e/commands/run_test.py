@@ -56,6 +56,52 @@ class Run(harness.Case):
         self.assertEqual([path for path in self.machine.changes() if not path.startswith(STAYS)],
                          [])
 
+    @harness.slow
+    def test_on_ceph_it_goes_on_after_each_kill_that_it_suggests(self):
+        self.run_it()
+        said = self.run_it("--ceph")
+        self.assertEqual(self.mounts(), ["a", "b"])
+        self.assertNotIn(" serve ", " ".join(self.machine.processes()))
+        lines = []
+        for victim in ("the coordinator", "an OSD", "the monitor", "mount a"):
+            lines.append(f"{victim}\n")
+            self.machine.sh(f"echo {victim} >>{DEMO}/a/file; sync {DEMO}/a/file")
+            self.machine.sh(re.search(rf"(kill -9 \d+) +# {victim}:", said)[1])
+            self.assertEqual(self.machine.sh(f"cat {DEMO}/b/file", timeout=120), "".join(lines))
+            said = self.run_it("--ceph")
+            self.assertEqual(sorted(self.mounts()), ["a", "b"])
+
+        self.machine.sh(f"kill -9 $(cat {DEMO}/ceph/osd.[01].pid {DEMO}/mount-b.pid)")
+        self.assertIn(f"{DEMO}/ceph", self.run_it("--stop"))
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+        self.run_it("--ceph")
+        self.assertEqual(self.machine.sh(f"cat {DEMO}/a/file", timeout=120), "".join(lines))
+        self.run_it("--clean")
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+        self.assertEqual([path for path in self.machine.changes() if not path.startswith(STAYS)],
+                         [])
+
+    def test_installing_ceph_starts_and_enables_no_service(self):
+        """Its apt-get does what the scripts of a package with a service do."""
+        self.machine.sh("""
+            cat >/usr/local/bin/apt-get <<'END'
+#!/bin/sh
+/usr/sbin/policy-rc.d new start || echo "policy says $?"
+ln -s /lib/systemd/system/new.service /etc/systemd/system/new.service
+ln -s ../init.d/new /etc/rc2.d/S01new
+exit 100
+END
+            chmod +x /usr/local/bin/apt-get; mkdir -p /etc/rc2.d /etc/systemd/system
+            ln -s /lib/systemd/system/old.service /etc/systemd/system/old.service""")
+        look = ("find /usr/sbin -name 'policy-rc.d*' -print -exec cat {} ';'; "
+                "find /etc/systemd/system /etc/rc2.d ! -name K01new | sort")
+        for policy in ("rm -f /usr/sbin/policy-rc.d", "echo 'exit 0' >/usr/sbin/policy-rc.d"):
+            self.machine.sh(f"{policy}; rm -f /etc/rc2.d/K01new")
+            before = self.machine.sh(look)
+            said = self.machine.sh(f"{TREE}/tools/install_without_services new || echo failed $?")
+            self.assertEqual(said, "policy says 101\nfailed 100\n")
+            self.assertEqual(self.machine.sh(look), before)
+
     def test_it_does_not_believe_what_another_user_has_put_there(self):
         self.machine.sh("mkdir /srv/precious")
         for planting in (f"ln -s /srv/precious {DEMO}", f"install -d -o nobody {DEMO}"):
