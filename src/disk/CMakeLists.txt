@@ -3,3 +3,4 @@ add_layer(disk
     wire.cc
   LINKS base lock net absl::btree absl::strings)
 add_unit_tests(disk SOURCES admission_test.cc retained_test.cc unflushed_test.cc)
+add_subdirectory(object)

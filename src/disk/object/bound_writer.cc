@@ -1,0 +1,84 @@
+#include "disk/object/bound_writer.h"
+
+#include <utility>
+
+#include "disk/object/object_id.h"
+
+namespace plumeria::disk::object {
+
+BoundWriter::BoundWriter(World world, const ControlObject& control, LeaseNumber lease,
+                         std::unique_ptr<ObjectStore> instance)
+    : world_(world),
+      leases_(control),
+      snapshots_(world.clock, control),
+      key_(LeaseRecords::writer_key(lease, instance->address())),
+      woken_(world.executor),
+      poll_(world.executor, [this] { woken_.notify_all(); }),
+      resumption_(world.executor, [this] { return resume(); }),
+      instance_(std::move(instance)) {}
+
+Task<Result<std::unique_ptr<BoundWriter>>> BoundWriter::bind(World world,
+                                                             const ControlObject& control,
+                                                             LeaseNumber lease) {
+  // Connecting is expensive, and a mount that has lost its lease may try many writes.
+  const LeaseRecords leases(control);
+  CO_TRY_STATUS(co_await leases.check(lease));
+  CO_TRY(std::unique_ptr<ObjectStore> instance, co_await control.store().connect_another());
+  std::unique_ptr<BoundWriter> writer(new BoundWriter(world, control, lease, std::move(instance)));
+
+  // The watch comes first, because a snapshot waits for an answer from every recorded writer.
+  ObjectStore::Watcher watcher = [self = writer.get()](Bytes) { return self->pause(); };
+  CO_TRY_STATUS(co_await writer->instance_->watch(std::string(control_name), std::move(watcher)));
+  const Status recorded = co_await leases.add_writer(lease, writer->instance_->address());
+  if (recorded) co_return std::move(writer);
+  co_await writer->instance_->unwatch();
+  co_return fail(recorded.error());
+}
+
+Task<Status> BoundWriter::unbind() {
+  CHECK(in_flight_ == 0);
+  const Status removed = co_await leases_.remove_writer(key_);
+  co_await instance_->unwatch();
+  co_return removed;
+}
+
+Task<Status> BoundWriter::change(std::string object, ObjectChange change) {
+  while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
+  change.context = context_;
+  change.checks_context = true;
+  ++in_flight_;
+  const Status done = co_await instance_->change(object, std::move(change));
+  if (--in_flight_ == 0) woken_.notify_all();
+  if (!done && done.error().code == Errc::stale) {
+    co_return fail(Errc::io, "object " + object + " is in a snapshot that this writer has missed");
+  }
+  co_return done;
+}
+
+Task<Bytes> BoundWriter::pause() {
+  is_paused_ = true;
+  ++notifications_;
+  woken_.notify_all();
+  while (in_flight_ > 0) co_await woken_.next();
+  co_return to_bytes(as_bytes(key_));
+}
+
+Task<Status> BoundWriter::resume() {
+  // New changes could otherwise keep pause() from ever answering.
+  while (is_paused_ && in_flight_ > 0) co_await woken_.next();
+  while (is_paused_) {
+    const std::uint64_t notifications_before = notifications_;
+    CO_TRY(const std::optional<SnapshotList> list, co_await snapshots_.read_unless_frozen());
+    if (notifications_ != notifications_before) continue;
+    if (list) {
+      context_ = list->context();
+      is_paused_ = false;
+    } else {
+      poll_.set(world_.clock.now() + SnapshotRecords::poll_interval);
+      co_await woken_.next();
+    }
+  }
+  co_return Status();
+}
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,61 @@
+// The instance through which one lease changes data and index objects, so that a fence can
+// blocklist it without harming anything else in its process.
+//
+// It also keeps the writer's side of snapshots (docs/protocol.md, "Snapshots on a pool"). Each
+// notification on `control` pauses it, and it answers once its changes in flight have ended. It
+// goes on when a read of `control` that began after the last notification shows no freeze, and
+// takes its snapshot context from that read. A new writer begins paused.
+//
+// Ownership  Borrows the control object. It may be destroyed after unbind(), or when the executor
+//            has stopped.
+// Errors     Those of the instance; Errc::fenced once it is blocklisted.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "base/alarm.h"
+#include "base/async.h"
+#include "base/shared_sync.h"
+#include "disk/object/control_object.h"
+#include "disk/object/lease_records.h"
+#include "disk/object/snapshot_records.h"
+
+namespace plumeria::disk::object {
+
+class BoundWriter {
+ public:
+  // Connects an instance, and records it as a writer of `lease`. Errc::fenced unless that is
+  // admitted.
+  static Task<Result<std::unique_ptr<BoundWriter>>> bind(World world, const ControlObject& control,
+                                                         LeaseNumber lease);
+  // Requires: no call is in flight, and none follows.
+  Task<Status> unbind();
+
+  // Waits while the writer is paused, and supplies the snapshot context.
+  Task<Status> change(std::string object, ObjectChange change);
+  // For reads that must fail once the lease is fenced.
+  ObjectStore& instance() { return *instance_; }
+
+ private:
+  BoundWriter(World world, const ControlObject& control, LeaseNumber lease,
+              std::unique_ptr<ObjectStore> instance);
+  Task<Bytes> pause();
+  Task<Status> resume();
+
+  World world_;
+  const LeaseRecords leases_;
+  SnapshotRecords snapshots_;
+  const std::string key_;
+  bool is_paused_ = true;
+  std::uint64_t notifications_ = 0;
+  std::size_t in_flight_ = 0;  // changes
+  SnapshotContext context_;
+  Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
+  Alarm poll_;
+  SharedSync resumption_;
+  std::unique_ptr<ObjectStore> instance_;  // Last, because its watcher uses the other members.
+};
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,49 @@
+// Which leases may change a disk on a pool, and through which instances they do it: admission and
+// the fence (docs/protocol.md, "A store on a pool").
+//
+// An update of `control` asserts its lease. A write to another object cannot do that, so it goes
+// through an instance that is recorded as a *writer* of the lease, and the fence blocklists those.
+//
+// Invariant  A writer is recorded before its first request, and only while its lease is admitted.
+//            Its record goes only when none of its requests can land any more.
+// Ownership  Borrows the control object, and has no state of its own.
+// Errors     Errc::fenced if a lease is not admitted, which includes that the store was removed.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "disk/object/control_object.h"
+
+namespace plumeria::disk::object {
+
+class LeaseRecords {
+ public:
+  explicit LeaseRecords(const ControlObject& control) : control_(control) {}
+
+  Task<Status> admit(LeaseNumber lease) const;
+  Task<Status> check(LeaseNumber lease) const;
+  // ControlObject::update(), but only while `lease` is admitted.
+  Task<Result<bool>> update_as(LeaseNumber lease, ControlUpdate update) const;
+
+  // The two halves of a fence. The first ends the admission for ever, so that no writer is added.
+  // The second returns when no request of the lease's writers can land any more. Anybody may repeat
+  // either.
+  Task<Status> end_admission(LeaseNumber lease) const;
+  Task<Status> shut_out_writers(LeaseNumber lease) const;
+  Task<Status> shut_out_all_writers() const;
+
+  // Identifies the instance with that address as a writer of `lease`.
+  static std::string writer_key(LeaseNumber lease, const std::string& address);
+  Task<Status> add_writer(LeaseNumber lease, std::string address) const;
+  // Requires: the writer has no request in flight, and will send none.
+  Task<Status> remove_writer(std::string key) const;
+  Task<Result<std::vector<std::string>>> writers() const;  // their keys
+
+ private:
+  Task<Status> shut_out(std::string prefix) const;
+
+  const ControlObject& control_;
+};
+
+}  // namespace plumeria::disk::object

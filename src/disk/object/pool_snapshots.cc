@@ -1,0 +1,179 @@
+#include "disk/object/pool_snapshots.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/fault.h"
+#include "base/log.h"
+#include "base/number.h"
+#include "disk/object/object_id.h"
+
+namespace plumeria::disk::object {
+namespace {
+
+constexpr Duration notify_timeout = 1s;
+// The maker gives a freeze up before the writers would, and lets them work for a while.
+constexpr Duration freeze_attempt = 3s;
+static_assert(freeze_attempt + notify_timeout < SnapshotRecords::freeze_timeout);
+constexpr Duration pause_between_attempts = 500ms;
+constexpr Duration pause_between_notifications = 10ms;
+
+tl::unexpected<Error> no_such_snapshot(SnapshotId id) {
+  return fail(Errc::stale, absl::StrCat("snapshot ", raw(id)));
+}
+
+}  // namespace
+
+PoolSnapshots::PoolSnapshots(World world, const ControlObject& control)
+    : world_(world),
+      control_(control),
+      leases_(control),
+      records_(world.clock, control),
+      refresh_(world.executor, [this] { return refresh_list(); }) {}
+
+Task<Status> PoolSnapshots::prepare() {
+  CO_TRY_STATUS(co_await finish_deletions());
+  CO_TRY(prepared_, co_await control_.store().create_snapshot_id());
+  co_return Status();
+}
+
+Task<Result<SnapshotId>> PoolSnapshots::create(std::string name, WallTime created,
+                                               LeaseNumber lease) {
+  CO_TRY_STATUS(check_snapshot_name(name));
+  CO_TRY_STATUS(co_await leases_.check(lease));
+  const TimePoint deadline = world_.clock.now() + writer_timeout;
+  PoolSnapshot id{};
+  do {
+    CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
+    if (!list) {
+      co_await sleep_for(world_, SnapshotRecords::poll_interval);
+      continue;
+    }
+    if (std::ranges::find(list->snapshots, name, &Snapshot::name) != list->snapshots.end()) {
+      co_return fail(Errc::exist, absl::StrCat("snapshot ", name));
+    }
+    // An OSD clones only for an id that is above all earlier ones.
+    if (id <= list->sequence) {
+      if (prepared_ <= list->sequence) CO_TRY_STATUS(co_await prepare());
+      id = std::exchange(prepared_, PoolSnapshot{});
+    }
+    const Snapshot snapshot{SnapshotId{raw(id)}, name, created};
+    CO_TRY(const bool is_made, co_await try_create(snapshot, *list, lease));
+    if (is_made) co_return snapshot.id;
+    co_await sleep_for(world_, pause_between_attempts);
+  } while (world_.clock.now() < deadline);
+  co_return fail(Errc::unavailable,
+                 absl::StrCat("a mount of ", control_.store_name(),
+                              " does not pause for the snapshot (try again when it answers, or "
+                              "when its lease has expired)"));
+}
+
+// Returns false if the list has changed, or if a writer or the maker itself was too slow.
+Task<Result<bool>> PoolSnapshots::try_create(Snapshot snapshot, SnapshotList before,
+                                             LeaseNumber lease) {
+  const Bytes freeze =
+      to_bytes(as_bytes(absl::StrCat(control_.store().address(), " ", ++freezes_)));
+  ControlUpdate begin;
+  begin.expected[SnapshotRecords::list_key] = before.encode();
+  begin.expected[SnapshotRecords::freeze_key] = std::nullopt;
+  begin.desired[SnapshotRecords::freeze_key] = freeze;
+  Result<bool> goes_on = co_await leases_.update_as(lease, std::move(begin));
+  if (!goes_on || !*goes_on) co_return goes_on;
+
+  if (!planted(Fault::snapshot_without_freeze)) goes_on = co_await pause_writers(freeze_attempt);
+  if (goes_on && *goes_on) {
+    SnapshotList after = before;
+    after.sequence = in_pool(snapshot.id);
+    after.snapshots.push_back(std::move(snapshot));
+    ControlUpdate commit = SnapshotRecords::replacement(before, after);
+    commit.expected[SnapshotRecords::freeze_key] = freeze;
+    commit.desired[SnapshotRecords::freeze_key] = std::nullopt;
+    commit.context = after.context();  // The clone keeps the registers.
+    goes_on = co_await leases_.update_as(lease, std::move(commit));
+  }
+  // If either of these two fails, the writers go on by themselves.
+  if (!goes_on || !*goes_on) (void)co_await records_.end_freeze(freeze);
+  (void)co_await notify_writers();
+  co_return goes_on;
+}
+
+// Returns true once each writer has answered a notification of this call, or is a writer no more.
+// Each has then no change in flight, and reads `control` before its next one. A timeout proves
+// nothing.
+Task<Result<bool>> PoolSnapshots::pause_writers(Duration timeout) {
+  const TimePoint deadline = world_.clock.now() + timeout;
+  std::set<std::string> paused;
+  for (bool is_first = true;; is_first = false) {
+    CO_TRY(const std::vector<std::string> writers, co_await leases_.writers());
+    if (std::ranges::includes(paused, writers)) co_return true;
+    if (world_.clock.now() >= deadline) co_return false;
+    if (!is_first) co_await sleep_for(world_, pause_between_notifications);
+    CO_TRY(const std::vector<Bytes> answers, co_await notify_writers());
+    for (const Bytes& answer : answers) paused.emplace(as_text(answer));
+  }
+}
+
+Task<Result<std::vector<Bytes>>> PoolSnapshots::notify_writers() {
+  return control_.store().notify(std::string(control_name), Bytes(), notify_timeout);
+}
+
+Task<Status> PoolSnapshots::remove(SnapshotId id, LeaseNumber lease) {
+  CO_TRY_STATUS(co_await leases_.check(lease));
+  bool is_deleted = false;
+  while (!is_deleted) {
+    CO_TRY(const SnapshotList before, co_await records_.read());
+    if (!before.has(id)) break;
+    SnapshotList after = before;
+    std::erase_if(after.snapshots, [id](const Snapshot& snapshot) { return snapshot.id == id; });
+    after.deleted.push_back(in_pool(id));
+    ControlUpdate update = SnapshotRecords::replacement(before, after);
+    CO_TRY(is_deleted, co_await leases_.update_as(lease, std::move(update)));
+  }
+  CO_TRY_STATUS(co_await finish_deletions());
+  if (!is_deleted) co_return no_such_snapshot(id);
+  co_return Status();
+}
+
+// Needs no lease: it only completes what an admitted lease has decided.
+Task<Status> PoolSnapshots::finish_deletions() {
+  CO_TRY(SnapshotList list, co_await records_.read());
+  const std::vector<PoolSnapshot> ids = list.deleted;
+  if (ids.empty()) co_return Status();
+  // A write that names a snapshot after the pool has removed it makes a clone that nobody frees.
+  CO_TRY(const bool have_all_paused, co_await pause_writers(writer_timeout));
+  if (!have_all_paused) {
+    log_warning(absl::StrCat("a mount of ", control_.store_name(),
+                             " does not answer, so the space of deleted snapshots is freed only "
+                             "when the next snapshot is made or deleted"));
+    co_return Status();
+  }
+  for (const PoolSnapshot id : ids) CO_TRY_STATUS(co_await control_.store().remove_snapshot_id(id));
+  while (true) {
+    SnapshotList after = list;
+    for (const PoolSnapshot id : ids) std::erase(after.deleted, id);
+    ControlUpdate update = SnapshotRecords::replacement(list, after);
+    CO_TRY(const bool is_done, co_await control_.update(std::move(update)));
+    if (is_done) co_return Status();
+    CO_TRY(list, co_await records_.read());
+  }
+}
+
+Task<Result<std::vector<Snapshot>>> PoolSnapshots::list() const {
+  CO_TRY(SnapshotList all, co_await records_.read());
+  co_return std::move(all.snapshots);
+}
+
+Task<Status> PoolSnapshots::check_exists(SnapshotId id) {
+  CO_TRY_STATUS(co_await refresh_.sync());
+  if (!last_list_.has(id)) co_return no_such_snapshot(id);
+  co_return Status();
+}
+
+Task<Status> PoolSnapshots::refresh_list() {
+  CO_TRY(last_list_, co_await records_.read());
+  co_return Status();
+}
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,54 @@
+// Reads the segments of a disk on a pool, and its index, as they are now or were in one snapshot.
+//
+// It caches nothing, because other processes change the objects. A key of the index may stand for
+// an object that does not exist; such an object is a hole.
+//
+// Ownership  Borrows the instance. A reader outlives its calls.
+// Errors     Those of the instance, and Errc::corrupt for a key that the index cannot have.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "base/world.h"
+#include "disk/object/object_id.h"
+#include "disk/object/object_store.h"
+
+namespace plumeria::disk::object {
+
+class SegmentReader {
+ public:
+  SegmentReader(Executor& executor, ObjectStore& store, PoolSnapshot snapshot = PoolSnapshot::head)
+      : executor_(executor), store_(store), snapshot_(snapshot) {}
+
+  // These four are those of VirtualDisk. An extent ends where its object does, at the latest.
+  Task<Result<Bytes>> read(Address from, std::uint64_t length) const;
+  Task<Result<std::optional<Extent>>> next_extent(Segment segment, std::uint64_t from) const;
+  Task<Result<std::uint64_t>> allocated(Segment segment) const;
+  Task<Result<std::vector<Segment>>> list_segments(Segment first, std::size_t limit) const;
+
+  // Consecutive entries of one index object.
+  struct Page {
+    std::vector<ObjectId> entries;  // fewer than the limit only at the end of the index
+    bool has_index = false;         // whether the index object exists
+  };
+  // The spans of `segment`, from span `first` on.
+  Task<Result<Page>> spans(Segment segment, std::uint64_t first, std::size_t limit) const;
+  // The data objects of `span`, from number `first` on. They include object 0, which has no key
+  // there.
+  Task<Result<Page>> objects(ObjectId span, std::uint64_t first, std::size_t limit) const;
+
+ private:
+  Task<Result<Page>> siblings_from(ObjectId first, std::size_t limit) const;
+  Task<Result<std::vector<ObjectId>>> objects_of(Segment segment, std::uint64_t first,
+                                                 std::size_t limit) const;
+  Task<Result<Bytes>> read_part(ObjectRange part) const;
+  Task<Result<std::vector<Extent>>> extents(ObjectId object, std::uint64_t from) const;
+
+  Executor& executor_;
+  ObjectStore& store_;
+  PoolSnapshot snapshot_;
+};
+
+}  // namespace plumeria::disk::object

@@ -1,0 +1,61 @@
+// What the object `control` says about snapshots: their list, and whether the writers are frozen
+// (docs/protocol.md, "Snapshots on a pool").
+//
+// Ownership  Borrows the control object and the clock.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/world.h"
+#include "disk/object/control_object.h"
+
+namespace plumeria::disk::object {
+
+// The id of a snapshot is that of the pool's snapshot behind it.
+inline PoolSnapshot in_pool(SnapshotId id) { return static_cast<PoolSnapshot>(id); }
+
+struct SnapshotList {
+  PoolSnapshot sequence{};            // the highest id that it has ever had
+  std::vector<Snapshot> snapshots;    // oldest first
+  std::vector<PoolSnapshot> deleted;  // The pool may still have these.
+
+  bool has(SnapshotId id) const;
+  SnapshotContext context() const;
+  Bytes encode() const;
+  static std::optional<SnapshotList> decode(ByteView bytes);
+};
+
+class SnapshotRecords {
+ public:
+  static constexpr char list_key[] = "snapshots";
+  static constexpr char freeze_key[] = "freeze";  // Its value differs for each freeze.
+  // A freeze that has lasted so long is taken to be abandoned.
+  static constexpr Duration freeze_timeout = 5s;
+  // How often those who wait for the end of a freeze look, in case they miss the notification.
+  static constexpr Duration poll_interval = 100ms;
+
+  SnapshotRecords(const Clock& clock, const ControlObject& control)
+      : clock_(clock), control_(control) {}
+
+  Task<Result<SnapshotList>> read() const;
+  // Returns nothing if there is a freeze. Ends one that these calls have seen for freeze_timeout,
+  // which is always safe: its snapshot then cannot be made.
+  Task<Result<std::optional<SnapshotList>>> read_unless_frozen();
+  // Does nothing unless `freeze` is the present one.
+  Task<Status> end_freeze(Bytes freeze) const;
+
+  // The update that replaces `before`, if the list still is that.
+  static ControlUpdate replacement(const SnapshotList& before, const SnapshotList& after);
+
+ private:
+  Result<SnapshotList> list_in(const ObjectKeys& values) const;
+
+  const Clock& clock_;
+  const ControlObject& control_;
+  Bytes seen_freeze_;
+  TimePoint seen_since_{};
+};
+
+}  // namespace plumeria::disk::object

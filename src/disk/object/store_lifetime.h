@@ -1,0 +1,16 @@
+// Making and removing a disk on a pool. ObjectDisk::create() and destroy() have the contracts.
+//
+// The object `control` is created first and removed last, so a crash leaves no objects without it.
+#pragma once
+
+#include <string>
+
+#include "base/world.h"
+#include "disk/object/control_object.h"
+
+namespace plumeria::disk::object {
+
+Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::string name);
+Task<Status> remove_store(World world, ObjectStore& store, std::string name);
+
+}  // namespace plumeria::disk::object
