@@ -321,7 +321,7 @@ TEST_P(DiskContract, FenceReturnsWhenWritesAdmittedBeforeHaveEnded) {
     struct Wait {
       static Task<bool> until_done(Executor& executor, const TaskScope& scope, VirtualDisk& disk) {
         while (scope.running() > 0) {
-          (void)co_await disk.usage();  // Takes time on every kind of disk.
+          (void)co_await disk.read_register("r");  // Takes time on every kind of disk.
           co_await yield_to(executor);
         }
         co_return true;
@@ -371,7 +371,9 @@ TEST_P(DiskContract, ExtentsCoverAllDataAndEnd) {
   ASSERT_TRUE(rest);
   EXPECT_EQ(rest->offset, 100u);
   EXPECT_FALSE(wait(disk().next_extent(data_segment, 1ull << 40))->has_value());
-  EXPECT_EQ(*wait(disk().allocated(data_segment)), places.size() * 4096);
+  const std::uint64_t allocated = *wait(disk().allocated(data_segment));
+  EXPECT_GE(allocated, places.size() * 4096);
+  EXPECT_LE(allocated, disk().traits().has_exact_holes ? places.size() * 4096 : total);
   EXPECT_EQ(*wait(disk().allocated(Segment{12345})), 0u);
 }
 
@@ -575,9 +577,12 @@ TEST_P(DiskContract, ASnapshotTellsWhereItHasData) {
   ASSERT_TRUE(write({Segment{300}, 0}, pattern(4096, 4)));
   EXPECT_THAT(*wait(disk().list_snapshot_segments(id, Segment{0}, 100)),
               testing::ElementsAre(region, data_segment));
-  EXPECT_EQ(wait(disk().next_snapshot_extent(id, region, 0))->value(), (Extent{8192, 4096}));
-  EXPECT_EQ(wait(disk().next_snapshot_extent(id, data_segment, 0))->value(),
-            (Extent{1u << 20, 4096}));
+  for (const Address written : {Address{region, 8192}, Address{data_segment, 1u << 20}}) {
+    const Extent extent = wait(disk().next_snapshot_extent(id, written.segment, 0))->value();
+    EXPECT_LE(extent.offset, written.offset);
+    EXPECT_GE(extent.offset, disk().traits().has_exact_holes ? written.offset : 0);
+    EXPECT_EQ(extent.offset + extent.length, written.offset + 4096);
+  }
   EXPECT_FALSE(wait(disk().next_snapshot_extent(id, data_segment, (1u << 20) + 4096))->has_value());
 }
 
