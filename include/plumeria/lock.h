@@ -91,7 +91,8 @@ typedef struct plumeria_lock_request {
   uint64_t offset, length;
 } plumeria_lock_request;
 
-/* Connects to HOST:PORT or unix:PATH (NULL: the environment's PLUMERIA_STORE) and gets a lease. */
+/* Connects to HOST:PORT or unix:PATH (NULL: the environment's PLUMERIA_STORE) and gets a lease. For
+ * a store on a pool, list all of its `plumeria lockd` servers: HOST:PORT,HOST:PORT. */
 int plumeria_lock_open(plumeria_lock_client** client, const char* store,
                        const plumeria_lock_options* options);
 /* Ends all waits, releases all locks and ends the lease. Lock handles must still be freed. */

@@ -155,11 +155,18 @@ void LeaseClient::look_at_lease() {
   if (!is_joined_ || is_over()) return;
   const LeaseKeeper::Due due = keeper_.tick(now());
   if (due.reconnect) servers_.reconnect_coordinator("renewals of the lease are not answered");
-  if (due.renew) servers_.send(lock::Renew{now()});
+  if (due.renew) send_renewal();
   if (!due.suspend) return;
   log_warning(absl::StrCat("clerk: lease ", raw(join_result_.lease),
                            " could not be renewed: suspended until the lock service answers"));
   locks_.suspend(keeper_.deadline());
+}
+
+void LeaseClient::send_renewal() {
+  servers_.send(lock::Renew{now()});
+  if (!options_.progress) return;
+  const std::uint64_t progress = options_.progress();
+  if (std::exchange(progress_, progress) != progress) servers_.send(lock::Working{});
 }
 
 void LeaseClient::repeat() {

@@ -69,6 +69,7 @@ class LeaseClient {
   void rejoin(lock::Epoch epoch, const lock::Layout& layout);
   void learn_offset(TimePoint sent, WallTime wall);
   void send_join();
+  void send_renewal();
   void send_leave();
 
   World world_;
@@ -81,6 +82,7 @@ class LeaseClient {
   LeaseKeeper keeper_;
   JoinResult join_result_;
   std::uint64_t instance_ = 0;
+  std::uint64_t progress_ = 0;  // ClerkOptions::progress at the last renewal
   bool joining_ = false, is_joined_ = false, leaving_ = false, left_ = false;
   std::string join_error_, lost_reason_;
   TimePoint again_at_ = TimePoint::max();  // see repeat()

@@ -1,10 +1,12 @@
 // The functions of include/plumeria/lock.h, implemented with Client.
+#include <absl/strings/str_split.h>
 #include <plumeria/lock.h>
 
 #include <atomic>
 #include <cerrno>
 #include <cstdlib>
 #include <string>
+#include <vector>
 
 #include "base/log.h"
 #include "library/client.h"
@@ -35,6 +37,12 @@ namespace plumeria::library {
 namespace {
 
 constexpr const char* default_table = "default";
+
+// A path may contain commas, so only addresses of hosts can be listed.
+std::vector<std::string> addresses_in(const std::string& store) {
+  if (store.starts_with("unix:")) return {store};
+  return absl::StrSplit(store, ',');
+}
 
 std::atomic<void (*)(const char*)> log_line_of_program = nullptr;
 
@@ -120,7 +128,11 @@ int plumeria_lock_open(plumeria_lock_client** client, const char* store,
   prepare_process();
   *client = nullptr;
   if (store == nullptr) store = std::getenv("PLUMERIA_STORE");
-  if (store == nullptr || !plumeria::os::check_address(store)) return EINVAL;
+  if (store == nullptr) return EINVAL;
+  std::vector<std::string> addresses = addresses_in(store);
+  for (const std::string& address : addresses) {
+    if (!plumeria::os::check_address(address)) return EINVAL;
+  }
   Client::Options ours;
   ours.label = plumeria::os::process_label();
   if (options != nullptr && options->label != nullptr) ours.label = options->label;
@@ -135,7 +147,7 @@ int plumeria_lock_open(plumeria_lock_client** client, const char* store,
     if (!identity) return EINVAL;
     ours.tls = *std::move(identity);
   }
-  auto made = std::make_shared<Client>(store, std::move(ours));
+  auto made = std::make_shared<Client>(std::move(addresses), std::move(ours));
   const int error = made->open();
   if (error == 0) *client = new plumeria_lock_client{std::move(made), fork_depth()};
   return error;

@@ -31,6 +31,16 @@ clerk::ClerkOptions clerk_options(const std::string& label) {
   return options;
 }
 
+std::vector<net::PeerId> connect_to_all(os::AsioTransport& transport,
+                                        const std::vector<std::string>& addresses,
+                                        std::uint64_t store_identity) {
+  std::vector<net::PeerId> peers;
+  for (const std::string& address : addresses) {
+    peers.push_back(transport.connect_to_store(address, store_identity));
+  }
+  return peers;
+}
+
 int event_for(Mode keep) {
   return keep == Mode::none ? PLUMERIA_LOCK_REVOKE : PLUMERIA_LOCK_DOWNGRADE;
 }
@@ -84,8 +94,8 @@ Client::Term::Term(Client& client, std::uint64_t term)
       transport(client.loop_, client.random_,
                 {.retry_max = reconnect_pause_max, .tls = client.options_.tls}),
       guarded(client.monitor_, transport),
-      coordinator(transport.connect_to_store(client.address_, client.store_identity_)),
-      clerk(World{client.loop_, client.random_, client.monitor_}, guarded, coordinator,
+      servers(guarded, connect_to_all(transport, client.addresses_, client.store_identity_)),
+      clerk(World{client.loop_, client.random_, client.monitor_}, servers, servers.coordinator(),
             clerk_options(client.options_.label)) {
   clerk.set_handler(&client);
 }
@@ -107,11 +117,11 @@ Task<void> Client::begin(int* error, std::function<void()> done) {
   // Even if the join failed, the term lives as long as the client, because its clerk is still on
   // the call stack.
   term_ = std::move(term);
-  store_identity_ = term_->transport.identity_of(term_->coordinator);
+  store_identity_ = term_->transport.identity_of(term_->servers.present());
   if (!joined) {
     log_warning(joined.error().message());
     const bool is_foreign =
-        term_->transport.contact(term_->coordinator) == os::AsioTransport::Contact::foreign;
+        term_->transport.contact(term_->servers.present()) == os::AsioTransport::Contact::foreign;
     *error = is_foreign ? EPROTO : ETIMEDOUT;
   }
   changed_.notify_all();

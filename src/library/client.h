@@ -19,9 +19,11 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "base/async.h"
 #include "clerk/clerk.h"
+#include "clerk/coordinator_list.h"
 #include "clerk/program_pin.h"
 #include "lock/program_name.h"
 #include "os/loop/library_threads.h"
@@ -74,8 +76,9 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     Duration timeout = 10s;  // for the first answer
     std::shared_ptr<const os::TlsIdentity> tls;
   };
-  Client(std::string address, Options options)
-      : address_(std::move(address)), options_(std::move(options)) {}
+  // One of `addresses` is the coordinator's at any time. Requires: there is at least one.
+  Client(std::vector<std::string> addresses, Options options)
+      : addresses_(std::move(addresses)), options_(std::move(options)) {}
   ~Client() override;
 
   // Gets the first lease. After an error the client may only be destroyed.
@@ -101,7 +104,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
     const std::uint64_t number;
     os::AsioTransport transport;
     os::GuardedTransport guarded;
-    const net::PeerId coordinator;
+    clerk::CoordinatorList servers;
     clerk::Clerk clerk;
     int users = 0;  // coroutines that wait in it
   };
@@ -138,7 +141,7 @@ class Client final : public clerk::RevokeHandler, public std::enable_shared_from
   void resumed() override;
   void lost(std::string_view reason) override;
 
-  const std::string address_;
+  const std::vector<std::string> addresses_;
   const Options options_;
   os::RealExecutor loop_;
   os::RealRandom random_;

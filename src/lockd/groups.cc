@@ -247,6 +247,12 @@ void Groups::flush() {
   }
 }
 
+void Groups::hang_up(std::string_view why) {
+  for (auto& [lease, link] : links_) {
+    if (link.peer != PeerId::none) transport_.disconnect(std::exchange(link.peer, {}), why);
+  }
+}
+
 void Groups::carry_out(const Decisions& decisions) {
   for (const Decision& decision : decisions) {
     switch (decision.kind) {

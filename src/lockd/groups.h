@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/world.h"
@@ -67,6 +68,8 @@ class Groups {
   // Sends at once, to a peer that need not have a known lease.
   void send_to_peer(net::PeerId to, LeaseNumber lease, const lock::Item& item);
   void flush();
+  // Ends the connections of all clerks, so that they look for another coordinator.
+  void hang_up(std::string_view why);
   void silence() { silent_ = true; }  // Nothing is sent any more.
 
   void tick();

@@ -31,6 +31,8 @@ class LeaseTable {
   bool renew(TimePoint now, LeaseNumber lease);
   bool live(LeaseNumber lease) const;
   bool known(LeaseNumber lease) const { return leases_.contains(lease); }  // live or dying
+  bool has_live() const { return next_due() != TimePoint::max(); }
+  std::size_t size() const { return leases_.size(); }
   // Whether it is dying, evicted, or has not been renewed for half of its time.
   bool is_failing(TimePoint now, LeaseNumber lease) const;
   // The time that is left to a live lease.

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/number.h"
 #include "base/rare.h"
@@ -33,7 +34,12 @@ Leases::Leases(World world, const LockServerOptions& options, disk::VirtualDisk&
       groups_(groups),
       members_(members),
       rearm_(std::move(rearm)),
-      table_(options.lease_duration) {}
+      table_(options.lease_duration),
+      beat_(
+          world, term, options.lease_duration,
+          {.confirmed = [this](LeaseNumber lease, TimePoint sent) { answer_renewal(lease, sent); },
+           .gap_ended = [this] { beat_resumed(); }}),
+      probe_(world, disk, term, options.revoke_deadline / 6) {}
 
 // ---- Life ----
 
@@ -54,6 +60,20 @@ void Leases::inherit() {
   }
   if (view.lease_duration > options_.lease_duration) {
     term_.spawn(shorten_recorded_duration(view.lease_duration));
+  }
+  if (!term_.is_elected()) return;
+  beat_.start();
+  term_.spawn(fence_predecessors());
+}
+
+// Runs in the background, because a fence may take longer than the clerks can wait for a renewal.
+Task<void> Leases::fence_predecessors() {
+  for (Duration pause = retry_first; !term_.is_over(); pause = std::min(pause * 2, retry_most)) {
+    const Status fenced = co_await term_.fence_predecessors();
+    if (fenced || term_.is_over()) co_return;
+    log_warning(absl::StrCat("the former coordinator cannot be fenced, so no log is replayed: ",
+                             fenced.error().message()));
+    co_await term_.pause(pause);
   }
 }
 
@@ -106,7 +126,14 @@ Task<void> Leases::take_in(PeerId from, lock::Join join) {
 // Records the lease as live, admits it at the disk, and enters it into the table. It is entered
 // even if the disk refuses, so that it expires unless its clerk asks again. Idempotent.
 Task<Status> Leases::record_and_admit(lock::Join join) {
-  Term::Change record_live = [join, in_process = options_.in_process](View& next) {
+  // If no lease is live, the predecessor may be a repair, which writes without any lock.
+  if (term_.is_elected() && !table_.has_live()) {
+    CO_TRY_STATUS(co_await term_.fence_predecessors());
+  }
+  const bool in_process =
+      options_.in_process || (term_.is_elected() && planted(Fault::neighbour_expired_at_once));
+  // An elected term writes the view even if the lease is already there, which confirms the join.
+  Term::Change record_live = [join, in_process](View& next) {
     if (next.leases.size() >= lock::leases_max) return;
     if (next.find_instance(join.instance) != nullptr) return;
     LeaseRecord record;
@@ -155,11 +182,33 @@ Task<Status> Leases::record_and_admit(lock::Join join) {
 
 void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   if (!table_.renew(world_.clock.now(), lease)) return;
+  if (term_.is_elected() && !planted(Fault::renewal_answered_from_memory)) {
+    beat_.confirm(lease, renew.sent);
+  } else {
+    answer_renewal(lease, renew.sent);
+  }
+}
+
+void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
+  if (!live(lease)) return;
   lock::Renewed renewed;
-  renewed.sent = renew.sent;
+  renewed.sent = sent;
   renewed.terms = terms();
   renewed.wall = world_.clock.wall();
   groups_.send(lease, renewed);
+}
+
+void Leases::beat_resumed() {
+  log_warning("coordinator: it could not write the view; every lease gets a full duration");
+  was_stopped();
+  groups_.was_stopped();
+}
+
+// All mounts are spared, because any of them may be waiting for a lock of the one that works.
+void Leases::working() { spare_mounts_for(options_.lease_duration / 2 + grace); }
+
+void Leases::spare_mounts_for(Duration duration) {
+  mounts_spared_until_ = std::max(mounts_spared_until_, world_.clock.now() + duration);
 }
 
 // Whether a mount that has missed a deadline is spared for now. A mount may be cut off for as long
@@ -179,7 +228,7 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
            table_.is_failing(now, other.lease);
   });
   if (another_fails) late.grace_period_end = std::max(late.grace_period_end, now + grace);
-  return now < late.grace_period_end;
+  return now < std::max(late.grace_period_end, mounts_spared_until_);
 }
 
 void Leases::evict(LeaseNumber lease, const std::string& why) {
@@ -190,6 +239,11 @@ void Leases::evict(LeaseNumber lease, const std::string& why) {
 // ---- Death ----
 
 void Leases::tick() {
+  if (term_.is_elected()) {
+    probe_.tick();
+    if (probe_.hangs()) spare_mounts_for(options_.revoke_deadline);
+    if (!beat_.is_recent()) return;
+  }
   for (const LeaseTable::Due& due : table_.due(world_.clock.now())) end(due.lease, due.why);
 }
 
@@ -256,8 +310,10 @@ Task<void> Leases::bury(LeaseNumber lease) {
     if (status) {
       step = static_cast<Step>(static_cast<int>(step) + 1);
       pause = retry_first;
+      stuck_.erase(lease);
       continue;
     }
+    stuck_.insert(lease);
     if (term_.is_over()) co_return;
     log_warning(absl::StrCat(who, ": ", what,
                              " failed, its locks stay frozen: ", status.error().message()));
@@ -291,7 +347,12 @@ Task<Status> Leases::record_state(LeaseNumber lease, LeaseState state) {
 Task<Status> Leases::recover(LeaseNumber lease) {
   const LeaseRecord* record = term_.view().find(lease);
   if (record == nullptr || record->slot == lock::no_slot) co_return Status{};
-  Task<Status> recovering = recoverer_.recover(lease, record->slot);
+  const std::uint32_t slot = record->slot;
+  // A former coordinator may be in the middle of replaying the same log.
+  if (term_.is_elected() && !planted(Fault::replay_before_fence)) {
+    CO_TRY_STATUS(co_await term_.fence_predecessors());
+  }
+  Task<Status> recovering = recoverer_.recover(lease, slot);
   Status status = co_await recovering;
   co_return status;
 }
@@ -311,6 +372,7 @@ Task<void> Leases::retire(LeaseNumber lease) {
     }
     if (status) break;
     if (term_.is_over()) co_return;
+    stuck_.insert(lease);
     log_warning(absl::StrCat("lease ", raw(lease), " cannot leave: ", status.error().message()));
     Task<void> waiting = term_.pause(pause);
     co_await waiting;
@@ -324,6 +386,7 @@ Task<void> Leases::retire(LeaseNumber lease) {
 
 void Leases::drop(LeaseNumber lease) {
   unadmitted_.erase(lease);
+  stuck_.erase(lease);
   late_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);

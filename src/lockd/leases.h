@@ -4,7 +4,7 @@
 // Invariant   A lease is recorded as live in the view before the disk admits it, and is admitted
 //             before its clerk hears of it. A lease that dies is recorded as expired, fenced,
 //             replayed and recorded as gone, in this order. Only then are its locks given to
-//             others.
+//             others. An elected coordinator replays no log before its predecessors are fenced.
 // Ownership   Borrows all constructor arguments, which outlive the term's tasks.
 // Threads     Every call comes from the executor.
 // Errors      None. A clerk that cannot join is told why. A failed step of a recovery is retried,
@@ -24,6 +24,8 @@
 #include "disk/disk.h"
 #include "lock/messages.h"
 #include "lock/view.h"
+#include "lockd/beat.h"
+#include "lockd/disk_probe.h"
 #include "lockd/groups.h"
 #include "lockd/lease_table.h"
 #include "lockd/members.h"
@@ -39,12 +41,13 @@ class Leases {
          Recoverer& recoverer, Term& term, Groups& groups, Members& members, Callback rearm);
 
   // Takes over the leases that the view has from before this term. Live ones continue, and the
-  // others are recovered.
+  // others are recovered. In an elected term this also starts the beat.
   void inherit();
 
   // Messages from clerks.
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
+  void working();
   void leave(LeaseNumber lease);
   // Ends a lease that has expired or was abandoned, and starts its recovery.
   void end(LeaseNumber lease, std::string why);
@@ -57,8 +60,12 @@ class Leases {
 
   // Ends the leases that have run out.
   void tick();
+  // When the next lease runs out. It takes time in proportion to the number of leases.
+  TimePoint next_expiry() const { return table_.next_due(); }
   void was_stopped() { table_.extend_all(world_.clock.now()); }  // this server itself
 
+  // As in LockServer.
+  bool is_idle() const { return joining_.empty() && table_.size() == stuck_.size(); }
   bool live(LeaseNumber lease) const { return table_.live(lease); }
   Duration left(LeaseNumber lease) const { return table_.left(world_.clock.now(), lease); }
   std::uint64_t expired() const { return expired_; }
@@ -69,6 +76,10 @@ class Leases {
   Task<void> take_in(net::PeerId from, lock::Join join);
   Task<Status> record_and_admit(lock::Join join);
   Task<void> shorten_recorded_duration(Duration wait);
+  Task<void> fence_predecessors();
+  void answer_renewal(LeaseNumber lease, TimePoint sent);
+  void beat_resumed();
+  void spare_mounts_for(Duration duration);
   bool is_in_grace_period(LeaseNumber lease);
   void die(LeaseNumber lease);
   Task<void> retire(LeaseNumber lease);
@@ -88,6 +99,10 @@ class Leases {
   Members& members_;
   Callback rearm_;
   LeaseTable table_;
+  Beat beat_;        // used only in an elected term
+  DiskProbe probe_;  // used only in an elected term
+  TimePoint mounts_spared_until_ = TimePoint::min();
+  absl::btree_set<LeaseNumber> stuck_;  // dying, and the last attempt to go on with that has failed
   absl::btree_set<std::uint64_t> joining_;             // instances
   absl::btree_set<LeaseNumber> unadmitted_;            // in table_, but perhaps unknown to the disk
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left

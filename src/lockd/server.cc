@@ -33,7 +33,7 @@ struct LockServer::State {
       : world(w),
         transport(t),
         options(o),
-        term(w, disk, [this] { groups.silence(); }),
+        term(w, disk, [this] { fall_silent(); }),
         groups(w, t, o.revoke_deadline,
                [this](LeaseNumber lease, const std::string& why) { leases.evict(lease, why); }),
         members(w, options, term, groups, [this] { rearm(); }),
@@ -41,6 +41,7 @@ struct LockServer::State {
 
   bool serving() const { return begun && !term.is_over(); }
   void serve();
+  void fall_silent();
   void receive(PeerId from, ByteView bytes);
   void receive_item(PeerId from, const lock::Header& header, const lock::Item& item);
   void receive_from_stranger(PeerId from, const lock::Message& message);
@@ -77,6 +78,11 @@ void LockServer::State::serve() {
   groups.install(term.view().epoch, lock::layout_of_one(term.view().epoch), 0);
   last_tick = world.clock.now();
   rearm();
+}
+
+void LockServer::State::fall_silent() {
+  groups.silence();
+  if (term.is_elected()) groups.hang_up("this process is no longer the coordinator");
 }
 
 void LockServer::State::receive(PeerId from, ByteView bytes) {
@@ -166,6 +172,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
   if (groups.receive(lease, header.epoch, item)) return;
   if (const auto* renew = std::get_if<lock::Renew>(&item)) {
     leases.renew(lease, *renew);
+  } else if (std::get_if<lock::Working>(&item) != nullptr) {
+    leases.working();
   } else if (std::get_if<lock::Leave>(&item) != nullptr) {
     leases.leave(lease);
   } else if (const auto* request = std::get_if<lock::Join>(&item)) {
@@ -194,6 +202,8 @@ void LockServer::State::tick() {
   groups.tick();
   members.tick();
   rearm();
+  // A fence on a pool takes most of a second, so an elected coordinator adds no delay of its own.
+  if (term.is_elected() && leases.next_expiry() > last_tick) alarm.set(leases.next_expiry());
 }
 
 // Ticks at least every tenth of a lease, to notice when this process was stopped. Ticks are also
@@ -215,6 +225,7 @@ LockServer::LockServer(World world, net::Transport& transport, disk::VirtualDisk
 }
 
 LockServer::~LockServer() {
+  if (!state_->begun) return;  // The handlers may be those of a member.
   state_->transport.on_message(net::Channel::lock, {});
   state_->transport.on_connection(net::Channel::lock, {});
 }
@@ -222,7 +233,16 @@ LockServer::~LockServer() {
 Task<Status> LockServer::prepare() {
   return state_->term.begin(state_->options.lease_duration, state_->options.of_snapshot);
 }
+
+Task<Status> LockServer::claim(std::uint64_t version, Candidacy candidacy) {
+  return state_->term.win(version, std::move(candidacy), state_->options.lease_duration,
+                          /*all_are_gone=*/false);
+}
+
 LeaseNumber LockServer::own_lease() const { return state_->term.own_lease(); }
+const View& LockServer::view() const { return state_->term.view(); }
+bool LockServer::is_over() const { return state_->term.is_over(); }
+bool LockServer::is_idle() const { return state_->leases.is_idle(); }
 
 std::vector<std::uint32_t> LockServer::slots_in_use() const {
   std::vector<std::uint32_t> slots;

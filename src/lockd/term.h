@@ -24,6 +24,8 @@
 #include "disk/disk.h"
 #include "lock/lease.h"
 #include "lock/view.h"
+#include "lockd/election.h"
+#include "lockd/server.h"
 
 namespace plumeria::lockd {
 
@@ -31,6 +33,9 @@ using lock::LeaseNumber;
 
 // The pause between retries starts at `retry_first` and doubles up to `retry_most`.
 constexpr Duration retry_first = 100ms, retry_most = 5s;
+
+// An empty view if the store has none yet.
+Task<Result<Sighting>> read_view(disk::VirtualDisk& disk);
 
 class Term {
  public:
@@ -43,9 +48,19 @@ class Term {
   // own lease are durable, and every lease that was not live is fenced. Returns Errc::in_use if
   // others keep changing the view.
   Task<Status> begin(Duration lease_duration, bool all_are_gone);
+  // Begins the term of an elected coordinator by one compare-and-swap against `version` of the
+  // view. Errc::mismatch if the view has changed. Nothing is fenced yet.
+  Task<Status> win(std::uint64_t version, Candidacy candidacy, Duration lease_duration,
+                   bool all_are_gone);
+  // Fences the leases of former coordinators, and then removes them from the view.
+  Task<Status> fence_predecessors();
   // Ends the term. Returns when all its tasks have ended and its own lease is released.
   Task<Status> end();
+  // Ends the term and waits for its tasks, but leaves the view as it is.
+  Task<void> halt();
   bool is_over() const { return stopped_ || deposed_; }
+  bool is_deposed() const { return deposed_; }
+  bool is_elected() const { return is_elected_; }
 
   const lock::View& view() const { return view_; }
   LeaseNumber own_lease() const { return own_; }
@@ -54,6 +69,7 @@ class Term {
 
   // Changes the newest view durably. `apply` may be called more than once. Changes that are
   // requested during a write are batched, in call order, into the next one, and fail together.
+  // In an elected term each write raises the beat, so even a change of nothing is written.
   Task<Status> change(Change apply);
   // Reads the register to see whether the term is over. Called when a message names a higher epoch,
   // which is not believed by itself.
@@ -73,7 +89,9 @@ class Term {
   Task<Result<lock::View>> read();
   Task<Status> write(Batch& batch);
   Task<Status> claim(Duration lease_duration, bool all_are_gone, bool& claimed);
+  Task<Status> enter(lock::View next, LeaseNumber own);
   Task<Status> fence_the_dead();
+  void stop();
   Task<void> compare();
   Task<void> run(Task<void> task);
   bool is_ours(const lock::View& found) const;
@@ -86,8 +104,9 @@ class Term {
   std::uint64_t version_ = 0;       // of the register
   Mutex changing_;                  // one batch at a time
   std::shared_ptr<Batch> waiting_;  // not begun yet
+  Mutex fencing_;                   // of the predecessors
   LeaseNumber own_{};
-  bool deposed_ = false, stopped_ = false;
+  bool is_elected_ = false, deposed_ = false, stopped_ = false;
   Event wake_;  // pauses end
   Event task_ended_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

@@ -123,6 +123,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.observer = options.lock_observer;
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
   clerk_options.seen_position = options.seen_position;
+  clerk_options.progress = [this] { return disk.discard_progress(); };
   clerk_options.presence = fs::owners_lock;
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));

@@ -1,1 +1,3 @@
-add_layer(serve SOURCES server.cc LINKS base disk diskd format lock lockd net recovery absl::strings)
+add_layer(serve
+  SOURCES candidate.cc coordinator_finder.cc replayer.cc server.cc vacancy_watch.cc
+  LINKS base disk diskd format lock lockd net recovery absl::strings)

@@ -6,12 +6,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
 #include "base/bytes.h"
 #include "base/log.h"
-#include "base/number.h"
 #include "diskd/server.h"
 #include "lock/server_end.h"
+#include "serve/replayer.h"
 
 namespace plumeria::serve {
 namespace {
@@ -23,13 +22,6 @@ Result<ServerEnd> decode_end(const disk::Register& record) {
   return lock::decode_server_end(record.value);
 }
 
-std::string summary(const recovery::ReplayReport& report) {
-  return absl::StrCat("replayed ", report.logs, " logs, ", report.records, " records, ",
-                      report.blocks_written, " blocks written in ",
-                      std::chrono::duration_cast<std::chrono::milliseconds>(report.took).count(),
-                      " ms");
-}
-
 }  // namespace
 
 struct Server::State : lockd::Recoverer {
@@ -38,13 +30,13 @@ struct Server::State : lockd::Recoverer {
         disk(d),
         transport(t),
         options(o),
+        replayer(w, d, o.log_size, o.geometry),
         lock_server(w, t, d, *this,
                     {.lease_duration = o.lease_duration,
                      .program_deadline = o.program_deadline,
                      .in_process = o.in_process,
                      .of_snapshot = o.of_snapshot,
-                     .history = o.history}),
-        replaying(w.executor) {}
+                     .history = o.history}) {}
 
   Task<Status> start();
   Task<Status> stop();
@@ -56,11 +48,12 @@ struct Server::State : lockd::Recoverer {
   disk::VirtualDisk& disk;
   net::Transport& transport;
   const ServerOptions options;
+  Replayer replayer;
   lockd::LockServer lock_server;
   std::optional<diskd::DiskServer> disk_server;
-  Mutex replaying;  // One replay at a time: each may hold a whole log in memory.
   std::uint64_t end_version = 0;
-  ServerStatus counters;  // `locks` and `disk` stay empty here.
+  bool was_clean = false;
+  recovery::ReplayReport first_replay;
 };
 
 Task<Status> Server::State::mark(ServerEnd end) {
@@ -76,12 +69,12 @@ Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
   replay.trim = lock_server.slots_of_the_dead();
   // Even a clean stop does not wait for a replay in progress, whose writes may have been torn
   // since.
-  replay.all_logs = !counters.was_clean || !replay.trim.empty();
+  replay.all_logs = !was_clean || !replay.trim.empty();
   std::vector<std::uint32_t> slots = replay.trim;
   if (replay.all_logs) slots = lock_server.slots_in_use();
   if (slots.empty()) co_return recovery::ReplayReport{};
-  const char* why = counters.was_clean ? "the last server stopped cleanly"
-                                       : "the last server did not stop cleanly";
+  const char* why =
+      was_clean ? "the last server stopped cleanly" : "the last server did not stop cleanly";
   if (options.of_snapshot) why = "the snapshot is of a store that was in use";
   log_info(absl::StrCat(why, "; replaying ", slots.size(), " logs"));
   co_return co_await recovery::replay(world, disk, std::move(slots), std::move(replay));
@@ -91,13 +84,13 @@ Task<Status> Server::State::start() {
   CO_TRY_STATUS(co_await lock_server.prepare());
   CO_TRY(const disk::Register record, co_await disk.read_register(lock::server_end_register));
   CO_TRY(const ServerEnd last_end, decode_end(record));
-  counters.was_clean = last_end == ServerEnd::closed;
+  was_clean = last_end == ServerEnd::closed;
   end_version = record.version;
   CO_TRY_STATUS(co_await mark(ServerEnd::open));
 
   std::vector<std::uint32_t> dead = lock_server.slots_of_the_dead();
-  CO_TRY(counters.first, co_await replay_at_start());
-  if (counters.first.logs > 0) log_info(summary(counters.first));
+  CO_TRY(first_replay, co_await replay_at_start());
+  if (first_replay.logs > 0) log_info(summary(first_replay));
   if (!dead.empty()) CO_TRY_STATUS(co_await lock_server.mark_recovered(std::move(dead)));
 
   if (!options.in_process) {
@@ -118,25 +111,7 @@ Task<Status> Server::State::stop() {
 }
 
 Task<Status> Server::State::recover(lock::LeaseNumber dead, std::uint32_t slot) {
-  auto guard = co_await replaying.lock();
-  recovery::ReplayOptions replay{
-      .log_size = options.log_size, .geometry = options.geometry, .lease = lock_server.own_lease()};
-  replay.trim = {slot};
-  replay.all_logs = options.in_process;  // No other mount can have written since.
-  std::vector<std::uint32_t> slots = {slot};
-  auto report = co_await recovery::replay(world, disk, std::move(slots), std::move(replay));
-  if (!report) {
-    ++counters.replay_errors;
-    counters.last_replay_error = report.error().message();
-    log_error(absl::StrCat("log ", slot, " of lease ", raw(dead),
-                           " cannot be replayed: ", counters.last_replay_error,
-                           "; what this mount had locked stays locked until it can"));
-    co_return fail(std::move(report).error());
-  }
-  ++counters.replays;
-  counters.last = *report;
-  log_info(absl::StrCat("lease ", raw(dead), ", slot ", slot, ": ", summary(*report)));
-  co_return Status{};
+  return replayer.recover(dead, slot, lock_server.own_lease(), /*was_alone=*/options.in_process);
 }
 
 Server::Server(World world, disk::VirtualDisk& disk, net::Transport& transport,
@@ -148,7 +123,9 @@ Task<Status> Server::start() { return state_->start(); }
 Task<Status> Server::stop() { return state_->stop(); }
 
 ServerStatus Server::status() const {
-  ServerStatus status = state_->counters;
+  ServerStatus status = state_->replayer.counters();
+  status.was_clean = state_->was_clean;
+  status.first = state_->first_replay;
   status.locks = state_->lock_server.status();
   if (state_->disk_server) status.disk = state_->disk_server->status();
   return status;

@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 #include "base/check.h"
@@ -21,11 +22,19 @@ using format::BlockId;
 using lock::LeaseRecord;
 using lock::LeaseState;
 
+constexpr const char* repair_label = "fsck --repair";
+
 }  // namespace
 
 // ---- Lease ----
 
 Task<Status> ExclusiveAccess::write_view() {
+  if (shared_) {
+    std::function<void(lock::View&)> set_leases = [this](lock::View& next) {
+      next.leases = view_.leases;
+    };
+    co_return co_await shared_->change(std::move(set_leases));
+  }
   Bytes bytes = lock::encode_view(view_);
   CO_TRY(view_version_, co_await disk_.write_register(lock::view_register, view_version_,
                                                       std::move(bytes), lease_));
@@ -39,7 +48,26 @@ Task<Status> ExclusiveAccess::mark(bool open) {
   co_return Status{};
 }
 
-Task<Status> ExclusiveAccess::claim() {
+Task<Status> ExclusiveAccess::claim() { return shared_ ? claim_shared() : claim_alone(); }
+
+void ExclusiveAccess::report_ended_leases(const lock::View& view) {
+  for (const LeaseRecord& record : view.leases) {
+    if (record.state != LeaseState::live || record.is_server || record.in_process) continue;
+    reporter_.lost(absl::StrCat("lease ", raw(record.lease), " of mount ", record.label,
+                                " is ended, with what that mount has not written yet"));
+  }
+}
+
+Task<Status> ExclusiveAccess::claim_shared() {
+  CO_TRY(const StoreUse use, co_await observe_use(world_, disk_));
+  CO_TRY_STATUS(co_await shared_->take(use, repair_label));
+  report_ended_leases(use.view);
+  view_ = shared_->view();
+  lease_ = shared_->lease();
+  co_return Status{};
+}
+
+Task<Status> ExclusiveAccess::claim_alone() {
   CO_TRY(const disk::Register view, co_await disk_.read_register(lock::view_register));
   CO_TRY(const disk::Register end, co_await disk_.read_register(lock::server_end_register));
   view_version_ = view.version;
@@ -48,19 +76,16 @@ Task<Status> ExclusiveAccess::claim() {
     CO_TRY(view_, lock::decode_view(view.value));
   }
   view_.epoch = lock::Epoch{raw(view_.epoch) + 1};
+  report_ended_leases(view_);
   std::vector<lock::LeaseNumber> others;
   for (LeaseRecord& record : view_.leases) {
     others.push_back(record.lease);
-    if (record.state == LeaseState::live && !record.is_server && !record.in_process) {
-      reporter_.lost(absl::StrCat("lease ", raw(record.lease), " of mount ", record.label,
-                                  " is ended, with what that mount has not written yet"));
-    }
     if (record.state == LeaseState::live) record.state = LeaseState::expired;
   }
   // The lease has no log slot yet. It looks like a lock server's, which the next server drops.
   LeaseRecord self;
   self.is_server = true;
-  self.label = "fsck --repair";
+  self.label = repair_label;
   lease_ = view_.add(self).lease;
   CO_TRY_STATUS(co_await disk_.admit(lease_));
   CO_TRY_STATUS(co_await write_view());
@@ -77,6 +102,7 @@ const LeaseRecord* ExclusiveAccess::owner_of(std::uint32_t slot) const {
 Task<Status> ExclusiveAccess::leave() {
   CO_TRY_STATUS(co_await log_->finish());
   CO_TRY_STATUS(co_await disk_.flush());
+  if (shared_) co_return co_await shared_->release();
   CO_TRY_STATUS(co_await mark(/*open=*/false));
   view_.remove(lease_);
   CO_TRY_STATUS(co_await write_view());
@@ -85,6 +111,7 @@ Task<Status> ExclusiveAccess::leave() {
 
 Task<void> ExclusiveAccess::drain_writes() {
   if (log_) co_await log_->drain_writes();
+  if (shared_) co_await shared_->stop_beating();
 }
 
 // ---- Logs ----

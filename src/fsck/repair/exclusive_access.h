@@ -5,7 +5,8 @@
 // Crash       The view lists the repair's lease and log slot, and the store is marked as not shut
 //             down cleanly. So the next server, or the next repair, replays this log with all the
 //             others.
-// Ownership   Borrows the disk, which no other process has open.
+// Ownership   Borrows the disk. Unless `is_shared`, no other process has it open. Otherwise a
+//             StoreClaim keeps the others out (store_claim.h).
 // Threads     Every call comes from the executor's thread.
 #pragma once
 
@@ -30,11 +31,13 @@ namespace plumeria::fsck {
 class ExclusiveAccess {
  public:
   ExclusiveAccess(World world, disk::VirtualDisk& disk, format::Geometry geometry,
-                  ReportWriter& reporter)
-      : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter) {}
+                  ReportWriter& reporter, bool is_shared)
+      : world_(world), disk_(disk), geometry_(geometry), reporter_(reporter) {
+    if (is_shared) shared_.emplace(world, disk);
+  }
 
   // Takes a lease and fences all others. Mounts that are waiting for their server to come back lose
-  // what they have not yet written.
+  // what they have not yet written. Errc::in_use if a shared store is in use.
   Task<Status> claim();
   // Replays all logs. Damaged parts are skipped and reported. A block with one flipped bit is
   // corrected on the way if a log has changes for it.
@@ -53,6 +56,9 @@ class ExclusiveAccess {
   Task<Result<bool>> put_flipped_bit_right(format::BlockId id);
 
  private:
+  Task<Status> claim_alone();
+  Task<Status> claim_shared();
+  void report_ended_leases(const lock::View& view);
   Task<Status> write_view();
   Task<Status> mark(bool open);
   Task<Status> put_headers_right(std::uint32_t slot, std::uint64_t log_size);
@@ -69,6 +75,7 @@ class ExclusiveAccess {
   disk::VirtualDisk& disk_;
   const format::Geometry geometry_;
   ReportWriter& reporter_;
+  std::optional<StoreClaim> shared_;
   lock::View view_;
   std::uint64_t view_version_ = 0, end_version_ = 0;
   lock::LeaseNumber lease_{};

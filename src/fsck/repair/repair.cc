@@ -337,7 +337,7 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
 Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOptions options) {
   CO_TRY(const format::Superblock superblock, co_await read_superblock(disk));
   ReportWriter reporter(std::move(options.tell));
-  ExclusiveAccess owner(world, disk, superblock.geometry, reporter);
+  ExclusiveAccess owner(world, disk, superblock.geometry, reporter, options.is_shared);
   RepairReport report;
   const Status status =
       co_await repair_with(world, disk, superblock, options.observer, reporter, owner, report);

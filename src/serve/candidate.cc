@@ -1,0 +1,255 @@
+#include "serve/candidate.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/alarm.h"
+#include "base/async.h"
+#include "base/check.h"
+#include "base/fault.h"
+#include "base/log.h"
+#include "base/number.h"
+#include "lockd/election.h"
+#include "lockd/term.h"
+#include "serve/replayer.h"
+
+namespace plumeria::serve {
+namespace {
+
+using lockd::Election;
+
+// How long a provisional coordinator stays without clerks, so that one command after another does
+// not start a new one each time.
+constexpr Duration provisional_idle_max = 1s;
+
+bool is_beyond_retry(const Error& error) {
+  return error.code == Errc::corrupt || error.code == Errc::version || error.code == Errc::access ||
+         error.code == Errc::not_a_store || error.code == Errc::shut_down;
+}
+
+// A member under one coordinator. It lasts for one term only, so it never carries what a former
+// coordinator told it into the next.
+class Membership {
+ public:
+  Membership(World world, net::Transport& transport, const lock::Coordinator& coordinator,
+             const std::string& own_address)
+      : transport_(transport),
+        term_(coordinator.lease),
+        peer_(transport.connect(coordinator.address)),
+        member_(world, transport, peer_, {.address = own_address}) {
+    member_.start();
+  }
+  ~Membership() { transport_.forget(peer_); }
+
+  bool is_under(const lock::Coordinator& coordinator) const { return term_ == coordinator.lease; }
+  // A member gets lock groups only when every clerk has reported to it.
+  bool has_groups() const { return member_.status().groups > 0; }
+  lockd::Member& member() { return member_; }
+
+ private:
+  net::Transport& transport_;
+  const lock::LeaseNumber term_;
+  const net::PeerId peer_;
+  lockd::Member member_;
+};
+
+}  // namespace
+
+struct Candidate::State : lockd::Recoverer {
+  State(World w, disk::VirtualDisk& d, net::Transport& t, CandidateOptions o)
+      : world(w),
+        disk(d),
+        transport(t),
+        options(std::move(o)),
+        replayer(w, d, options.log_size, options.geometry) {}
+
+  TimePoint now() const { return world.clock.now(); }
+  Task<Status> run();
+  Task<Result<bool>> stand();
+  Status tolerate(const Error& error);
+  void follow(const lock::Coordinator& coordinator);
+  Task<Status> claim(std::uint64_t version);
+  Task<Status> coordinate();
+  Task<void> serve_while_needed();
+  Task<void> replay_living_logs();
+  Task<void> pause(Duration duration);
+  Task<Status> recover(lock::LeaseNumber dead, std::uint32_t slot) override;
+
+  World world;
+  disk::VirtualDisk& disk;
+  net::Transport& transport;
+  const CandidateOptions options;
+  Replayer replayer;
+  std::optional<Membership> membership;
+  std::unique_ptr<lockd::LockServer> lock_server;  // from a won claim to the end of that term
+  bool is_serving = false, is_stopping = false;
+  std::string last_complaint;
+  Event woken{world.executor};
+  Alarm alarm{world.executor, [this] { woken.notify_all(); }};
+};
+
+Task<Status> Candidate::State::run() {
+  for (;;) {
+    const Result<bool> has_won = co_await stand();
+    // If the coordinator does not answer, it notices by itself that the member is gone.
+    if (membership && is_stopping && !has_won.value_or(false)) {
+      (void)co_await membership->member().leave();
+    }
+    membership.reset();
+    if (!has_won) co_return fail(has_won.error());
+    if (!*has_won) co_return Status{};
+    const Status ended = co_await coordinate();
+    if (options.is_provisional || is_stopping) co_return ended;
+  }
+}
+
+// ---- The election ----
+
+// Returns true when this process has won, and false if it withdraws or is stopped.
+Task<Result<bool>> Candidate::State::stand() {
+  Election election({options.is_provisional, options.stalled_version, options.unreachable_epoch});
+  Duration lease_duration = options.lease_duration;
+  while (!is_stopping) {
+    const Result<lockd::Sighting> seen = co_await lockd::read_view(disk);
+    if (is_stopping) break;
+    if (seen) {
+      lease_duration = seen->lease_duration_or(options.lease_duration);
+      follow(seen->view.coordinator);
+      const auto verdict = election.saw(now(), *seen, membership && membership->has_groups());
+      if (verdict == Election::Verdict::withdraw) break;
+      if (verdict == Election::Verdict::claim) {
+        const Status claimed = co_await claim(seen->version);
+        if (claimed) co_return true;
+        CO_TRY_STATUS(tolerate(claimed.error()));
+      }
+    } else {
+      CO_TRY_STATUS(tolerate(seen.error()));
+    }
+    co_await pause(lockd::look_interval(lease_duration));
+  }
+  co_return false;
+}
+
+Status Candidate::State::tolerate(const Error& error) {
+  if (is_beyond_retry(error)) return fail(error);
+  if (error.code == Errc::mismatch) return {};  // Another process was faster.
+  const std::string complaint = error.message();
+  if (std::exchange(last_complaint, complaint) != complaint) {
+    log_warning(absl::StrCat("candidate: ", complaint, "; trying again"));
+  }
+  return {};
+}
+
+// Makes a permanent candidate a member under `coordinator`.
+void Candidate::State::follow(const lock::Coordinator& coordinator) {
+  if (options.is_provisional || (membership && membership->is_under(coordinator))) return;
+  membership.reset();
+  // The view has this process's own address if a former process listened there.
+  if (coordinator.address.empty() || coordinator.address == options.address) return;
+  log_info(absl::StrCat("candidate: the coordinator is at ", coordinator.address));
+  membership.emplace(world, transport, coordinator, options.address);
+}
+
+Task<Status> Candidate::State::claim(std::uint64_t version) {
+  const lockd::LockServerOptions lock_options{.lease_duration = options.lease_duration,
+                                              .program_deadline = options.program_deadline};
+  auto server = std::make_unique<lockd::LockServer>(world, transport, disk, *this, lock_options);
+  lockd::Candidacy candidacy{options.address, options.label, options.is_provisional};
+  CO_TRY_STATUS(co_await server->claim(version, std::move(candidacy)));
+  lock_server = std::move(server);
+  co_return Status{};
+}
+
+// ---- The term ----
+
+Task<Status> Candidate::State::coordinate() {
+  log_info(absl::StrCat("this process is the ", options.is_provisional ? "provisional " : "",
+                        "coordinator of epoch ", raw(lock_server->view().epoch), ", at ",
+                        options.address));
+  if (planted(Fault::live_logs_replayed)) co_await replay_living_logs();
+  lock_server->serve();
+  is_serving = true;
+  co_await serve_while_needed();
+  is_serving = false;
+  const Status ended = co_await lock_server->stop();
+  disk.forget(lock_server->own_lease());
+  lock_server.reset();
+  co_return ended;
+}
+
+Task<void> Candidate::State::serve_while_needed() {
+  // The starter of a provisional coordinator must first find it, connect and join.
+  TimePoint needed_until = now() + std::max(provisional_idle_max, options.lease_duration / 2);
+  lock::LeaseNumber next_lease = lock_server->view().next_lease;
+  while (!is_stopping && !lock_server->is_over()) {
+    const bool has_had_join = lock_server->view().next_lease != next_lease;
+    next_lease = lock_server->view().next_lease;
+    if (has_had_join || !lock_server->is_idle()) needed_until = now() + provisional_idle_max;
+    if (options.is_provisional && now() >= needed_until) break;
+    co_await pause(lockd::look_interval(options.lease_duration));
+  }
+}
+
+// The planted fault: what a server of a directory does after an unclean end.
+Task<void> Candidate::State::replay_living_logs() {
+  recovery::ReplayOptions replay{.log_size = options.log_size,
+                                 .geometry = options.geometry,
+                                 .lease = lock_server->own_lease(),
+                                 .all_logs = true};
+  (void)co_await recovery::replay(world, disk, lock_server->slots_in_use(), std::move(replay));
+}
+
+// Only a repair has a lease that is `in_process` here, and it was the store's only writer.
+Task<Status> Candidate::State::recover(lock::LeaseNumber dead, std::uint32_t slot) {
+  const bool was_alone = lock_server->view().find(dead)->in_process;
+  return replayer.recover(dead, slot, lock_server->own_lease(), was_alone);
+}
+
+// Returns early after stop().
+Task<void> Candidate::State::pause(Duration duration) {
+  if (is_stopping) co_return;
+  alarm.set(now() + duration);
+  co_await woken.next();
+}
+
+// ---- The interface ----
+
+Candidate::Candidate(World world, disk::VirtualDisk& disk, net::Transport& transport,
+                     CandidateOptions options)
+    : state_(std::make_unique<State>(world, disk, transport, std::move(options))) {}
+Candidate::~Candidate() = default;
+
+Task<Status> Candidate::run() { return state_->run(); }
+
+void Candidate::stop() {
+  state_->is_stopping = true;
+  state_->woken.notify_all();
+}
+
+Candidate::Role Candidate::role() const {
+  if (state_->is_serving && !state_->lock_server->is_over()) return Role::coordinator;
+  return state_->membership ? Role::member : Role::waiting;
+}
+
+ServerStatus Candidate::status() const {
+  CHECK(state_->is_serving);
+  ServerStatus status = state_->replayer.counters();
+  status.was_clean = true;  // The end of a coordinator loses no write.
+  status.locks = state_->lock_server->status();
+  return status;
+}
+
+lockd::LockServer& Candidate::locks() {
+  CHECK(state_->is_serving);
+  return *state_->lock_server;
+}
+
+const lockd::Member& Candidate::member() const {
+  CHECK(state_->membership.has_value());
+  return state_->membership->member();
+}
+
+}  // namespace plumeria::serve

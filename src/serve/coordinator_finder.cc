@@ -1,0 +1,208 @@
+#include "serve/coordinator_finder.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "base/alarm.h"
+#include "base/async.h"
+#include "base/log.h"
+#include "base/number.h"
+#include "lock/messages.h"
+#include "lockd/election.h"
+#include "lockd/term.h"
+#include "serve/vacancy_watch.h"
+
+namespace plumeria::serve {
+namespace {
+
+using net::Channel;
+using net::PeerId;
+
+// No transport counts its peers so far.
+constexpr PeerId any_coordinator{~std::uint64_t{0}};
+
+class Finder final : public CoordinatorFinder {
+ public:
+  Finder(World world, disk::VirtualDisk& disk, net::Transport& transport, FinderOptions options)
+      : world_(world),
+        disk_(disk),
+        transport_(transport),
+        options_(std::move(options)),
+        watch_(options_.lease_duration, world.random.next()) {
+    intercept(Channel::lock);
+    schedule();
+  }
+  ~Finder() override {
+    for (std::size_t i = 0; i < net::channels; ++i) {
+      if (!users_[i].is_intercepted) continue;
+      transport_.on_message(static_cast<Channel>(i), {});
+      transport_.on_connection(static_cast<Channel>(i), {});
+    }
+    if (peer_ != PeerId::none) transport_.forget(peer_);
+  }
+
+  PeerId coordinator() const override { return any_coordinator; }
+  std::string address() const override { return followed_.address; }
+  Task<void> stop() override {
+    is_stopped_ = true;
+    while (is_looking_) co_await looked_.next();
+  }
+
+  PeerId connect(std::string_view to) override { return transport_.connect(to); }
+  void send(PeerId to, Channel channel, Bytes head, SharedBytes payload) override {
+    if (to == any_coordinator && channel == Channel::lock) note_sent(head);
+    if (is_there(to)) transport_.send(inner(to), channel, std::move(head), std::move(payload));
+  }
+  void on_message(Channel channel, MessageHandler handler) override {
+    intercept(channel).on_message = std::make_shared<MessageHandler>(std::move(handler));
+  }
+  void on_connection(Channel channel, ConnectionHandler handler) override {
+    intercept(channel).on_connection = std::make_shared<ConnectionHandler>(std::move(handler));
+  }
+  std::size_t queued(PeerId peer) const override {
+    return is_there(peer) ? transport_.queued(inner(peer)) : 0;
+  }
+  bool is_unprivileged(PeerId peer) const override {
+    return transport_.is_unprivileged(inner(peer));
+  }
+  void disconnect(PeerId peer, std::string_view reason) override {
+    if (is_there(peer)) transport_.disconnect(inner(peer), reason);
+  }
+  void forget(PeerId peer) override {
+    if (peer != any_coordinator) transport_.forget(peer);
+  }
+  std::string last_error(PeerId peer) const override {
+    if (peer != any_coordinator) return transport_.last_error(peer);
+    if (is_connected_) return "";
+    if (is_looking_ && now() - look_begun_at_ > 1s) return "the store does not answer";
+    if (!trouble_.empty() || peer_ == PeerId::none) return trouble_;
+    const std::string why = transport_.last_error(peer_);
+    return why.empty() ? why : absl::StrCat("the coordinator at ", followed_.address, ": ", why);
+  }
+
+ private:
+  // The handlers of one channel. They are shared, because a handler may replace itself.
+  struct User {
+    bool is_intercepted = false;
+    std::shared_ptr<MessageHandler> on_message;
+    std::shared_ptr<ConnectionHandler> on_connection;
+  };
+
+  TimePoint now() const { return world_.clock.now(); }
+  PeerId inner(PeerId peer) const { return peer == any_coordinator ? peer_ : peer; }
+  PeerId outer(PeerId peer) const { return peer == peer_ ? any_coordinator : peer; }
+  bool is_there(PeerId peer) const { return inner(peer) != PeerId::none; }
+
+  User& intercept(Channel channel) {
+    User& user = users_.at(raw(channel));
+    if (std::exchange(user.is_intercepted, true)) return user;
+    transport_.on_message(channel, [this, channel, &user](PeerId from, ByteView message) {
+      if (from == peer_ && channel == Channel::lock) note_received(message);
+      const auto handler = user.on_message;
+      if (handler && *handler) (*handler)(outer(from), message);
+    });
+    transport_.on_connection(channel, [this, channel, &user](PeerId peer, bool connected) {
+      if (peer == peer_ && channel == Channel::lock) {
+        is_connected_ = connected;
+        schedule();
+      }
+      tell(user, outer(peer), connected);
+    });
+    return user;
+  }
+  static void tell(const User& user, PeerId peer, bool connected) {
+    const auto handler = user.on_connection;
+    if (handler && *handler) (*handler)(peer, connected);
+  }
+
+  void note_sent(ByteView bytes) {
+    const auto message = lock::decode_message(bytes, lock::Direction::from_clerk);
+    if (!message) return;
+    watch_.sent(now(), message->header.lease, lock::asks_about_lease(*message));
+    schedule();
+  }
+  void note_received(ByteView bytes) {
+    bool is_about_lease = false;
+    if (watch_.awaits_lease_answer()) {
+      const auto message = lock::decode_message(bytes, lock::Direction::from_server);
+      is_about_lease = message && lock::answers_about_lease(*message);
+    }
+    watch_.received(now(), is_about_lease);
+  }
+
+  void schedule() {
+    if (!is_looking_ && !is_stopped_) alarm_.set(watch_.next_look(now(), is_connected_));
+  }
+  void ring() {
+    const TimePoint time = now();
+    if (is_stopped_ || time < watch_.next_look(time, is_connected_)) return schedule();
+    tasks_.spawn(look());
+  }
+
+  Task<void> look() {
+    is_looking_ = true;
+    look_begun_at_ = now();
+    const Result<lockd::Sighting> seen = co_await lockd::read_view(disk_);
+    if (!seen) {
+      trouble_ = seen.error().message();
+      watch_.could_not_read(now());
+    } else if (!is_stopped_) {
+      const std::optional<Vacancy> vacancy = watch_.saw(now(), *seen);
+      follow(*seen);
+      if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
+    }
+    is_looking_ = false;
+    looked_.notify_all();
+    schedule();
+  }
+
+  // A new term gets a new connection even at the old address, which makes the clerk speak up.
+  void follow(const lockd::Sighting& seen) {
+    const lock::Coordinator& found = seen.view.coordinator;
+    trouble_.clear();
+    if (!seen.has_coordinator()) {
+      trouble_ = "the store has no coordinator";
+    } else if (found.address.empty()) {
+      const lock::LeaseRecord* holder = seen.view.find(found.lease);
+      trouble_ = absl::StrCat("the store is held by ", holder ? holder->label : "a repair");
+    }
+    if (found.lease == followed_.lease) return;
+    followed_ = found;
+    if (peer_ != PeerId::none) transport_.forget(std::exchange(peer_, PeerId::none));
+    if (std::exchange(is_connected_, false)) {
+      for (const User& user : users_) tell(user, any_coordinator, /*connected=*/false);
+    }
+    if (found.address.empty()) return;
+    log_info(
+        absl::StrCat("the coordinator of epoch ", raw(seen.view.epoch), " is at ", found.address));
+    peer_ = transport_.connect(found.address);
+  }
+
+  World world_;
+  disk::VirtualDisk& disk_;
+  net::Transport& transport_;
+  const FinderOptions options_;
+  VacancyWatch watch_;
+  std::array<User, net::channels> users_;
+  lock::Coordinator followed_;
+  PeerId peer_ = PeerId::none;  // of `followed_`, in `transport_`
+  std::string trouble_;         // why the last reading of the view gave no address
+  bool is_connected_ = false, is_looking_ = false, is_stopped_ = false;
+  TimePoint look_begun_at_{};
+  Event looked_{world_.executor};
+  Alarm alarm_{world_.executor, [this] { ring(); }};
+  TaskScope tasks_;
+};
+
+}  // namespace
+
+std::unique_ptr<CoordinatorFinder> CoordinatorFinder::start(World world, disk::VirtualDisk& disk,
+                                                            net::Transport& transport,
+                                                            FinderOptions options) {
+  return std::make_unique<Finder>(world, disk, transport, std::move(options));
+}
+
+}  // namespace plumeria::serve

@@ -1,0 +1,43 @@
+#include "serve/replayer.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+#include "base/number.h"
+
+namespace plumeria::serve {
+
+std::string summary(const recovery::ReplayReport& report) {
+  return absl::StrCat("replayed ", report.logs, " logs, ", report.records, " records, ",
+                      report.blocks_written, " blocks written in ", whole_milliseconds(report.took),
+                      " ms");
+}
+
+Task<Status> Replayer::recover(lock::LeaseNumber dead, std::uint32_t slot, lock::LeaseNumber own,
+                               bool was_alone) {
+  auto guard = co_await replaying_.lock();
+  recovery::ReplayOptions replay{.log_size = log_size_, .geometry = geometry_, .lease = own};
+  replay.trim = {slot};
+  replay.all_logs = was_alone;
+  std::vector<std::uint32_t> slots = {slot};
+  auto report = co_await recovery::replay(world_, disk_, std::move(slots), std::move(replay));
+  // If this fails, a successor's fence of this coordinator merely takes longer.
+  (void)co_await disk_.unbind(own);
+  if (!report) {
+    ++counters_.replay_errors;
+    counters_.last_replay_error = report.error().message();
+    log_error(absl::StrCat("log ", slot, " of lease ", raw(dead),
+                           " cannot be replayed: ", counters_.last_replay_error,
+                           "; what this mount had locked stays locked until it can"));
+    co_return fail(std::move(report).error());
+  }
+  ++counters_.replays;
+  counters_.last = *report;
+  log_info(absl::StrCat("lease ", raw(dead), ", slot ", slot, ": ", summary(*report)));
+  co_return Status{};
+}
+
+}  // namespace plumeria::serve

@@ -1,0 +1,58 @@
+// Decides for a CoordinatorFinder when to read the view, and when a candidate must be started
+// (docs/protocol.md, "Election"). A pure state machine.
+//
+// While the coordinator answers, the view is not read at all. An unanswered renewal counts by
+// itself, because a coordinator that is cut off from the disk still answers everything else.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "base/time.h"
+#include "lock/lease.h"
+#include "lockd/election.h"
+#include "serve/coordinator_finder.h"
+
+namespace plumeria::serve {
+
+class VacancyWatch {
+ public:
+  // `lease_duration` holds until the view names one. `random` sets this clerk apart from others.
+  VacancyWatch(Duration lease_duration, std::uint64_t random)
+      : lease_duration_(lease_duration), random_(random) {}
+
+  // The clerk has sent a message under `lease`, or the coordinator has sent one.
+  void sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease);
+  void received(TimePoint now, bool is_about_lease);
+  bool awaits_lease_answer() const { return lease_asked_at_ != never; }
+
+  // When the view is to be read next; TimePoint::max() if there is no reason to.
+  TimePoint next_look(TimePoint now, bool is_connected) const;
+  // Takes a reading of the view. Returns a vacancy if a candidate is to be started now.
+  std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting);
+  void could_not_read(TimePoint now) { looks_from_ = now + lockd::look_interval(lease_duration_); }
+
+ private:
+  static constexpr TimePoint never = TimePoint::max();
+
+  bool is_out_of_reach(const lock::View& view) const;
+
+  Duration lease_duration_;
+  const std::uint64_t random_;
+  lockd::BeatWatch beat_;
+  TimePoint looks_from_{};
+
+  lock::LeaseNumber lease_{};         // the clerk's
+  TimePoint asked_at_ = never;        // the first message since the coordinator's last
+  TimePoint lease_asked_at_ = never;  // the first join, renewal or leave that has no answer
+
+  lock::LeaseNumber term_{};  // of the coordinator that was seen last
+  TimePoint term_seen_at_{};
+  bool has_heard_term_ = false;
+  bool may_challenge_ = true;  // to start a candidate against a coordinator that beats
+
+  std::optional<lock::Epoch> reported_epoch_;  // of the last vacancy
+  TimePoint reported_at_{};
+};
+
+}  // namespace plumeria::serve
