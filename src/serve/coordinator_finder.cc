@@ -46,6 +46,7 @@ class Finder final : public CoordinatorFinder {
 
   PeerId coordinator() const override { return any_coordinator; }
   std::string address() const override { return followed_.address; }
+  const lock::View& view() const override { return view_; }
   Task<void> stop() override {
     is_stopped_ = true;
     while (is_looking_) co_await looked_.next();
@@ -151,6 +152,7 @@ class Finder final : public CoordinatorFinder {
       watch_.could_not_read(now());
     } else if (!is_stopped_) {
       const std::optional<Vacancy> vacancy = watch_.saw(now(), *seen);
+      view_ = seen->view;
       follow(*seen);
       if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
     }
@@ -187,6 +189,7 @@ class Finder final : public CoordinatorFinder {
   const FinderOptions options_;
   VacancyWatch watch_;
   std::array<User, net::channels> users_;
+  lock::View view_;
   lock::Coordinator followed_;
   PeerId peer_ = PeerId::none;  // of `followed_`, in `transport_`
   std::string trouble_;         // why the last reading of the view gave no address

@@ -18,6 +18,7 @@
 #include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
+#include "lock/view.h"
 #include "net/transport.h"
 
 namespace plumeria::serve {
@@ -45,6 +46,8 @@ class CoordinatorFinder : public net::Transport {
   virtual net::PeerId coordinator() const = 0;
   // The address that coordinator() stands for now; empty if there is none.
   virtual std::string address() const = 0;
+  // The view as it was last read. Its coordinator is the one that coordinator() stands for.
+  virtual const lock::View& view() const = 0;
   // Returns when no read of the view is in flight any more.
   virtual Task<void> stop() = 0;
 };
