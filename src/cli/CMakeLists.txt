@@ -3,18 +3,22 @@ find_package(CLI11 REQUIRED)
 find_package(nlohmann_json REQUIRED)
 add_layer(cli
   SOURCES admin/admin.cc admin/contact.cc admin/lock_store.cc admin/snapshot_place.cc bench/bench.cc
-    bench/bench_lock.cc bench/bench_report.cc command.cc commands/cert.cc commands/fsck.cc
-    commands/lock.cc commands/lockd.cc commands/locks.cc commands/logdump.cc commands/mkfs.cc
-    commands/mount.cc commands/serve.cc commands/snapshot.cc commands/status.cc commands/sync.cc
-    commands/umount.cc commands/version.cc launch.cc mount_source.cc output/lock_report.cc
-    output/log_report.cc output/snapshot_report.cc output/status_report.cc runtime.cc security.cc
-    store.cc
-  LINKS base bench fsck clerk daemon disk diskd format fuse lock lockd mount net os serve store wal
-    absl::str_format absl::strings absl::time CLI11::CLI11 nlohmann_json::nlohmann_json)
+    bench/bench_lock.cc bench/bench_report.cc command.cc commands/cert.cc commands/destroy.cc
+    commands/fsck.cc commands/lock.cc commands/lockd.cc commands/locks.cc commands/logdump.cc
+    commands/mkfs.cc commands/mount.cc commands/serve.cc commands/snapshot.cc commands/status.cc
+    commands/sync.cc commands/umount.cc commands/version.cc launch.cc lock_source.cc mount_source.cc
+    output/lock_report.cc output/log_report.cc output/pool_report.cc output/snapshot_report.cc
+    output/status_report.cc pool/candidate_starter.cc pool/ceph_access.cc pool/pool_lockd.cc
+    pool/pool_source.cc pool/pool_status.cc pool/pool_store.cc runtime.cc security.cc store.cc
+    store_reader.cc
+  LINKS base bench fsck clerk daemon disk diskd format fuse lock lockd mount net object_disk os
+    rados_store serve store wal absl::str_format absl::strings absl::time CLI11::CLI11
+    nlohmann_json::nlohmann_json)
 target_compile_definitions(cli PRIVATE PLUMERIA_VERSION="${PROJECT_VERSION}")
 add_unit_tests(cli
   SOURCES admin/admin_test.cc cli_test.cc hostile_peer_test.cc output/lock_report_test.cc
-    output/log_report_test.cc served_store_test.cc)
+    output/log_report_test.cc output/pool_report_test.cc
+    pool/ceph_access_test.cc served_store_test.cc)
 
 add_executable(plumeria main.cc)
 target_link_libraries(plumeria PRIVATE cli)

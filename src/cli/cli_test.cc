@@ -31,14 +31,14 @@ class CliTest : public testing::Test {
 TEST_F(CliTest, AnExistingDirectoryIsAStoreAndTheRestAnAddress) {
   const auto store = resolve(directory);
   ASSERT_TRUE(store);
-  EXPECT_FALSE(store->is_address);
+  EXPECT_EQ(store->kind, Target::Kind::directory);
   EXPECT_EQ(store->text, std::filesystem::canonical(directory));
 
   for (const char* address :
        {"127.0.0.1:7411", "host:1", "localhost", "[::1]:7411", "unix:/run/x.sock"}) {
     const auto target = resolve(address);
     ASSERT_TRUE(target) << address;
-    EXPECT_TRUE(target->is_address);
+    EXPECT_EQ(target->kind, Target::Kind::server);
     EXPECT_EQ(target->text, address);
   }
   const auto unknown = resolve("host.invalid");
@@ -49,6 +49,18 @@ TEST_F(CliTest, AnExistingDirectoryIsAStoreAndTheRestAnAddress) {
     const auto target = resolve(wrong);
     ASSERT_FALSE(target);
     EXPECT_THAT(target.error().message(), HasSubstr("mkfs makes a store"));
+  }
+}
+
+TEST_F(CliTest, AUrlIsAStoreOnAPoolOrAMistakeButNeverAnAddress) {
+  const auto target = resolve("rados://pool/home");
+  ASSERT_TRUE(target);
+  EXPECT_EQ(target->kind, Target::Kind::pool);
+  EXPECT_EQ(target->text, "rados://pool/home");
+  for (const char* wrong : {"rados://pool", "rados:pool/home", "rados:///home"}) {
+    const auto refused = resolve(wrong);
+    ASSERT_FALSE(refused) << wrong;
+    EXPECT_THAT(refused.error().message(), HasSubstr("rados://POOL/NAME"));
   }
 }
 

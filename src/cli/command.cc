@@ -6,6 +6,8 @@
 
 #include <cstdio>
 
+#include "os/net/address.h"
+
 namespace plumeria::cli {
 
 Exit exit_of(const Error& error) {
@@ -41,6 +43,10 @@ CLI::Validator seconds_between(double low, double high) {
   return CLI::Validator(check, "");
 }
 
+Duration duration_of(double seconds) {
+  return std::chrono::milliseconds(static_cast<std::int64_t>(seconds * 1000));
+}
+
 CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of) {
   const auto convert = [=](std::string& text) -> std::string {
     const std::size_t digits = text.find_first_not_of("0123456789");
@@ -68,6 +74,14 @@ CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t
 CLI::Validator not_empty() {
   return CLI::Validator(
       [](const std::string& text) { return text.empty() ? "is empty" : std::string(); }, "");
+}
+
+CLI::Validator an_address() {
+  const auto check = [](const std::string& text) {
+    const Status is_address = os::check_address(text);
+    return is_address ? std::string() : is_address.error().what;
+  };
+  return CLI::Validator(check, "");
 }
 
 void complain(std::string_view text) {

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "base/time.h"
 
 namespace plumeria::cli {
 
@@ -34,15 +35,20 @@ std::string exit_codes();
 std::string version();
 // Accepts a number of seconds from `low` to `high`.
 CLI::Validator seconds_between(double low, double high);
+// Converts such a number.
+Duration duration_of(double seconds);
 // Accepts a size with an optional unit (64M), and converts it to bytes.
 CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of);
 CLI::Validator not_empty();
+// Accepts HOST:PORT, [V6]:PORT, HOST or unix:PATH.
+CLI::Validator an_address();
 // Prints "plumeria: <text>" on standard error.
 void complain(std::string_view text);
 // Prints the error as complain() does, and returns its exit code.
 Exit complain(const Error& error);
 
 void add_mkfs(CLI::App& app, Exit& exit);
+void add_destroy(CLI::App& app, Exit& exit);
 void add_mount(CLI::App& app, Exit& exit);
 void add_umount(CLI::App& app, Exit& exit);
 void add_sync(CLI::App& app, Exit& exit);

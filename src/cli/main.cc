@@ -10,6 +10,7 @@
 #include "cli/security.h"
 #include "os/process/signals.h"
 #include "os/process/this_process.h"
+#include "store/rados/rados_store.h"
 
 namespace {
 
@@ -23,6 +24,9 @@ Share it:
   plumeria serve ./store                 # listens on 127.0.0.1:7411
   plumeria mount 127.0.0.1:7411 /mnt/a
   plumeria mount 127.0.0.1:7411 /mnt/b
+Keep it in a Ceph pool, where it needs no server:
+  plumeria mkfs rados://POOL/NAME
+  plumeria mount rados://POOL/NAME /mnt  # on every machine
 
 )";
 
@@ -48,6 +52,7 @@ int main(int argc, char** argv) {
   app.set_version_flag("--version", version(), "Print the versions and exit");
   Exit exit = Exit::ok;
   add_mkfs(app, exit);
+  add_destroy(app, exit);
   add_mount(app, exit);
   add_umount(app, exit);
   add_sync(app, exit);
@@ -67,6 +72,7 @@ int main(int argc, char** argv) {
       app, {"mount", "serve", "fsck", "lockd", "snapshot", "status", "lock", "locks", "who"});
   add_tls_options(*app.get_subcommand("bench"), {"lock"});
   try {
+    plumeria::stores::make_ceph_environment_absolute();
     app.parse(argc, argv);
     if (app.get_subcommands().empty()) throw CLI::RequiredError("a command");
   } catch (const CLI::Success& asked) {  // --help, --version

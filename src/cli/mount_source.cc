@@ -8,7 +8,9 @@
 #include "base/async.h"
 #include "base/log.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/pool_source.h"
 #include "cli/store.h"
+#include "cli/store_reader.h"
 #include "disk/remote_disk.h"
 #include "disk/snapshot_view.h"
 #include "diskd/server.h"
@@ -164,25 +166,19 @@ class RemoteSource final : public MountSource {
 // memory. With an empty name, this class does the same for a store that cannot be written.
 class SnapshotSource final : public MountSource {
  public:
-  SnapshotSource(Runtime& runtime, const os::AsioTransport& transport,
-                 std::unique_ptr<disk::VirtualDisk> below, disk::RemoteDisk* remote,
-                 std::string name)
+  SnapshotSource(Runtime& runtime, std::unique_ptr<StoreReader> below, std::string name)
       : world_(runtime.world()),
-        transport_(transport),
         below_(std::move(below)),
-        remote_(remote),
         name_(std::move(name)),
         loopback_(runtime.executor) {}
 
   Task<Status> start(Duration timeout, const Tell& tell) override {
-    if (remote_ != nullptr) {
-      CO_TRY_STATUS(co_await meet(world_, transport_, *remote_, timeout, tell));
-    }
+    CO_TRY_STATUS(co_await below_->open(timeout, tell));
     if (!name_.empty()) {
-      CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*below_, name_));
+      CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(below_->disk(), name_));
       id_ = snapshot.id;
     }
-    view_.emplace(*below_, id_);
+    view_.emplace(below_->disk(), id_);
     CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(*view_));
     serve::ServerOptions options = options_of_embedded(superblock);
     options.of_snapshot = true;
@@ -191,26 +187,26 @@ class SnapshotSource final : public MountSource {
     lock_server_ = loopback_.client().connect("this process");
     co_return Status{};
   }
-  Task<Status> stop() override { co_return co_await server_->stop(); }
+  Task<Status> stop() override {
+    const Status stopped = co_await server_->stop();
+    co_await below_->close();
+    co_return stopped;
+  }
   void ending() override {}
 
   disk::VirtualDisk& disk() override { return *view_; }
   net::Transport& transport() override { return loopback_.client(); }
   net::PeerId lock_server() override { return lock_server_; }
-  lock::SeenPosition* seen_position() override {
-    return remote_ == nullptr ? nullptr : &remote_->seen_position();
-  }
+  lock::SeenPosition* seen_position() override { return below_->seen_position(); }
   void report_to(nlohmann::json& to) override {
     to["unchangeable"] = true;
     if (id_) to["snapshot"] = {{"id", static_cast<std::uint64_t>(*id_)}, {"name", name_}};
-    if (remote_ != nullptr) to["disk"] = report(remote_->counters());
+    below_->report_to(to);
   }
 
  private:
   const World world_;
-  const os::AsioTransport& transport_;
-  const std::unique_ptr<disk::VirtualDisk> below_;
-  disk::RemoteDisk* const remote_;  // `below_`, if that is remote
+  const std::unique_ptr<StoreReader> below_;
   const std::string name_;
   std::optional<disk::SnapshotId> id_;
   std::optional<disk::SnapshotView> view_;
@@ -221,34 +217,20 @@ class SnapshotSource final : public MountSource {
 
 }  // namespace
 
-Result<SnapshotDisk> open_snapshot_disk(Runtime& runtime, os::AsioTransport& transport,
-                                        const SnapshotPlace& place) {
-  SnapshotDisk opened;
-  if (place.kind == SnapshotPlace::Kind::unused_store) {
-    TRY(OpenStore store, open_store(runtime, place.text, /*read_only=*/true));
-    opened.disk = std::move(store.disk);
-    return opened;
-  }
-  auto remote = std::make_unique<disk::RemoteDisk>(runtime.world(), transport, place.address,
-                                                   disk::RemoteDisk::Options{});
-  opened.remote = remote.get();
-  opened.disk = std::move(remote);
-  return opened;
-}
-
 Result<std::unique_ptr<MountSource>> make_snapshot_source(Runtime& runtime,
-                                                          os::AsioTransport& transport,
                                                           const SnapshotPlace& place,
                                                           std::string name) {
-  TRY(SnapshotDisk below, open_snapshot_disk(runtime, transport, place));
-  return std::make_unique<SnapshotSource>(runtime, transport, std::move(below.disk), below.remote,
-                                          std::move(name));
+  TRY(std::unique_ptr<StoreReader> below, make_reader(runtime, place));
+  return std::make_unique<SnapshotSource>(runtime, std::move(below), std::move(name));
 }
 
 Result<std::unique_ptr<MountSource>> make_source(Runtime& runtime, os::AsioTransport& transport,
-                                                 const Target& target) {
-  if (target.is_address) {
+                                                 const Target& target, StarterOptions starter) {
+  if (target.kind == Target::Kind::server) {
     return std::make_unique<RemoteSource>(runtime, transport, target.text);
+  }
+  if (target.kind == Target::Kind::pool) {
+    return make_pool_source(runtime, target.text, std::move(starter));
   }
   TRY(OpenStore store, open_store(runtime, target.text, /*read_only=*/false));
   return std::make_unique<EmbeddedSource>(runtime, std::move(store));

@@ -8,6 +8,7 @@
 #include "os/file/host_path.h"
 #include "os/net/asio_transport.h"
 #include "os/process/this_process.h"
+#include "store/rados/rados_store.h"
 
 namespace plumeria::cli {
 namespace {
@@ -22,7 +23,9 @@ Runtime::Runtime() : pool(executor, pool_threads) {
 }
 
 void Runtime::on_signal(std::function<void(int)> handler) {
-  signals.watch(executor, std::move(handler));
+  const bool is_watching = signal_handler_ != nullptr;
+  signal_handler_ = std::move(handler);
+  if (!is_watching) signals.watch(executor, [this](int signal) { signal_handler_(signal); });
 }
 
 Result<std::string> directory_path(const std::string& path) {
@@ -32,7 +35,7 @@ Result<std::string> directory_path(const std::string& path) {
 }
 
 Error with_hint(Error error, const Target& target) {
-  if (target.is_address && error.code == Errc::unavailable &&
+  if (target.kind == Target::Kind::server && error.code == Errc::unavailable &&
       !absl::StrContains(target.text, ":")) {
     absl::StrAppend(&error.what, ", and there is no directory of this name");
   }
@@ -48,9 +51,19 @@ bool is_mount_for_store(const std::string& path) {
   return fuse::find_mount(path) && !os::length_of(path + "/store");
 }
 
+Result<Target> resolve_store(const std::string& text) {
+  if (stores::is_rados_url(text)) {
+    TRY(const stores::RadosUrl url, stores::parse_rados_url(text));
+    return Target{Target::Kind::pool, url.text()};
+  }
+  TRY(std::string path, directory_path(text));
+  return Target{Target::Kind::directory, std::move(path)};
+}
+
 Result<Target> resolve(const std::string& text) {
+  if (stores::is_rados_url(text)) return resolve_store(text);
   auto path = directory_path(text);
-  if (path) return Target{false, *path};
+  if (path) return Target{Target::Kind::directory, *path};
   const bool is_file = path.error().code != Errc::no_entry;
   const bool is_path = absl::StrContains(text, "/") && !absl::StartsWith(text, "unix:");
   if (is_file || is_path) {
@@ -63,7 +76,7 @@ Result<Target> resolve(const std::string& text) {
     return fail(Errc::unavailable, absl::StrCat("cannot find host ", text,
                                                 ", and there is no directory of this name"));
   }
-  return Target{true, text};
+  return Target{Target::Kind::server, text};
 }
 
 }  // namespace plumeria::cli

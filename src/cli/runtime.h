@@ -26,22 +26,33 @@ class Runtime {
   Runtime& operator=(const Runtime&) = delete;
 
   World world() { return World{executor, random, executor}; }
-  // Calls `handler` on the executor for each of the signals that arrives from now on.
+  // Calls `handler` on the executor for each of the signals that arrives from now on. It replaces
+  // an earlier handler.
   void on_signal(std::function<void(int signal)> handler);
 
   os::RealExecutor executor;
   os::RealRandom random;
   os::EndingSignals signals;  // before the pool, whose threads must not take them
   os::ThreadPool pool;
+
+ private:
+  std::function<void(int signal)> signal_handler_;
 };
 
-// What a user names to mount, serve or inspect. An existing directory is a store. Any other text
-// with a slash, except unix:PATH, is an error. The rest is an address.
+// What a user names to mount, serve or inspect. rados://POOL/NAME is a store on a pool, and an
+// existing directory is a directory store. Any other text with a slash, except unix:PATH, is an
+// error. The rest is the address of a server.
 struct Target {
-  bool is_address = false;
-  std::string text;  // absolute path, or HOST:PORT
+  enum class Kind { directory, server, pool };
+  // Whether other processes can use the store at the same time.
+  bool is_shared() const { return kind != Kind::directory; }
+
+  Kind kind{};
+  std::string text;  // absolute path, HOST:PORT, or rados://POOL/NAME
 };
 Result<Target> resolve(const std::string& text);
+// Like resolve(), for a command that opens the store itself, and so takes no address.
+Result<Target> resolve_store(const std::string& text);
 
 // A restarted lock server waits one lease for its clerks to come back, so their pause between
 // attempts to reconnect must be shorter than the shortest lease.

@@ -50,7 +50,7 @@ void add_tls_options(CLI::App& app, const std::vector<std::string>& commands) {
 }
 
 os::AsioTransport::Options secured(os::AsioTransport::Options options) {
-  options.tls = identity();
+  if (options.tls == nullptr) options.tls = identity();
   return options;
 }
 

@@ -16,7 +16,7 @@ void add_cert(CLI::App& app, Exit& exit);
 
 // Adds --tls to each of these commands of `app`, and to their subcommands.
 void add_tls_options(CLI::App& app, const std::vector<std::string>& commands);
-// Returns `options` with this machine's identity added, if it has one.
+// Returns `options` with this machine's identity added, unless they have another one.
 os::AsioTransport::Options secured(os::AsioTransport::Options options);
 // A warning if this machine's certificate has expired or soon will; otherwise empty.
 std::string expiry_warning();

@@ -124,8 +124,9 @@ Task<void> AdminServer::ended(World world, Status status) {
   waiting_for_end_.clear();
 }
 
-AdminClient::AdminClient(std::string address)
-    : address_(std::move(address)), transport_(executor_, random_, secured({})) {
+AdminClient::AdminClient(std::string address, std::shared_ptr<const os::TlsIdentity> tls)
+    : address_(std::move(address)),
+      transport_(executor_, random_, secured({.tls = std::move(tls)})) {
   transport_.on_message(net::Channel::admin,
                         [this](net::PeerId, ByteView fragment) { receive(fragment); });
   transport_.on_connection(net::Channel::admin, [this](net::PeerId, bool connected) {

@@ -1,6 +1,6 @@
 // How commands such as `status` and `umount` talk to a running daemon: questions and answers in
-// JSON on the transport's admin channel. The channel runs over TCP (serve), or over a Unix socket
-// whose name is derived from the store or the mount.
+// JSON on the transport's admin channel. The channel runs over TCP (serve, lockd), or over a Unix
+// socket whose name is derived from the store or the mount.
 //
 //   {"ask": "status"}   answered at once with the daemon's own report
 //   {"ask": "locks"}    answered at once with a page of program locks (cli/output/lock_report.h)
@@ -10,6 +10,7 @@
 //                       instead if it has been unmounted
 //   {"ask": "syncfs"}   of a mount: {"error": "…"} or {} when it has done what syncfs(2) does,
 //                       which also writes mappings back and reports earlier losses
+//   {"ask": "ceph"}     of a mount of a pool: how it reaches the cluster (cli/pool/ceph_access.h)
 //   {"ask": "snapshot create", "name": …}, {"ask": "snapshot delete", "name": …}, and
 //   {"ask": "snapshot list"}
 //                       of a mount that holds its store: answered with {"error": …, "code": …} or
@@ -26,6 +27,7 @@
 #include <deque>
 #include <functional>
 #include <map>
+#include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <string_view>
@@ -86,7 +88,8 @@ class AdminServer {
 // be used after an error.
 class AdminClient {
  public:
-  explicit AdminClient(std::string address);
+  // Without `tls` it shows this machine's identity, if there is one.
+  explicit AdminClient(std::string address, std::shared_ptr<const os::TlsIdentity> tls = nullptr);
   Result<nlohmann::json> ask(const nlohmann::json& question, Duration timeout,
                              const std::function<bool(const nlohmann::json&)>& wants_more = {});
 

@@ -6,15 +6,14 @@
 
 #include "cli/admin/snapshot_place.h"
 #include "cli/command.h"
-#include "cli/runtime.h"
 
 namespace plumeria::cli {
 
 void add_lock_options(CLI::App& command, std::string& store, std::string& table) {
   command
       .add_option("--store", store,
-                  "its directory, or HOST:PORT of `plumeria serve` (default: the environment's "
-                  "PLUMERIA_STORE)")
+                  "its directory, a mount of it, rados://POOL/NAME, or HOST:PORT of `plumeria "
+                  "serve` (default: the environment's PLUMERIA_STORE)")
       ->type_name("STORE|HOST:PORT");
   command.add_option("--table", table, "the table (namespace) of the lock")
       ->check(not_empty())
@@ -22,18 +21,19 @@ void add_lock_options(CLI::App& command, std::string& store, std::string& table)
       ->capture_default_str();
 }
 
-Result<std::string> lock_store(const std::string& named) {
+Result<Target> lock_store(const std::string& named) {
   std::string address = named;
   const char* variable = std::getenv("PLUMERIA_STORE");
   if (address.empty() && variable != nullptr) address = variable;
   if (address.empty()) {
     return fail(Errc::invalid,
-                "no store: give its HOST:PORT with --store, or set PLUMERIA_STORE to it");
+                "no store: give its HOST:PORT or rados://POOL/NAME with --store, or set "
+                "PLUMERIA_STORE to it");
   }
   TRY(const Target target, resolve(address));
-  if (target.is_address) return target.text;
+  if (target.is_shared()) return target;
   TRY(const SnapshotPlace place, find_snapshot_place(target.text));
-  if (place.kind == SnapshotPlace::Kind::server) return place.address;
+  if (place.target().is_shared()) return place.target();
   return fail(Errc::invalid,
               absl::StrCat(target.text,
                            " is not served, and has no lock service without `plumeria serve`"

@@ -3,7 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "cli/admin/admin.h"
-#include "cli/runtime.h"
+#include "cli/pool/ceph_access.h"
 #include "fuse/mount_table.h"
 
 namespace plumeria::cli {
@@ -30,6 +30,11 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
   if (status->contains("snapshot") || source.empty()) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
   }
+  if (stores::is_rados_url(source)) {
+    TRY(const nlohmann::json access, ask(admin_address_of_mount(directory), "ceph", place_timeout));
+    adopt_ceph_access(access);
+    return SnapshotPlace{Kind::pool, source, ""};
+  }
   if (status->contains("unchangeable")) return SnapshotPlace{Kind::unused_store, source, ""};
   if (!status->contains("store")) return server_at(source);
   return SnapshotPlace{Kind::mount_of_store, source, admin_address(source)};
@@ -37,9 +42,15 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
 
 }  // namespace
 
+Target SnapshotPlace::target() const {
+  if (kind == Kind::server) return {Target::Kind::server, address};
+  return {kind == Kind::pool ? Target::Kind::pool : Target::Kind::directory, text};
+}
+
 Result<SnapshotPlace> find_snapshot_place(const std::string& text) {
   TRY(const Target target, resolve(text));
-  if (target.is_address) return server_at(target.text);
+  if (target.kind == Target::Kind::server) return server_at(target.text);
+  if (target.kind == Target::Kind::pool) return SnapshotPlace{Kind::pool, target.text, ""};
   if (fuse::is_mounted(target.text)) return of_mount(target.text);
   const std::string address = admin_address(target.text);
   const auto status = ask(address, "status", place_timeout);

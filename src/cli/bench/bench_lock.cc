@@ -279,8 +279,13 @@ nlohmann::json json_of(const std::vector<Part>& parts) {
 }
 
 Exit run_bench_lock(const BenchLockArguments& arguments) {
-  const auto address = lock_store(arguments.store);
-  if (!address) return complain(address.error());
+  const auto store = lock_store(arguments.store);
+  if (!store) return complain(store.error());
+  if (store->kind == Target::Kind::pool) {
+    complain("name the address of a `plumeria lockd` that coordinates " + store->text +
+             ", with --tls and a certificate from `plumeria cert issue`");
+    return Exit::usage;
+  }
   std::vector<Part> parts;
   {
     const os::RealExecutor clock;
@@ -288,7 +293,7 @@ Exit run_bench_lock(const BenchLockArguments& arguments) {
     if (!bare) return complain(bare.error());
     parts.push_back(*bare);
   }
-  Bench bench(arguments, *address);
+  Bench bench(arguments, store->text);
   const Status done = bench.executor().run_until_done(bench.run(parts));
   if (!done) return complain(done.error());
   const std::string text = arguments.json ? to_json_text(json_of(parts)) : table_of(parts);

@@ -5,6 +5,8 @@
 #include <memory>
 
 #include "cli/command.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_store.h"
 #include "cli/security.h"
 #include "os/net/certificates.h"
 
@@ -21,6 +23,22 @@ Exit finish(const Status& done, const std::string& message) {
   if (!done) return complain(done.error());
   std::puts(message.c_str());
   return Exit::ok;
+}
+
+Result<os::Authority> find_authority(const std::string& text) {
+  if (!stores::is_rados_url(text)) return os::read_authority(text);
+  TRY(const Target target, resolve(text));
+  Runtime runtime;
+  runtime.signals.let_through();
+  PoolStore store(runtime, target.text, ceph_options().timeout);
+  return runtime.executor.run_until_done(store.authority());
+}
+
+Status issue_certificate(const CertArguments& arguments, const std::string& machine) {
+  TRY(const os::Authority authority, find_authority(arguments.authority));
+  TRY(const os::Credentials credentials,
+      os::issue_credentials(authority, machine, arguments.names, arguments.days));
+  return os::write_credentials(credentials, arguments.directory);
 }
 
 void add_days(CLI::App& command, int& days, int usually) {
@@ -60,7 +78,8 @@ void add_cert(CLI::App& app, Exit& exit) {
   auto issue = std::make_shared<CertArguments>();
   CLI::App* sign = command->add_subcommand("issue", "Make the certificate of one machine");
   sign->footer("  plumeria cert issue ca disk1.tls disk1 192.0.2.1\n" + exit_codes());
-  sign->add_option("AUTHORITY", issue->authority, "the directory that init made")
+  sign->add_option("AUTHORITY", issue->authority,
+                   "the directory that init made, or rados://POOL/NAME")
       ->required()
       ->type_name("");
   sign->add_option("DIRECTORY", issue->directory, "the directory to create for that machine")
@@ -69,11 +88,11 @@ void add_cert(CLI::App& app, Exit& exit) {
   sign->add_option("NAMES", issue->names, "host names and addresses that clients use for it")
       ->type_name("");
   add_days(*sign, issue->days, 825);
+  add_ceph_options(*sign);
   sign->callback([issue, &exit] {
     const std::string machine = issue->names.empty() ? "client" : issue->names[0];
     exit = finish(
-        os::issue_certificate(issue->authority, issue->directory, machine, issue->names,
-                              issue->days),
+        issue_certificate(*issue, machine),
         absl::StrCat("made ", issue->directory, " for ",
                      issue->names.empty() ? "a machine that only connects to others" : machine));
   });

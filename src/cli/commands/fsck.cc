@@ -8,15 +8,15 @@
 #include "cli/admin/contact.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/command.h"
-#include "cli/mount_source.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_store.h"
 #include "cli/runtime.h"
-#include "cli/security.h"
 #include "cli/store.h"
+#include "cli/store_reader.h"
 #include "disk/snapshot_view.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/check.h"
 #include "mount/snapshot.h"
-#include "os/net/asio_transport.h"
 #include "os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -29,7 +29,6 @@ struct FsckArguments {
 };
 
 constexpr Duration progress_interval = 250ms;
-constexpr Duration server_timeout = 30s;  // to reach the server of a snapshot's store
 
 // Shows progress on a terminal, in one line that is overwritten and erased before other output.
 class Progress final : public fsck::Observer {
@@ -98,46 +97,55 @@ std::string verdict(const fsck::Report& report) {
   return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
 }
 
-// Checks `disk`, which messages call `what`. A check changes nothing, so it may end at any point.
-Exit check_disk(Runtime& runtime, const FsckArguments& arguments, disk::VirtualDisk& disk,
-                const std::string& half_damaged, const std::string& what) {
-  Progress progress(runtime.executor);
+// For as long as nothing is changed, the command may end at any point.
+void end_at_signal(Runtime& runtime, Progress& progress) {
   runtime.on_signal([&progress](int) {
     progress.clear();
     std::fflush(stdout);
     complain("stopped");
     std::_Exit(static_cast<int>(Exit::failed));
   });
-  const auto report = check_and_print(runtime, arguments, disk, half_damaged, progress);
+}
+
+Exit print_verdict(const Result<fsck::Report>& report, const std::string& what) {
   if (!report) return complain(report.error());
   std::printf("%s: %s\n", what.c_str(), verdict(*report).c_str());
   return report->is_clean() ? Exit::ok : Exit::damaged;
 }
 
-Exit run_check(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
-  auto store = open_store(runtime, path, /*read_only=*/true);
-  if (!store) return complain(store.error());
-  return check_disk(runtime, arguments, *store->disk, store->disk->half_damaged(), path);
+Exit run_check(Runtime& runtime, const FsckArguments& arguments, const Target& target) {
+  Progress progress(runtime.executor);
+  end_at_signal(runtime, progress);
+  const auto reader = read_unused(runtime, target);
+  if (!reader) return complain(reader.error());
+  StoreReader& store = **reader;
+  const auto report =
+      check_and_print(runtime, arguments, store.disk(), store.half_damaged(), progress);
+  const Status unused = runtime.executor.run_until_done(store.check_unused());
+  runtime.executor.run_until_done(store.close());
+  return unused ? print_verdict(report, target.text) : complain(unused.error());
 }
 
 // Checks a snapshot. The store may be in use meanwhile.
-Exit run_check_of_snapshot(Runtime& runtime, const FsckArguments& arguments) {
+Exit run_check_of_snapshot(const FsckArguments& arguments) {
   const auto place = find_snapshot_place(arguments.store);
   if (!place) return complain(place.error());
-  os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
-  auto below = open_snapshot_disk(runtime, transport, *place);
-  if (!below) return complain(below.error());
-  if (below->remote != nullptr) {
-    const Status connected = runtime.executor.run_until_done(
-        meet(runtime.world(), transport, *below->remote, server_timeout, tell_terminal));
-    if (!connected) return complain(connected.error());
-  }
+  Runtime runtime;
+  Progress progress(runtime.executor);
+  end_at_signal(runtime, progress);
+  const auto reader = make_reader(runtime, *place);
+  if (!reader) return complain(reader.error());
+  StoreReader& store = **reader;
+  const Status opened =
+      runtime.executor.run_until_done(store.open(ceph_options().timeout, tell_terminal));
+  if (!opened) return complain(opened.error());
   const auto snapshot =
-      runtime.executor.run_until_done(mount::find_snapshot(*below->disk, arguments.snapshot));
+      runtime.executor.run_until_done(mount::find_snapshot(store.disk(), arguments.snapshot));
   if (!snapshot) return complain(snapshot.error());
-  disk::SnapshotView view(*below->disk, snapshot->id);
-  return check_disk(runtime, arguments, view, /*half_damaged=*/"",
-                    absl::StrCat("snapshot ", arguments.snapshot, " of ", place->text));
+  disk::SnapshotView view(store.disk(), snapshot->id);
+  const auto report = check_and_print(runtime, arguments, view, /*half_damaged=*/"", progress);
+  runtime.executor.run_until_done(store.close());
+  return print_verdict(report, absl::StrCat("snapshot ", arguments.snapshot, " of ", place->text));
 }
 
 Exit complain_of_repair(const Error& error, const std::string& path) {
@@ -164,10 +172,35 @@ void tell_of_repair(std::string_view line) {
   if (std::ferror(stdout) != 0) complain(std::string(line));
 }
 
-Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
-  // Line buffering gets each line out before the change that it describes is written, even into a
-  // pipe, and even if the process is killed.
-  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+Result<fsck::RepairReport> repair_and_tell(Runtime& runtime, disk::VirtualDisk& disk,
+                                           bool is_shared, Progress& progress) {
+  runtime.on_signal([&progress](int) { progress.end(); });
+  fsck::RepairOptions options;
+  options.observer = &progress;
+  options.is_shared = is_shared;
+  options.tell = [&progress](std::string_view line) {
+    progress.clear();
+    tell_of_repair(line);
+  };
+  auto repaired =
+      runtime.executor.run_until_done(fsck::repair(runtime.world(), disk, std::move(options)));
+  progress.clear();
+  std::fflush(stdout);
+  return repaired;
+}
+
+// `after` is the result of the check that follows the repair.
+Exit print_outcome(const fsck::RepairReport& repaired, const fsck::Report& after,
+                   const std::string& name) {
+  const auto number = [](std::uint64_t value) { return static_cast<unsigned long long>(value); };
+  std::printf("%llu repaired, %llu lost, %llu put into lost+found\n%s: %s\n",
+              number(repaired.repairs), number(repaired.losses), number(repaired.found),
+              name.c_str(), verdict(after).c_str());
+  if (!after.is_clean()) return Exit::damaged;
+  return repaired.has_changed() ? Exit::repaired : Exit::ok;
+}
+
+Exit repair_directory(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
   std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
   stores::DirectoryStore::Options opening;
   opening.salvage = [&](std::string_view line) {
@@ -179,17 +212,7 @@ Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::str
   const Status has_view = runtime.executor.run_until_done(check_view(**disk));
   if (!has_view) return complain_of_repair(has_view.error(), path);
   Progress progress(runtime.executor);
-  runtime.on_signal([&progress](int) { progress.end(); });
-  fsck::RepairOptions options;
-  options.observer = &progress;
-  options.tell = [&progress](std::string_view line) {
-    progress.clear();
-    tell_of_repair(line);
-  };
-  auto repaired =
-      runtime.executor.run_until_done(fsck::repair(runtime.world(), **disk, std::move(options)));
-  progress.clear();
-  std::fflush(stdout);
+  auto repaired = repair_and_tell(runtime, **disk, /*is_shared=*/false, progress);
   if (!repaired) return complain_of_repair(repaired.error(), path);
   repaired->losses += snapshot_losses;
   repaired->repairs += snapshot_repairs;
@@ -199,29 +222,46 @@ Exit run_repair(Runtime& runtime, const FsckArguments& arguments, const std::str
   if (!report) return complain(report.error());
   const Status closed = runtime.executor.run_until_done((*disk)->close());
   if (!closed) return complain(closed.error());
-  const auto number = [](std::uint64_t value) { return static_cast<unsigned long long>(value); };
-  std::printf("%llu repaired, %llu lost, %llu put into lost+found\n%s: %s\n",
-              number(repaired->repairs), number(repaired->losses), number(repaired->found),
-              path.c_str(), verdict(*report).c_str());
-  if (!report->is_clean()) return Exit::damaged;
-  return repaired->has_changed() ? Exit::repaired : Exit::ok;
+  return print_outcome(*repaired, *report, path);
+}
+
+Exit repair_pool(Runtime& runtime, const FsckArguments& arguments, const std::string& url) {
+  Progress progress(runtime.executor);
+  end_at_signal(runtime, progress);
+  PoolStore store(runtime, url, ceph_options().timeout);
+  Status opened = runtime.executor.run_until_done(store.open());
+  if (opened) opened = runtime.executor.run_until_done(store.check_may_coordinate());
+  if (!opened) return complain(opened.error());
+  const auto repaired = repair_and_tell(runtime, store.disk(), /*is_shared=*/true, progress);
+  if (!repaired) {
+    runtime.executor.run_until_done(store.close());
+    const bool is_in_use = repaired.error().code == Errc::in_use;
+    return is_in_use ? complain(store.named(repaired.error()))
+                     : complain_of_repair(repaired.error(), url);
+  }
+  end_at_signal(runtime, progress);
+  const auto report =
+      check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"", progress);
+  runtime.executor.run_until_done(store.close());
+  return report ? print_outcome(*repaired, *report, url) : complain(report.error());
 }
 
 Exit run_fsck(const FsckArguments& arguments) {
-  if (!arguments.snapshot.empty()) {
-    Runtime runtime;
-    return run_check_of_snapshot(runtime, arguments);
-  }
-  auto path = directory_path(arguments.store);
-  if (!path) return complain(path.error());
-  if (is_mount_for_store(*path)) {
-    complain(absl::StrCat(*path, " is a mount, not the directory of a store: name that, after ",
-                          "unmounting, or check it as it is used with --snapshot"));
+  if (!arguments.snapshot.empty()) return run_check_of_snapshot(arguments);
+  const auto target = resolve_store(arguments.store);
+  if (!target) return complain(target.error());
+  if (is_mount_for_store(target->text)) {
+    complain(absl::StrCat(target->text, " is a mount, not the directory of a store: name that, ",
+                          "after unmounting, or check it as it is used with --snapshot"));
     return Exit::usage;
   }
   Runtime runtime;
-  return arguments.repair ? run_repair(runtime, arguments, *path)
-                          : run_check(runtime, arguments, *path);
+  if (!arguments.repair) return run_check(runtime, arguments, *target);
+  // Line buffering gets each line out before the change that it describes is written, even into a
+  // pipe, and even if the process is killed.
+  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+  return target->kind == Target::Kind::pool ? repair_pool(runtime, arguments, target->text)
+                                            : repair_directory(runtime, arguments, target->text);
 }
 
 }  // namespace
@@ -243,7 +283,8 @@ void add_fsck(CLI::App& app, Exit& exit) {
       "  cp -a --sparse=always /srv/store /srv/store.before\n"
       "  plumeria fsck --repair /srv/store\n" +
       exit_codes());
-  command->add_option("STORE", arguments->store, "the directory that mkfs made")
+  command
+      ->add_option("STORE", arguments->store, "the directory that mkfs made, or rados://POOL/NAME")
       ->required()
       ->check(not_empty())
       ->type_name("");
@@ -260,6 +301,7 @@ void add_fsck(CLI::App& app, Exit& exit) {
   command->add_option("--findings", arguments->findings_max, "how many lines of each kind to print")
       ->type_name("NUMBER")
       ->capture_default_str();
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_fsck(*arguments); });
 }
 

@@ -14,9 +14,9 @@
 #include "cli/admin/contact.h"
 #include "cli/admin/lock_store.h"
 #include "cli/command.h"
+#include "cli/lock_source.h"
+#include "cli/pool/ceph_access.h"
 #include "cli/runtime.h"
-#include "cli/security.h"
-#include "os/net/asio_transport.h"
 #include "os/process/child_command.h"
 #include "os/process/process_tree.h"
 #include "os/process/this_process.h"
@@ -40,13 +40,13 @@ struct LockArguments {
 // The lock, and the command that runs under it.
 class Holder final : public clerk::RevokeHandler {
  public:
-  Holder(Runtime& runtime, const LockArguments& arguments, std::string address)
+  // `source` has been started. `store` is its name.
+  Holder(Runtime& runtime, const LockArguments& arguments, LockSource& source, std::string store)
       : world_(runtime.world()),
         arguments_(arguments),
-        address_(std::move(address)),
-        transport_(runtime.executor, runtime.random, secured({.retry_max = reconnect_pause_max})),
-        server_(transport_.connect(address_)),
-        clerk_(world_, transport_, server_, options(arguments)),
+        source_(source),
+        store_(std::move(store)),
+        clerk_(world_, source.transport(), source.lock_server(), options(arguments)),
         child_(runtime.executor),
         changed_(runtime.executor) {
     clerk_.set_handler(this);
@@ -54,9 +54,6 @@ class Holder final : public clerk::RevokeHandler {
   }
 
   Task<int> run() {
-    Task<Status> meeting = meet(world_, transport_, server_, join_timeout, tell_terminal);
-    const Status met = co_await meeting;
-    if (!met) co_return static_cast<int>(complain(met.error()));
     Result<clerk::JoinResult> joined = co_await clerk_.join(join_timeout);
     is_joined_ = joined.has_value();
     if (!joined) co_return static_cast<int>(complain(joined.error()));
@@ -136,14 +133,13 @@ class Holder final : public clerk::RevokeHandler {
   TimePoint deadline() const {
     if (is_try()) return world_.clock.now() + try_timeout;
     if (!arguments_.timeout_seconds) return TimePoint::max();
-    const auto timeout =
-        std::chrono::milliseconds(static_cast<std::int64_t>(*arguments_.timeout_seconds * 1000));
+    const auto timeout = duration_of(*arguments_.timeout_seconds);
     return world_.clock.now() + timeout;
   }
 
   Task<int> run_command() {
     const std::vector<std::string> variables = {absl::StrCat("PLUMERIA_FENCE=", fence_),
-                                                absl::StrCat("PLUMERIA_STORE=", address_)};
+                                                absl::StrCat("PLUMERIA_STORE=", store_)};
     co_await until_lease_is_sure();
     if (signal_ != 0) co_return 128 + signal_;
     if (is_lost_) {
@@ -160,7 +156,7 @@ class Holder final : public clerk::RevokeHandler {
     co_await until_lease_is_sure();
     if (clerk_.usable() && !is_killed_) co_return child_.exit_code();
     // Others may hold the lock now, so wait until all of the command's descendants have ended.
-    while (!os::descendants().empty()) {
+    while (!os::descendants(source_.helpers()).empty()) {
       Task<void> sleeping = sleep_for(world_, end_look_again);
       co_await sleeping;
     }
@@ -174,17 +170,19 @@ class Holder final : public clerk::RevokeHandler {
       co_await sleep_for(world_, lease_look_again);
   }
 
+  void signal_command(int signal) { os::signal_descendants(signal, source_.helpers()); }
+
   void signalled(int signal) {
     // A stopped command cannot handle a signal, and must not continue without the lease: kill it.
     if (is_in_command_ && !clerk_.usable() && !is_lost_) {
-      os::signal_descendants(SIGKILL);
+      signal_command(SIGKILL);
       is_killed_ = true;
       signal_ = signal;
       return;
     }
     // At a terminal the command has received the ^C itself, so SIGINT is not forwarded.
     if (child_.runs() && (signal != SIGINT || !os::is_terminal(stdin))) {
-      os::signal_descendants(signal);
+      signal_command(signal);
     }
     if (child_.runs()) return;
     if (!is_joined_) std::_Exit(128 + signal);  // There is nothing to release.
@@ -200,11 +198,11 @@ class Holder final : public clerk::RevokeHandler {
   bool may_take(lock::LockName) override { return true; }  // unless it is pinned: in use
   // The lease may expire soon, and the lock pass to others. Stop the command until that is known.
   Task<void> suspended(TimePoint) override {
-    if (is_in_command_) os::signal_descendants(SIGSTOP);
+    if (is_in_command_) signal_command(SIGSTOP);
     co_return;
   }
   void resumed() override {
-    if (is_in_command_) os::signal_descendants(SIGCONT);
+    if (is_in_command_) signal_command(SIGCONT);
   }
   void lost(std::string_view reason) override {
     is_lost_ = true;
@@ -212,19 +210,18 @@ class Holder final : public clerk::RevokeHandler {
     if (!is_in_command_) return;
     complain(absl::StrCat("the lock ", arguments_.table, "/", arguments_.name, " is lost: ",
                           std::string(reason), "; ", arguments_.command[0], " is ended"));
-    os::signal_descendants(SIGTERM);
-    os::signal_descendants(SIGCONT);
+    signal_command(SIGTERM);
+    signal_command(SIGCONT);
     kill_timer_ = world_.executor.at(world_.clock.now() + end_timeout, [this] {
       kill_timer_ = TimerId::none;
-      os::signal_descendants(SIGKILL);
+      signal_command(SIGKILL);
     });
   }
 
   const World world_;
   const LockArguments& arguments_;
-  const std::string address_;
-  os::AsioTransport transport_;
-  const net::PeerId server_;
+  LockSource& source_;
+  const std::string store_;
   clerk::Clerk clerk_;
   os::ChildCommand child_;
   Event changed_;
@@ -238,9 +235,9 @@ class Holder final : public clerk::RevokeHandler {
 };
 
 void run_lock(const LockArguments& arguments, int& code) {
-  auto address = lock_store(arguments.store);
-  if (!address) {
-    code = static_cast<int>(complain(address.error()));
+  const Result<Target> store = lock_store(arguments.store);
+  if (!store) {
+    code = static_cast<int>(complain(store.error()));
     return;
   }
   if (!lock::is_valid({arguments.table, arguments.name})) {
@@ -250,8 +247,17 @@ void run_lock(const LockArguments& arguments, int& code) {
   }
   os::adopt_orphans();
   Runtime runtime;
-  Holder holder(runtime, arguments, *address);
+  runtime.on_signal([](int signal) { std::_Exit(128 + signal); });  // There is nothing to release.
+  const std::unique_ptr<LockSource> source = make_lock_source(runtime, *store);
+  const Status started =
+      runtime.executor.run_until_done(source->start(join_timeout, tell_terminal));
+  if (!started) {
+    code = static_cast<int>(complain(started.error()));
+    return;
+  }
+  Holder holder(runtime, arguments, *source, store->text);
   code = runtime.executor.run_until_done(holder.run());
+  (void)runtime.executor.run_until_done(source->stop());
 }
 
 }  // namespace
@@ -301,6 +307,7 @@ void add_lock(CLI::App& app, Exit& exit, std::vector<std::string> words) {
                       ->check(seconds_between(0, 1e9))
                       ->type_name("SECONDS");
   command->add_flag("--try", arguments->is_try, "do not wait for others")->excludes(timeout);
+  add_ceph_options(*command);
   command->callback([arguments, &exit] {
     if (arguments->command.empty()) throw CLI::RequiredError("COMMAND, after --,");
     int code = 0;

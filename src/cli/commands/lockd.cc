@@ -1,4 +1,4 @@
-// plumeria lockd --store HOST:PORT
+// plumeria lockd HOST:PORT|rados://POOL/NAME
 #include <absl/strings/str_cat.h>
 
 #include <memory>
@@ -12,6 +12,8 @@
 #include "cli/launch.h"
 #include "cli/output/lock_report.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_lockd.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "lockd/member.h"
@@ -22,17 +24,13 @@ namespace plumeria::cli {
 namespace {
 
 struct LockdArguments {
-  std::string store, listen = "127.0.0.1:0", address;
+  std::string store, listen, address;
   bool insecure = false;
-  double timeout = 30;  // seconds
+  double timeout = 30, revoke_deadline = 0;  // seconds
+  bool is_provisional = false;
+  serve::Vacancy vacancy;
   LaunchOptions launch;
 };
-
-// 0.0.0.0 and [::] can be listened at, but clients cannot connect to them.
-bool is_any_address(const std::string& address) {
-  const std::string host = address.substr(0, address.rfind(':'));
-  return host == "0.0.0.0" || host == "[::]";
-}
 
 nlohmann::json status(const lockd::Member& member, const LockdArguments& arguments,
                       const std::string& address) {
@@ -55,7 +53,8 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArgu
     co_return fail(std::move(error));
   }
   const std::string address = arguments.address.empty() ? *listening : arguments.address;
-  if (is_any_address(address)) {
+  CO_TRY(const os::Place place, os::parse_address(address));
+  if (os::is_any_host(place.host)) {
     co_return fail(Errc::invalid, absl::StrCat("mounts cannot find this server at ", address,
                                                ": say with --address where they can"));
   }
@@ -68,7 +67,7 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArgu
         return page_to_json(member.program_locks(list_question(asked)));
       });
   member.start();
-  const auto timeout = std::chrono::milliseconds(static_cast<int>(arguments.timeout * 1000));
+  const Duration timeout = duration_of(arguments.timeout);
   const Tell tell = [&launch](std::string_view text) { launch.still_waits(text); };
   CO_TRY_STATUS(co_await meet(runtime.world(), transport, coordinator, timeout, tell));
   CO_TRY_STATUS(co_await member.taken_in(timeout));
@@ -80,10 +79,7 @@ Task<Status> serve_until_asked(Runtime& runtime, Launch& launch, const LockdArgu
   co_return left;
 }
 
-Exit run_lockd(LockdArguments arguments) {
-  auto address = lock_store(arguments.store);
-  if (!address) return complain(address.error());
-  arguments.store = *address;
+Exit run_member(const LockdArguments& arguments) {
   LaunchOptions launch_options = arguments.launch;
   launch_options.name = absl::StrCat("lockd ", arguments.store);
   Launch launch(launch_options);
@@ -102,51 +98,86 @@ Exit run_lockd(LockdArguments arguments) {
   return Exit::ok;
 }
 
-CLI::Validator address_check() {
-  return CLI::Validator(
-      [](std::string& text) {
-        const Status is_address = os::check_address(text);
-        return is_address ? std::string() : is_address.error().what;
-      },
-      "");
+Exit run_lockd(LockdArguments arguments) {
+  const Result<Target> store = lock_store(arguments.store);
+  if (!store) return complain(store.error());
+  arguments.store = store->text;
+  if (store->kind != Target::Kind::pool) {
+    if (arguments.revoke_deadline > 0) {
+      complain("--revoke-deadline is for a store on a pool; give it to `plumeria serve` instead");
+      return Exit::usage;
+    }
+    if (arguments.listen.empty()) arguments.listen = "127.0.0.1:0";
+    return run_member(arguments);
+  }
+  if (arguments.insecure) {
+    complain("--insecure is not for a store on a pool, whose coordinator always uses TLS");
+    return Exit::usage;
+  }
+  return run_pool_lockd({.url = arguments.store,
+                         .listen = arguments.listen,
+                         .address = arguments.address,
+                         .timeout = duration_of(arguments.timeout),
+                         .program_deadline = duration_of(arguments.revoke_deadline),
+                         .is_provisional = arguments.is_provisional,
+                         .vacancy = arguments.vacancy},
+                        arguments.launch);
 }
 
 }  // namespace
 
 void add_lockd(CLI::App& app, Exit& exit) {
   auto arguments = std::make_shared<LockdArguments>();
-  CLI::App* command =
-      app.add_subcommand("lockd", "Run an additional lock server for a served store");
+  CLI::App* command = app.add_subcommand(
+      "lockd", "Run a coordinator for a store on a pool, or an additional lock server");
   command->footer(
       "Takes over its share of the locks from the server of the store, and the others like it.\n"
       "Mounts find it by themselves. Returns when it has its share, which is when every mount has\n"
       "connected to it; the daemon stays. SIGTERM gives the locks back to the others.\n"
-      "  plumeria lockd --store 192.0.2.1:7411 --tls /etc/plumeria/tls --listen 192.0.2.2:7412\n" +
+      "  plumeria lockd --store 192.0.2.1:7411 --tls /etc/plumeria/tls --listen 192.0.2.2:7412\n"
+      "For a store on a pool it stands for election as the coordinator, and has a share of the "
+      "locks\n"
+      "while another one is elected. It makes its own certificate.\n"
+      "  plumeria lockd rados://plumeria/home\n" +
       exit_codes());
   command
-      ->add_option("--store", arguments->store,
-                   "its directory, or HOST:PORT where plumeria serve shares it (or PLUMERIA_STORE)")
+      ->add_option("STORE,--store", arguments->store,
+                   "rados://POOL/NAME, its directory, or HOST:PORT where plumeria serve shares it "
+                   "(or PLUMERIA_STORE)")
       ->check(not_empty())
-      ->type_name("STORE|HOST:PORT");
+      ->type_name("");
   command
       ->add_option(
           "--listen", arguments->listen,
-          "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one")
-      ->check(address_check())
-      ->type_name("ADDRESS")
-      ->capture_default_str();
+          "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one "
+          "(default: one of 127.0.0.1, or of the address from which Ceph is reached)")
+      ->check(an_address())
+      ->type_name("ADDRESS");
   command->add_flag("--insecure", arguments->insecure,
                     "serve other machines without --tls: everybody who gets there takes part");
   command
       ->add_option("--address", arguments->address,
                    "where mounts reach it, if that is not where it listens")
-      ->check(address_check())
+      ->check(an_address())
       ->type_name("ADDRESS");
-  command->add_option("--timeout", arguments->timeout, "how long to try to get a share")
+  command
+      ->add_option("--timeout", arguments->timeout,
+                   "how long to try to get a share, or to reach the Ceph cluster")
       ->check(seconds_between(0, 86400))
       ->type_name("SECONDS")
       ->capture_default_str();
+  command
+      ->add_option("--revoke-deadline", arguments->revoke_deadline,
+                   "for rados://: how long a program may keep a lock that another waits for "
+                   "(default: for ever)")
+      ->check(seconds_between(1, 1e9))
+      ->type_name("SECONDS");
+  // These three are not for people: see candidate_arguments().
+  command->add_flag("--provisional", arguments->is_provisional)->group("");
+  command->add_option("--stalled-version", arguments->vacancy.stalled_version)->group("");
+  command->add_option("--unreachable-epoch", arguments->vacancy.unreachable_epoch)->group("");
   add_launch_options(*command, arguments->launch);
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_lockd(*arguments); });
 }
 

@@ -2,6 +2,7 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <map>
 #include <memory>
@@ -13,6 +14,8 @@
 #include "cli/command.h"
 #include "cli/output/lock_report.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_status.h"
 #include "os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -22,20 +25,52 @@ constexpr Duration list_timeout = 5s;
 // How long to wait for a change of lock servers to finish. A dead one is detected within 3 s.
 constexpr Duration change_timeout = 4s, change_look_again = 100ms;
 
-Result<nlohmann::json> ask_for_locks(const std::string& store, const LockChoice& choice) {
-  TRY(const std::string coordinator, lock_store(store));
+// One attempt to list the locks.
+struct Listing {
+  Result<nlohmann::json> report;
+  bool may_get_better = false;  // Lock servers are changing.
+};
+
+Listing list_at_servers(const std::string& coordinator,
+                        const std::shared_ptr<const os::TlsIdentity>& tls,
+                        const LockChoice& choice) {
+  std::map<std::string, AdminClient> servers;
+  const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
+    const auto server =
+        servers.try_emplace(address, address.empty() ? coordinator : address, tls).first;
+    return server->second.ask(question, list_timeout);
+  };
+  const Result<nlohmann::json> report = gather_locks(ask_server, choice);
+  const bool coordinator_has_answered = servers.size() > 1;
+  return {report, report ? report->contains("incomplete") : coordinator_has_answered};
+}
+
+Listing list_on_pool(const std::string& url, const LockChoice& choice) {
+  const Result<PoolStatus> found = look_at_pool(url);
+  if (!found) return {fail(found.error())};
+  const std::string& address = found->view.coordinator.address;
+  if (found->server) return list_at_servers(address, found->tls, choice);
+  if (found->has_coordinator && !address.empty()) {
+    return {fail(Errc::unavailable, absl::StrCat("the coordinator of ", url, " at ", address)),
+            true};
+  }
+  // Clerks that are alive are about to report their locks to a new coordinator.
+  nlohmann::json report{{"locks", nlohmann::json::array()}};
+  const bool may_have_clerks = std::ranges::any_of(found->view.leases, [](const auto& lease) {
+    return !lease.is_server && lease.state == lock::LeaseState::live;
+  });
+  if (may_have_clerks) report["incomplete"] = true;
+  return {report, may_have_clerks};
+}
+
+Result<nlohmann::json> ask_for_locks(const std::string& named, const LockChoice& choice) {
+  TRY(const Target store, lock_store(named));
   os::RealExecutor executor;
   for (const TimePoint last = executor.now() + change_timeout;;) {
-    std::map<std::string, AdminClient> servers;
-    const auto ask_server = [&](const std::string& address, const nlohmann::json& question) {
-      const auto server =
-          servers.try_emplace(address, address.empty() ? coordinator : address).first;
-      return server->second.ask(question, list_timeout);
-    };
-    Result<nlohmann::json> report = gather_locks(ask_server, choice);
-    const bool coordinator_has_answered = servers.size() > 1;
-    const bool may_get_better = report ? report->contains("incomplete") : coordinator_has_answered;
-    if (!may_get_better || executor.now() >= last) return report;
+    const Listing listing = store.kind == Target::Kind::pool
+                                ? list_on_pool(store.text, choice)
+                                : list_at_servers(store.text, nullptr, choice);
+    if (!listing.may_get_better || executor.now() >= last) return listing.report;
     executor.run_until_done(sleep_until(executor, executor.now() + change_look_again));
   }
 }
@@ -82,10 +117,12 @@ void add_locks(CLI::App& app, Exit& exit) {
       exit_codes());
   command
       ->add_option("STORE,--store", arguments->store,
-                   "its directory, or HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)")
+                   "its directory, a mount of it, rados://POOL/NAME, or HOST:PORT of `plumeria "
+                   "serve` (or PLUMERIA_STORE)")
       ->type_name("");
   command->add_option("--table", arguments->table, "only of this table")->type_name("TABLE");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = list(*arguments); });
 }
 
@@ -102,6 +139,7 @@ void add_who(CLI::App& app, Exit& exit) {
       ->check(not_empty())
       ->type_name("");
   add_lock_options(*command, arguments->store, arguments->table);
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = who(*arguments); });
 }
 

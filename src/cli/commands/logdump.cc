@@ -7,8 +7,10 @@
 
 #include "cli/command.h"
 #include "cli/output/log_report.h"
+#include "cli/pool/ceph_access.h"
 #include "cli/runtime.h"
-#include "cli/store.h"
+#include "cli/store_reader.h"
+#include "fsck/scan/superblocks.h"
 
 namespace plumeria::cli {
 namespace {
@@ -20,27 +22,35 @@ struct LogdumpArguments {
 };
 
 Exit run_logdump(const LogdumpArguments& arguments) {
-  auto path = directory_path(arguments.store);
-  if (!path) return complain(path.error());
-  if (is_mount_for_store(*path)) {
-    complain(*path + " is a mount, not the directory of a store: name that, after unmounting");
+  const auto target = resolve_store(arguments.store);
+  if (!target) return complain(target.error());
+  const std::string& name = target->text;
+  if (is_mount_for_store(name)) {
+    complain(name + " is a mount, not the directory of a store: name that, after unmounting");
     return Exit::usage;
   }
   Runtime runtime;
-  auto store = open_store(runtime, *path, /*read_only=*/true);
+  runtime.signals.let_through();  // Nothing is written.
+  const auto store = read_unused(runtime, *target);
   if (!store) return complain(store.error());
+  disk::VirtualDisk& disk = (*store)->disk();
+  const auto superblock = runtime.executor.run_until_done(fsck::read_superblock(disk));
+  if (!superblock) return complain(superblock.error());
   LogDumpOptions options;
-  options.store = *path;
+  options.store = name;
   options.slot = arguments.slot;
   options.json = arguments.json;
   options.ranges = arguments.verbose;
   if (!arguments.block.empty()) options.block = *parse_block_filter(arguments.block);
   const auto report = runtime.executor.run_until_done(
-      dump_logs(runtime.world(), *store->disk, store->superblock, std::move(options),
+      dump_logs(runtime.world(), disk, *superblock, std::move(options),
                 [](std::string_view text) { std::fwrite(text.data(), 1, text.size(), stdout); }));
   if (!report) return complain(report.error());
+  const Status unused = runtime.executor.run_until_done((*store)->check_unused());
+  if (!unused) return complain(unused.error());
+  runtime.executor.run_until_done((*store)->close());
   if (report->damaged == 0) return Exit::ok;
-  complain(absl::StrCat(*path, ": ", report->damaged, " damaged"));
+  complain(absl::StrCat(name, ": ", report->damaged, " damaged"));
   return Exit::damaged;
 }
 
@@ -56,7 +66,8 @@ void add_logdump(CLI::App& app, Exit& exit) {
       "place.\n"
       "  plumeria logdump /srv/store --block inode:17 -v\n" +
       exit_codes());
-  command->add_option("STORE", arguments->store, "the directory that mkfs made")
+  command
+      ->add_option("STORE", arguments->store, "the directory that mkfs made, or rados://POOL/NAME")
       ->required()
       ->check(not_empty())
       ->type_name("");
@@ -72,6 +83,7 @@ void add_logdump(CLI::App& app, Exit& exit) {
       ->type_name("KIND:NUMBER");
   command->add_flag("-v,--verbose", arguments->verbose, "with the bytes that deltas replace");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_logdump(*arguments); });
 }
 

@@ -4,6 +4,8 @@
 #include <cstdio>
 
 #include "cli/command.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_store.h"
 #include "cli/runtime.h"
 #include "format/superblock.h"
 #include "lock/lease.h"
@@ -23,39 +25,62 @@ struct MkfsArguments {
 // The lease number under which mkfs writes. No clerk or server gets it: theirs count up from 1.
 constexpr lock::LeaseNumber maker{~0ull};
 
-Task<Status> format(stores::DirectoryStore& disk, mount::FormatOptions options) {
-  CO_TRY_STATUS(co_await disk.admit(maker));
-  CO_TRY_STATUS(co_await mount::format_store(disk, std::move(options)));
-  CO_TRY_STATUS(co_await disk.flush());
-  CO_TRY_STATUS(co_await disk.fence(maker));
-  co_return co_await disk.close();
-}
-
-Exit run_mkfs(const MkfsArguments& arguments) {
-  Runtime runtime;
-  auto disk = stores::DirectoryStore::create(runtime.executor, runtime.pool, arguments.store, {});
-  if (!disk) return complain(disk.error());
+Task<Status> format(Runtime& runtime, disk::VirtualDisk& disk, const MkfsArguments& arguments) {
   mount::FormatOptions options;
   options.label = arguments.label;
   options.log_size = arguments.log_size;
   options.geometry = arguments.geometry;
-  options.lease_duration =
-      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.lease_seconds * 1000));
+  options.lease_duration = duration_of(arguments.lease_seconds);
   options.lease = maker;
   options.now = runtime.executor.wall();
   options.hash_seed = runtime.random.next();
-  const Status made = runtime.executor.run_until_done(format(**disk, std::move(options)));
+  CO_TRY_STATUS(co_await disk.admit(maker));
+  CO_TRY_STATUS(co_await mount::format_store(disk, std::move(options)));
+  CO_TRY_STATUS(co_await disk.flush());
+  CO_TRY_STATUS(co_await disk.unbind(maker));
+  co_return co_await disk.fence(maker);
+}
+
+Status make_in_directory(Runtime& runtime, const MkfsArguments& arguments) {
+  TRY(std::unique_ptr<stores::DirectoryStore> disk,
+      stores::DirectoryStore::create(runtime.executor, runtime.pool, arguments.store, {}));
+  Status made = runtime.executor.run_until_done(format(runtime, *disk, arguments));
+  if (made) made = runtime.executor.run_until_done(disk->close());
   if (!made) {
-    disk->reset();
+    disk.reset();
     stores::DirectoryStore::remove(arguments.store);
-    return complain(made.error());
+    return made;
   }
-  const auto space = runtime.executor.run_until_done((*disk)->usage());
+  const auto space = runtime.executor.run_until_done(disk->usage());
   if (space && space->available < arguments.log_size) {
     complain(absl::StrCat("warning: each mount needs ", arguments.log_size >> 20,
                           " MiB for its log, and the disk has ", space->available >> 20,
                           " free; make room before you mount it, or choose a smaller --log-size"));
   }
+  return {};
+}
+
+Status make_on_pool(Runtime& runtime, const MkfsArguments& arguments) {
+  TRY(const Target target, resolve(arguments.store));
+  runtime.signals.let_through();
+  PoolStore store(runtime, target.text, ceph_options().timeout);
+  TRY_STATUS(runtime.executor.run_until_done(store.create()));
+  const Status made = runtime.executor.run_until_done(
+      store.within(store.timeout(), format(runtime, store.disk(), arguments)));
+  if (!made) {
+    // A write may still be in flight, and would land after a removal by this process.
+    complain(absl::StrCat("`plumeria destroy ", target.text, "` removes what has been written"));
+    return made;
+  }
+  runtime.executor.run_until_done(store.close());
+  return {};
+}
+
+Exit run_mkfs(const MkfsArguments& arguments) {
+  Runtime runtime;
+  const Status made = stores::is_rados_url(arguments.store) ? make_on_pool(runtime, arguments)
+                                                            : make_in_directory(runtime, arguments);
+  if (!made) return complain(made.error());
   std::printf("%s is a store now; mount it: plumeria mount %s DIR\n", arguments.store.c_str(),
               arguments.store.c_str());
   return Exit::ok;
@@ -66,12 +91,13 @@ Exit run_mkfs(const MkfsArguments& arguments) {
 void add_mkfs(CLI::App& app, Exit& exit) {
   auto arguments = std::make_shared<MkfsArguments>();
   CLI::App* command = app.add_subcommand(
-      "mkfs", "Make an empty store in a directory that is empty or does not exist yet");
-  command->footer(absl::StrCat(
-      "STORE and its space are those of the host's file system, which needs sparse files.\n"
-      "  plumeria mkfs /srv/store --label home --lease 5\n",
-      exit_codes()));
-  command->add_option("STORE", arguments->store, "the directory")
+      "mkfs", "Make an empty store in a new or empty directory, or on a Ceph pool");
+  command->footer(
+      absl::StrCat("A directory's file system needs sparse files. A pool must be replicated.\n"
+                   "  plumeria mkfs /srv/store --label home --lease 5\n"
+                   "  plumeria mkfs rados://plumeria/home\n",
+                   exit_codes()));
+  command->add_option("STORE", arguments->store, "the directory, or rados://POOL/NAME")
       ->required()
       ->check(not_empty())
       ->type_name("");
@@ -101,6 +127,7 @@ void add_mkfs(CLI::App& app, Exit& exit) {
       ->check(seconds_between(lease_seconds_min, lease_seconds_max))
       ->type_name("SECONDS")
       ->capture_default_str();
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_mkfs(*arguments); });
 }
 

@@ -1,4 +1,4 @@
-// plumeria mount STORE|HOST:PORT DIR, and plumeria snapshot mount TARGET NAME DIR
+// plumeria mount TARGET DIR, and plumeria snapshot mount TARGET NAME DIR
 #include "cli/commands/mount.h"
 
 #include <absl/strings/match.h>
@@ -21,6 +21,8 @@
 #include "cli/mount_source.h"
 #include "cli/output/snapshot_report.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_lockd.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "fuse/mount_flags.h"
@@ -57,6 +59,7 @@ struct MountArguments {
   std::uint64_t cache_size = 256u << 20;
   std::string name_cache = "auto";
   double timeout_seconds = 30;
+  std::string coordinator_listen;
   LaunchOptions launch;
 };
 
@@ -71,7 +74,7 @@ struct Wanted {
 
 // Applies one -o option to `wanted`. Returns an error message, or an empty string.
 std::string apply_option(std::string_view option, Wanted& wanted) {
-  if (fuse::apply_flag(option, wanted.point.flags)) return {};
+  if (fuse::apply_flag(option, wanted.point.flags) || apply_ceph_mount_option(option)) return {};
   if (option == "remount") {
     wanted.remount = true;
   } else if (option.starts_with("snapshot=")) {
@@ -136,6 +139,7 @@ struct Mounted {
   const std::string snapshot;  // its name; empty: the store itself
   const fuse::MountPoint point;
   fuse::NameCache name_cache{};
+  StarterOptions starter;
   os::AsioTransport transport;
   AdminServer admin;
   std::unique_ptr<MountSource> source;
@@ -175,10 +179,10 @@ Task<nlohmann::json> answer_syncfs(Mounted& mounted) {
 Result<bool> open_source(Mounted& mounted) {
   SnapshotPlace place = mounted.snapshot_place;
   if (mounted.snapshot.empty()) {
-    auto source = make_source(mounted.runtime, mounted.transport, mounted.target);
+    auto source = make_source(mounted.runtime, mounted.transport, mounted.target, mounted.starter);
     if (source) {
       mounted.source = std::move(*source);
-      return !mounted.target.is_address;
+      return !mounted.target.is_shared();
     }
     if (source.error().code != Errc::read_only) return fail(std::move(source).error());
     if (!fuse::is_read_only(mounted.point.flags)) {
@@ -186,8 +190,7 @@ Result<bool> open_source(Mounted& mounted) {
     }
     place = {SnapshotPlace::Kind::unused_store, mounted.target.text, ""};
   }
-  TRY(mounted.source,
-      make_snapshot_source(mounted.runtime, mounted.transport, place, mounted.snapshot));
+  TRY(mounted.source, make_snapshot_source(mounted.runtime, place, mounted.snapshot));
   return false;
 }
 
@@ -197,16 +200,16 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   fuse::SessionOptions session;
   session.mount_point = mounted.point;
   // A store that is only mounted read-only can be remounted, so it still needs syncfs.
-  const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_address);
+  const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_shared());
   session.mount_point.wants_syncfs &= can_change;
   session.name_cache = mounted.name_cache;
   session.reads_far_ahead = mounted.source->disk().traits().is_write_through;
   session.poll_before_sleeping = true;
-  session.keeps_locks = !mounted.target.is_address || !mounted.snapshot.empty();
+  session.keeps_locks = !mounted.target.is_shared() || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.watchdog.watch(mounted.session->connection());
   const std::string lacking = fuse::lacking_capabilities();
-  if (!lacking.empty() && mounted.target.is_address && mounted.snapshot.empty()) {
+  if (!lacking.empty() && mounted.target.is_shared() && mounted.snapshot.empty()) {
     tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
                       "the size of a file; give the daemon these capabilities"));
   }
@@ -226,6 +229,8 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   mounted.admin.answer_with("sync", [&mounted](nlohmann::json) { return answer_sync(mounted); });
   mounted.admin.answer_with("syncfs",
                             [&mounted](nlohmann::json) { return answer_syncfs(mounted); });
+  mounted.admin.answer_with(
+      "ceph", [](nlohmann::json) { return Task<nlohmann::json>::ready(describe_ceph_access()); });
   if (!holds_store) co_return Status{};
   // The process that holds the store also creates, deletes and serves its snapshots.
   mount::Mount* const mount = mounted.mount.get();
@@ -328,9 +333,10 @@ Result<Target> check(const MountArguments& arguments, Wanted& wanted) {
   fuse::MountPoint& point = wanted.point;
   TRY_STATUS(fuse::check_proc());
   TRY(Target target, resolve(arguments.target));
+  TRY_STATUS(check_coordinator_address(arguments.coordinator_listen));
   TRY(point.directory, directory_path(arguments.directory));
-  if (!target.is_address && (absl::StartsWith(point.directory + "/", target.text + "/") ||
-                             absl::StartsWith(target.text + "/", point.directory + "/"))) {
+  if (!target.is_shared() && (absl::StartsWith(point.directory + "/", target.text + "/") ||
+                              absl::StartsWith(target.text + "/", point.directory + "/"))) {
     return fail(Errc::invalid, "store and mount point are inside one another");
   }
   TRY_STATUS(check_mount_point(point.directory, wanted.over_files));
@@ -388,7 +394,7 @@ Exit run_mount(const MountArguments& arguments) {
   auto target = check(arguments, wanted);
   if (!target) return complain(target.error());
   if (!wanted.snapshot.empty()) {
-    target->is_address = place->kind == SnapshotPlace::Kind::server;
+    target->kind = place->target().kind;
     target->text = place->text;
     point.source = absl::StrCat(place->text, "@", wanted.snapshot);
     // A snapshot may hold set-id programs that have since been replaced for security reasons.
@@ -403,14 +409,14 @@ Exit run_mount(const MountArguments& arguments) {
   mount::MountOptions options;
   options.label = absl::StrCat(os::host_name(), ":", point.directory);
   options.cache_size = arguments.cache_size;
-  options.join_timeout =
-      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.timeout_seconds * 1000));
+  options.join_timeout = duration_of(arguments.timeout_seconds);
   auto watchdog = fuse::Watchdog::start();
   if (!watchdog) return launch.failed(watchdog.error());
   Runtime runtime;
   Mounted mounted(runtime, *watchdog, std::move(*target), *std::move(place),
                   std::move(wanted.snapshot), std::move(point));
   mounted.name_cache = name_caches().at(arguments.name_cache);
+  mounted.starter = {.listen = arguments.coordinator_listen, .log = launch.log_for_another()};
   runtime.on_signal([&launch, &mounted](int signal) {
     if (!launch.take_signal(signal)) return;
     launch.end_if_starting(signal);
@@ -450,19 +456,21 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->type_name("auto|always|never")
       ->capture_default_str();
   command
-      ->add_option("--timeout", arguments->timeout_seconds, "how long to try to reach the server")
+      ->add_option("--timeout", arguments->timeout_seconds,
+                   "how long to try to reach the server, or the Ceph cluster")
       ->check(seconds_between(0.1, 86400))
       ->type_name("SECONDS")
       ->capture_default_str();
   add_launch_options(*command, arguments->launch);
+  add_ceph_options(*command);
 }
 
 }  // namespace
 
 void add_mount(CLI::App& app, Exit& exit) {
   auto arguments = std::make_shared<MountArguments>();
-  CLI::App* command =
-      app.add_subcommand("mount", "Mount a store of this machine, or what a server shares");
+  CLI::App* command = app.add_subcommand(
+      "mount", "Mount a store of this machine or on a pool, or what a server shares");
   command->footer(
       "Returns when the mount can be used; the daemon stays until it is unmounted. Options of -o:\n"
       "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
@@ -470,15 +478,22 @@ void add_mount(CLI::App& app, Exit& exit) {
       "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
       "reaching the daemon and waiting for it, and snapshot=NAME to mount a snapshot, read-only.\n"
       "  plumeria mount /srv/store /mnt\n"
-      "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n" +
+      "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
+      "  plumeria mount rados://plumeria/home /home\n" +
       exit_codes());
   command
       ->add_option("TARGET", arguments->target,
-                   "a store (an existing directory), or HOST[:PORT] of `plumeria serve`; port 7411")
+                   "a store (an existing directory, or rados://POOL/NAME), or HOST[:PORT] of "
+                   "`plumeria serve`; port 7411")
       ->required()
       ->check(not_empty())
       ->type_name("");
   add_arguments(command, arguments);
+  command
+      ->add_option("--coordinator-listen", arguments->coordinator_listen,
+                   "for rados://: where a coordinator that this mount starts listens; "
+                   "0.0.0.0:PORT fixes only the port")
+      ->type_name("HOST:PORT");
   command->callback([arguments, &exit] { exit = run_mount(*arguments); });
 }
 

@@ -21,6 +21,7 @@
 #include "os/process/this_process.h"
 #include "serve/server.h"
 #include "store/nested_disk.h"
+#include "store/rados/rados_store.h"
 
 namespace plumeria::cli {
 namespace {
@@ -69,11 +70,9 @@ struct Service {
     options.incarnation = store.disk->incarnation();
     options.lease_duration = std::chrono::milliseconds(store.superblock.lease_milliseconds);
     if (arguments.lease_seconds > 0) {
-      options.lease_duration =
-          std::chrono::milliseconds(static_cast<std::int64_t>(arguments.lease_seconds * 1000));
+      options.lease_duration = duration_of(arguments.lease_seconds);
     }
-    options.program_deadline = std::chrono::milliseconds(
-        static_cast<std::int64_t>(arguments.revoke_deadline_seconds * 1000));
+    options.program_deadline = duration_of(arguments.revoke_deadline_seconds);
     return options;
   }
   nlohmann::json status() {
@@ -139,6 +138,12 @@ Task<Status> serve_until_asked(Service& service, Launch& launch, std::string lis
 }
 
 Exit run_serve(const ServeArguments& arguments) {
+  if (stores::is_rados_url(arguments.store)) {
+    complain(absl::StrCat(arguments.store, " needs no server: mount it on each machine with ",
+                          "`plumeria mount ", arguments.store,
+                          " DIR` (see also plumeria-lockd(1))"));
+    return Exit::usage;
+  }
   auto path = directory_path(arguments.store);
   if (!path && !Launch::is_next_life()) return complain(path.error());
   LaunchOptions launch_options = arguments.launch;
@@ -197,10 +202,7 @@ void add_serve(CLI::App& app, Exit& exit) {
       ->add_option(
           "--listen", arguments->listen,
           "address to serve at: HOST:PORT, [V6]:PORT or unix:PATH; port 0 takes a free one")
-      ->check([](const std::string& text) {
-        const Status is_address = os::check_address(text);
-        return is_address ? std::string() : is_address.error().what;
-      })
+      ->check(an_address())
       ->type_name("ADDRESS")
       ->capture_default_str();
   command->add_flag(

@@ -19,10 +19,11 @@
 #include "cli/mount_source.h"
 #include "cli/output/snapshot_report.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/ceph_access.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
 #include "cli/store.h"
-#include "disk/remote_disk.h"
+#include "cli/store_reader.h"
 #include "lockd/server.h"
 #include "net/loopback.h"
 #include "os/net/asio_transport.h"
@@ -38,9 +39,7 @@ struct SnapshotArguments {
   double timeout_seconds = 60;
   bool json = false;
 
-  Duration timeout() const {
-    return std::chrono::milliseconds(static_cast<std::int64_t>(timeout_seconds * 1000));
-  }
+  Duration timeout() const { return duration_of(timeout_seconds); }
 };
 
 // A snapshot operation, which the command runs under a lease of its own.
@@ -70,9 +69,8 @@ Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration timeout,
                              const SnapshotAction& action) {
   Runtime runtime;
   os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
-  const Target target{place.kind == Kind::server,
-                      place.kind == Kind::server ? place.address : place.text};
-  TRY(const std::unique_ptr<MountSource> source, make_source(runtime, transport, target));
+  TRY(const std::unique_ptr<MountSource> source,
+      make_source(runtime, transport, place.target(), {}));
   // Exiting in the middle would block everybody until the command's lease expires, so during the
   // operation only a second signal ends the process.
   bool others_may_wait = false, was_asked = false;
@@ -83,24 +81,14 @@ Result<nlohmann::json> do_at(const SnapshotPlace& place, Duration timeout,
   return runtime.executor.run_until_done(visit(runtime, *source, timeout, action, others_may_wait));
 }
 
-Task<Result<std::vector<disk::Snapshot>>> list_remote(World world,
-                                                      const os::AsioTransport& transport,
-                                                      disk::RemoteDisk* disk, Duration timeout) {
-  CO_TRY_STATUS(co_await meet(world, transport, *disk, timeout, tell_terminal));
-  co_return co_await disk->list_snapshots();
-}
-
 Result<std::vector<disk::Snapshot>> list_at(const SnapshotPlace& place, Duration timeout) {
   Runtime runtime;
-  if (place.kind == Kind::unused_store) {
-    TRY(const OpenStore store, open_store(runtime, place.text, /*read_only=*/true));
-    return runtime.executor.run_until_done(store.disk->list_snapshots());
-  }
   runtime.on_signal([](int) { std::_Exit(static_cast<int>(Exit::failed)); });
-  os::AsioTransport transport(runtime.executor, runtime.random, secured({}));
-  disk::RemoteDisk::Options options;
-  disk::RemoteDisk disk(runtime.world(), transport, place.address, options);
-  return runtime.executor.run_until_done(list_remote(runtime.world(), transport, &disk, timeout));
+  TRY(const std::unique_ptr<StoreReader> store, make_reader(runtime, place));
+  TRY_STATUS(runtime.executor.run_until_done(store->open(timeout, tell_terminal)));
+  auto all = runtime.executor.run_until_done(store->disk().list_snapshots());
+  runtime.executor.run_until_done(store->close());
+  return all;
 }
 
 Result<nlohmann::json> ask_mount(const SnapshotPlace& place, const char* question,
@@ -195,6 +183,7 @@ Exit run_list(const SnapshotArguments& arguments) {
   if (!place) return complain(place.error());
   const auto all = list_at(*place, arguments.timeout());
   if (!all) return complain(all.error());
+  const bool has_sizes = place->kind != Kind::pool;  // Ceph does not tell what a snapshot keeps.
   nlohmann::json report = nlohmann::json::array();
   for (const disk::Snapshot& one : *all) {
     const absl::Time created = absl::FromUnixNanos(static_cast<std::int64_t>(one.created));
@@ -203,10 +192,11 @@ Exit run_list(const SnapshotArguments& arguments) {
     report.push_back({{"name", one.name},
                       {"id", static_cast<std::uint64_t>(one.id)},
                       {"created", time},
-                      {"kept", one.bytes}});
+                      {"kept", has_sizes ? nlohmann::json(one.bytes) : nlohmann::json()}});
     if (!arguments.json) {
-      std::printf("%s  %10.1f MiB  %s\n", time.c_str(), static_cast<double>(one.bytes) / (1 << 20),
-                  one.name.c_str());
+      const std::string kept =
+          has_sizes ? absl::StrFormat("%.1f MiB", static_cast<double>(one.bytes) / (1 << 20)) : "-";
+      std::printf("%s  %14s  %s\n", time.c_str(), kept.c_str(), one.name.c_str());
     }
   }
   if (arguments.json) std::fputs(to_json_text(report).c_str(), stdout);
@@ -254,6 +244,7 @@ void add_snapshot(CLI::App& app, Exit& exit) {
     add_target(*command, *arguments);
     if (named) add_name(*command, *arguments);
     if (has_json) command->add_flag("--json", arguments->json, "as JSON, for programs");
+    add_ceph_options(*command);
     command->callback([arguments, &exit, run] { exit = run(*arguments); });
   };
   add("create", "Make a snapshot; changes pause for a moment on all mounts", true, run_create,

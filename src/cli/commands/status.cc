@@ -1,4 +1,4 @@
-// plumeria status DIR|STORE|HOST:PORT
+// plumeria status TARGET
 #include <absl/strings/str_cat.h>
 
 #include <cstdio>
@@ -6,7 +6,10 @@
 
 #include "cli/admin/admin.h"
 #include "cli/command.h"
+#include "cli/output/pool_report.h"
 #include "cli/output/status_report.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_status.h"
 #include "cli/runtime.h"
 #include "cli/store.h"
 #include "fuse/mount_table.h"
@@ -29,9 +32,21 @@ Result<nlohmann::json> look_at_store(const std::string& path) {
                         {"store", report(*store.disk, store.superblock)}};
 }
 
+Result<nlohmann::json> status_of_pool(const std::string& url) {
+  TRY(PoolStatus found, look_at_pool(url));
+  nlohmann::json status{{"what", absl::StrCat("store ", url)},
+                        {"store", std::move(found.store)},
+                        {"coordinator", nullptr},
+                        {"leases", leases_report(found.view)}};
+  if (found.has_coordinator) status["coordinator"] = coordinator_report(found.view);
+  if (found.server) status["server"] = *std::move(found.server);
+  return status;
+}
+
 Result<nlohmann::json> find_out(const std::string& text) {
   TRY(const Target target, resolve(text));
-  if (target.is_address) {
+  if (target.kind == Target::Kind::pool) return status_of_pool(target.text);
+  if (target.kind == Target::Kind::server) {
     auto answer = ask(target.text, "status", status_timeout);
     if (!answer) return fail(with_hint(answer.error(), target));
     return answer;
@@ -75,11 +90,14 @@ void add_status(CLI::App& app, Exit& exit) {
                    "  plumeria status /mnt\n"
                    "  plumeria status 192.0.2.1:7411 --json\n",
                    exit_codes()));
-  command->add_option("TARGET", arguments->target, "mount point, store, or HOST:PORT")
+  command
+      ->add_option("TARGET", arguments->target,
+                   "mount point, store, HOST:PORT, or rados://POOL/NAME")
       ->required()
       ->check(not_empty())
       ->type_name("");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_status(*arguments); });
 }
 

@@ -49,8 +49,7 @@ Exit run_umount(const UmountArguments& arguments) {
     return Exit::in_use;
   }
   bool was_dead = false, had_losses = false;
-  const Duration timeout =
-      std::chrono::milliseconds(static_cast<std::int64_t>(arguments.timeout_seconds * 1000));
+  const Duration timeout = duration_of(arguments.timeout_seconds);
   // Ask the daemon before unmounting, so that its exit cannot be missed and no successor answers in
   // its place. If it does not answer, there is nothing to wait for, unless it speaks another
   // protocol version.

@@ -85,34 +85,39 @@ std::string locks_text(const json& of) {
   return absl::StrCat(number(of["locks"]), of["locks"] == 1 ? " lock" : " locks");
 }
 
-void server_text(std::string& text, const json& server) {
+std::string lease_text(const json& lease) {
+  return absl::StrCat(lease["label"].get<std::string>(), ": lease ", number(lease["lease"]), " ",
+                      lease["state"].get<std::string>(),
+                      lease.contains("slot") ? absl::StrCat(", slot ", number(lease["slot"])) : "");
+}
+
+// An elected coordinator has a line of its own, and never replays logs at its start.
+void server_text(std::string& text, const json& server, bool is_elected) {
   line(text, "locks",
        absl::StrCat(number(server["locks"]), " held, ", number(server["waiting"]), " waiting; ",
                     number(server["grants"]), " granted, ", number(server["revokes"]), " revoked"));
   line(text, "epoch",
        absl::StrCat(number(server["epoch"]),
                     server["rebuilding"].get<bool>() ? ", waiting for reports of mounts" : ""));
+  const char* const last_stop =
+      server["was_clean"].get<bool>() ? "last stop was clean; " : "last stop was not clean; ";
   line(text, "recovery",
-       absl::StrCat(
-           server["was_clean"].get<bool>() ? "last stop was clean" : "last stop was not clean",
-           "; ", number(server["expired"]), " leases ended, ", number(server["recovered"]),
-           " logs replayed"));
+       absl::StrCat(is_elected ? "" : last_stop, number(server["expired"]), " leases ended, ",
+                    number(server["recovered"]), " logs replayed"));
   if (!server["last_replay_error"].get<std::string>().empty()) {
     line(text, "ERROR", server["last_replay_error"]);
   }
   for (const json& one : server["lock_servers"]) {
     const std::string address = one["address"];
-    line(text, address.empty() ? "coordinator" : "lock server",
-         absl::StrCat(address.empty() ? "this server" : address, ": ", number(one["groups"]),
-                      " of ", lock::group_count, " groups, ", locks_text(one)));
+    const char* const first = is_elected ? "the coordinator" : "this server";
+    line(text, address.empty() && !is_elected ? "coordinator" : "lock server",
+         absl::StrCat(address.empty() ? first : address, ": ", number(one["groups"]), " of ",
+                      lock::group_count, " groups, ", locks_text(one)));
   }
   for (const json& lease : server["leases"]) {
-    const bool has_slot = lease.contains("slot");
-    line(text, has_slot ? "mount" : "program",
-         absl::StrCat(lease["label"].get<std::string>(), ": lease ", number(lease["lease"]), " ",
-                      lease["state"].get<std::string>(),
-                      has_slot ? absl::StrCat(", slot ", number(lease["slot"])) : "", ", ",
-                      locks_text(lease), ", ", seconds(lease["left_ms"]), " left"));
+    line(text, lease.contains("slot") ? "mount" : "program",
+         absl::StrCat(lease_text(lease), ", ", locks_text(lease), ", ", seconds(lease["left_ms"]),
+                      " left"));
   }
 }
 
@@ -128,12 +133,31 @@ void member_text(std::string& text, const json& member) {
     line(text, "ERROR", "not wanted: " + std::string(member["why_not"]));
 }
 
+void coordinator_text(std::string& text, const json& coordinator) {
+  if (coordinator.is_null()) return line(text, "coordinator", "none");
+  const std::string address = coordinator["address"];
+  line(text, "coordinator",
+       absl::StrCat(coordinator["label"].get<std::string>(), address.empty() ? "" : " at ", address,
+                    coordinator["provisional"].get<bool>() ? ", provisional" : "", ", epoch ",
+                    number(coordinator["epoch"])));
+}
+
+void recorded_leases_text(std::string& text, const json& leases) {
+  for (const json& lease : leases) {
+    line(text, lease.contains("slot") ? "mount" : "program", lease_text(lease));
+  }
+}
+
 void store_text(std::string& text, const json& store) {
   line(text, "store",
        absl::StrCat(store["path"].get<std::string>(), " \"", store["label"].get<std::string>(),
                     "\", log ", size(store["log_size"]), " a mount, lease ",
                     seconds(store["lease_ms"]), " by default"));
-  for (const json& late : store["late_changes"]) {
+  if (store.contains("available")) {
+    line(text, "space",
+         absl::StrCat(size(store["available"]), " of ", size(store["total"]), " available"));
+  }
+  for (const json& late : store.value("late_changes", json::array())) {
     line(text, "fence",
          absl::StrCat("lease ", number(late["lease"]), " is over: tried ", number(late["tried"]),
                       " changes since, ", number(late["refused"]), " refused"));
@@ -274,7 +298,12 @@ std::string to_text(const json& report) {
   if (report.contains("error")) line(text, "ERROR", report["error"]);
   if (report.contains("store")) store_text(text, report["store"]);
   if (report.contains("member")) member_text(text, report["member"]);
-  if (report.contains("server")) server_text(text, report["server"]);
+  if (report.contains("coordinator")) coordinator_text(text, report["coordinator"]);
+  if (report.contains("server")) {
+    server_text(text, report["server"], /*is_elected=*/report.contains("coordinator"));
+  } else if (report.contains("leases")) {
+    recorded_leases_text(text, report["leases"]);
+  }
   return text;
 }
 

@@ -48,6 +48,11 @@ Status check_address(std::string_view address) {
   return place ? Status{} : fail(place.error());
 }
 
+std::string join_address(const std::string& host, const std::string& port) {
+  const bool is_v6 = host.find(':') != std::string::npos;
+  return is_v6 ? absl::StrCat("[", host, "]:", port) : absl::StrCat(host, ":", port);
+}
+
 bool knows_host(std::string_view address) {
   const Result<Place> place = parse_address(address);
   if (!place || !place->unix_path.empty()) return place.has_value();

@@ -22,6 +22,10 @@ struct Place {
 // Errc::invalid, with a message that describes the expected forms.
 Result<Place> parse_address(std::string_view address);
 Status check_address(std::string_view address);
+// HOST:PORT, or [V6]:PORT.
+std::string join_address(const std::string& host, const std::string& port);
+// Whether `host` stands for all addresses of this machine. Nobody can connect to that.
+inline bool is_any_host(std::string_view host) { return host == "0.0.0.0" || host == "::"; }
 // Whether the host name in `address` resolves now. Blocks on the name servers.
 bool knows_host(std::string_view address);
 

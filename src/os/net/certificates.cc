@@ -5,17 +5,16 @@
 #include <absl/strings/str_join.h>
 #include <arpa/inet.h>
 #include <fcntl.h>
-#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
-#include <memory>
 
 #include "base/check.h"
 #include "os/file/host_file.h"
+#include "os/net/pem.h"
 
 namespace plumeria::os {
 namespace {
@@ -24,17 +23,6 @@ constexpr std::size_t file_size_max = 1u << 20;
 constexpr std::size_t common_name_max = 64;  // RFC 5280; hosts are known by the alternative names
 constexpr long seconds_per_day = 86400;
 constexpr long clock_error_max = 3600;  // seconds that another machine's clock may be behind
-
-template <auto function>
-struct Free {
-  template <class T>
-  void operator()(T* what) const {
-    function(what);
-  }
-};
-using Key = std::unique_ptr<EVP_PKEY, Free<::EVP_PKEY_free>>;
-using Certificate = std::unique_ptr<X509, Free<::X509_free>>;
-using Buffer = std::unique_ptr<BIO, Free<::BIO_free_all>>;
 
 Key make_key() {
   Key key(::EVP_EC_gen("P-256"));
@@ -118,32 +106,21 @@ Result<std::string> alternative_names(const std::vector<std::string>& names) {
 
 }  // namespace
 
-Status make_authority(const std::string& directory, int days) {
-  TRY_STATUS(make_directory(directory));
+Authority new_authority(int days) {
   const Key key = make_key();
   const Certificate certificate = begin_certificate("Plumeria authority", *key, days);
   add_extension(*certificate, *certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
   add_extension(*certificate, *certificate, NID_key_usage, "critical,keyCertSign");
   sign(*certificate, *certificate, *key);
-  TRY_STATUS(write_new(directory + "/ca.key", to_text(*key), 0600));
-  return write_new(directory + "/ca.crt", to_text(*certificate), 0644);
+  return {to_text(*certificate), to_text(*key)};
 }
 
-Status issue_certificate(const std::string& authority, const std::string& to,
-                         const std::string& machine, const std::vector<std::string>& names,
-                         int days) {
-  const std::string ca_path = authority + "/ca.crt", ca_key_path = authority + "/ca.key";
-  TRY(const Bytes ca_text, read_file(ca_path, file_size_max));
-  TRY(const Bytes ca_key_text, read_file(ca_key_path, file_size_max));
+Result<Credentials> issue_credentials(const Authority& authority, const std::string& machine,
+                                      const std::vector<std::string>& names, int days) {
   TRY(const std::string alternatives, alternative_names(names));
-  const Buffer ca_buffer(::BIO_new_mem_buf(ca_text.data(), static_cast<int>(ca_text.size())));
-  const Buffer key_buffer(
-      ::BIO_new_mem_buf(ca_key_text.data(), static_cast<int>(ca_key_text.size())));
-  const Certificate ca(::PEM_read_bio_X509(ca_buffer.get(), nullptr, nullptr, nullptr));
-  const Key ca_key(::PEM_read_bio_PrivateKey(key_buffer.get(), nullptr, nullptr, nullptr));
-  ::ERR_clear_error();
-  if (ca == nullptr) return fail(Errc::invalid, ca_path + " is no certificate");
-  if (ca_key == nullptr) return fail(Errc::invalid, ca_key_path + " is no key");
+  const Certificate ca = certificate_in(authority.certificate);
+  const Key ca_key = key_in(authority.key);
+  if (ca == nullptr || ca_key == nullptr) return fail(Errc::corrupt, "certificate authority");
 
   const Key key = make_key();
   const Certificate certificate = begin_certificate(machine.substr(0, common_name_max), *key, days);
@@ -153,10 +130,35 @@ Status issue_certificate(const std::string& authority, const std::string& to,
                 names.empty() ? "clientAuth" : "serverAuth,clientAuth");
   if (!names.empty()) add_extension(*certificate, *ca, NID_subject_alt_name, alternatives);
   sign(*certificate, *ca, *ca_key);
-  TRY_STATUS(make_directory(to));
-  TRY_STATUS(write_new(to + "/node.key", to_text(*key), 0600));
-  TRY_STATUS(write_new(to + "/node.crt", to_text(*certificate), 0644));
-  return write_new(to + "/ca.crt", std::string(as_text(ca_text)), 0644);
+  return Credentials{authority.certificate, to_text(*certificate), to_text(*key)};
+}
+
+Status make_authority(const std::string& directory, int days) {
+  TRY_STATUS(make_directory(directory));
+  const Authority authority = new_authority(days);
+  TRY_STATUS(write_new(directory + "/ca.key", authority.key, 0600));
+  return write_new(directory + "/ca.crt", authority.certificate, 0644);
+}
+
+Result<Authority> read_authority(const std::string& directory) {
+  const std::string certificate_path = directory + "/ca.crt", key_path = directory + "/ca.key";
+  TRY(const Bytes certificate, read_file(certificate_path, file_size_max));
+  TRY(const Bytes key_text, read_file(key_path, file_size_max));
+  const std::string certificate_text(as_text(certificate));
+  if (certificate_in(certificate_text) == nullptr) {
+    return fail(Errc::invalid, certificate_path + " is no certificate");
+  }
+  // The key is encoded again, so that a password is asked for only once.
+  const Key key = key_in(std::string(as_text(key_text)));
+  if (key == nullptr) return fail(Errc::invalid, key_path + " is no key");
+  return Authority{certificate_text, to_text(*key)};
+}
+
+Status write_credentials(const Credentials& credentials, const std::string& directory) {
+  TRY_STATUS(make_directory(directory));
+  TRY_STATUS(write_new(directory + "/node.key", credentials.key, 0600));
+  TRY_STATUS(write_new(directory + "/node.crt", credentials.certificate, 0644));
+  return write_new(directory + "/ca.crt", credentials.authority, 0644);
 }
 
 }  // namespace plumeria::os

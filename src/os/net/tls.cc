@@ -13,11 +13,13 @@
 #include <cstring>
 #include <ctime>
 #include <mutex>
+#include <optional>
 #include <utility>
 
 #include "base/check.h"
 #include "base/log.h"
 #include "os/file/host_path.h"
+#include "os/net/pem.h"
 
 namespace plumeria::os {
 namespace {
@@ -30,19 +32,36 @@ std::string ssl_error() {
   return reason != nullptr ? reason : "unknown";
 }
 
-struct FreeContext {
-  void operator()(SSL_CTX* context) const { ::SSL_CTX_free(context); }
-};
-struct FreeSession {
-  void operator()(SSL* session) const { ::SSL_free(session); }
-};
+using TlsContext = std::unique_ptr<SSL_CTX, Free<::SSL_CTX_free>>;
 
-using TlsContext = std::unique_ptr<SSL_CTX, FreeContext>;
-
-Result<TlsContext> read_context(const std::string& directory, bool may_ask_for_password) {
+// Returns a context that still lacks its certificates and its key.
+TlsContext new_context() {
   TlsContext owned(::SSL_CTX_new(::TLS_method()));
   SSL_CTX* const context = owned.get();
   CHECK(context != nullptr && ::SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1);
+  ::SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
+  ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
+  ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+  return owned;
+}
+
+Result<TlsContext> context_of(const Credentials& credentials) {
+  TlsContext owned = new_context();
+  SSL_CTX* const context = owned.get();
+  const Certificate authority = certificate_in(credentials.authority);
+  const Certificate certificate = certificate_in(credentials.certificate);
+  const Key key = key_in(credentials.key);
+  if (!authority || !certificate || !key) return fail(Errc::invalid, "TLS: credentials");
+  if (::X509_STORE_add_cert(::SSL_CTX_get_cert_store(context), authority.get()) != 1 ||
+      ::SSL_CTX_use_cert_and_key(context, certificate.get(), key.get(), nullptr, 1) != 1) {
+    return fail(Errc::invalid, "TLS: " + ssl_error());
+  }
+  return owned;
+}
+
+Result<TlsContext> read_context(const std::string& directory, bool may_ask_for_password) {
+  TlsContext owned = new_context();
+  SSL_CTX* const context = owned.get();
   if (!may_ask_for_password) {
     ::SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
   }
@@ -59,9 +78,6 @@ Result<TlsContext> read_context(const std::string& directory, bool may_ask_for_p
   }
   if (::SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1) return wrong(key);
   if (::SSL_CTX_check_private_key(context) != 1) return wrong(key);
-  ::SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
-  ::SSL_CTX_set_num_tickets(context, 0);  // Every connection shows its certificate.
-  ::SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   return owned;
 }
 
@@ -79,14 +95,13 @@ bool is_of_a_server(const TlsContext& context) {
 }  // namespace
 
 struct TlsIdentity::State {
-  explicit State(const std::string& path) : directory(path) {}
-
   SSL* new_session(bool as_server) {
     const std::lock_guard lock(mutex);
     serves |= as_server;
     const std::time_t now = std::time(nullptr);
     // At most once a second, because any stranger can make sessions fail.
-    if (now != read_again_at && (has_failed.exchange(false) || certificate_expires(context, 0))) {
+    if (directory && now != read_again_at &&
+        (has_failed.exchange(false) || certificate_expires(context, 0))) {
       read_again_at = now;
       const Status renewed = renew();
       const std::string why_not = renewed ? "" : renewed.error().what;
@@ -98,19 +113,19 @@ struct TlsIdentity::State {
   }
 
   Status renew() {
-    TRY_STATUS(directory.check());
-    TRY(TlsContext found, read_context(directory.name(), /*may_ask_for_password=*/false));
+    TRY_STATUS(directory->check());
+    TRY(TlsContext found, read_context(directory->name(), /*may_ask_for_password=*/false));
     if (serves && !is_of_a_server(found)) {
-      return fail(Errc::invalid, "that in " + directory.name() + " is not one of a server");
+      return fail(Errc::invalid, "that in " + directory->name() + " is not one of a server");
     }
     if (certificate_expires(found, 0) && !certificate_expires(context, 0)) {
-      return fail(Errc::invalid, "that in " + directory.name() + " has expired");
+      return fail(Errc::invalid, "that in " + directory->name() + " has expired");
     }
     context = std::move(found);  // Sessions keep the one that they began with.
     return {};
   }
 
-  const PathToReopen directory;
+  std::optional<PathToReopen> directory;  // set before the first session, or never
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
@@ -123,8 +138,15 @@ TlsIdentity::TlsIdentity(std::shared_ptr<State> state) : state_(std::move(state)
 TlsIdentity::~TlsIdentity() = default;
 
 Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& directory) {
-  auto state = std::make_shared<State>(directory);
+  auto state = std::make_shared<State>();
+  state->directory.emplace(directory);
   TRY(state->context, read_context(directory, /*may_ask_for_password=*/true));
+  return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
+}
+
+Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::of(const Credentials& credentials) {
+  auto state = std::make_shared<State>();
+  TRY(state->context, context_of(credentials));
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 
@@ -143,7 +165,7 @@ bool TlsIdentity::expires_within(int days) const {
 
 struct TlsSession::State {
   std::shared_ptr<TlsIdentity::State> identity;
-  std::unique_ptr<SSL, FreeSession> session;
+  std::unique_ptr<SSL, Free<::SSL_free>> session;
   BIO* incoming = nullptr;  // both owned by the session
   BIO* outgoing = nullptr;
 };

@@ -8,7 +8,7 @@
 // `node.key`, made by certificates.h or by any other tool. Both sides present a certificate. A
 // client also checks that the server's certificate is for the address that it connected to.
 //
-// Renewal     Certificates can be replaced under a running process. After a session has failed, or
+// Renewal     The files can be replaced under a running process. After a session has failed, or
 //             when the own certificate has expired, the next session reads the directory again, at
 //             most once a second. The old identity stays in use if that fails, if the new
 //             certificate has expired, or if a server finds a client's certificate.
@@ -23,6 +23,7 @@
 
 #include "base/bytes.h"
 #include "base/result.h"
+#include "os/net/certificates.h"
 
 namespace plumeria::os {
 
@@ -30,6 +31,8 @@ class TlsIdentity {
  public:
   // Errc::no_entry, access, invalid: the message names the file.
   static Result<std::shared_ptr<const TlsIdentity>> load(const std::string& directory);
+  // An identity without files, which is never renewed. Errc::invalid if a part does not decode.
+  static Result<std::shared_ptr<const TlsIdentity>> of(const Credentials& credentials);
   ~TlsIdentity();
   TlsIdentity(const TlsIdentity&) = delete;
   TlsIdentity& operator=(const TlsIdentity&) = delete;

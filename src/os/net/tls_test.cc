@@ -48,7 +48,9 @@ class TlsTest : public testing::Test {
                                            const std::vector<std::string>& names, int days = 10,
                                            const std::string& authority = "ca") {
     const std::string to = directory + "/" + name;
-    const Status issued = issue_certificate(directory + "/" + authority, to, name, names, days);
+    const Authority issuer = read_authority(directory + "/" + authority).value();
+    const Status issued =
+        write_credentials(issue_credentials(issuer, name, names, days).value(), to);
     EXPECT_TRUE(issued.has_value()) << (issued ? "" : issued.error().message());
     return *TlsIdentity::load(to);
   }
@@ -96,6 +98,18 @@ TEST_F(TlsTest, MachinesOfOneAuthorityTalk) {
   EXPECT_EQ(talk(client), "xxxxx");
   EXPECT_EQ(talk(client, net::message_size_max), std::string(net::message_size_max, 'x'));
   EXPECT_THAT(warnings, ElementsAre());
+}
+
+TEST_F(TlsTest, IdentitiesInMemoryAdmitOnlyTheirOwnAuthority) {
+  const auto in_memory = [](const Authority& authority, const std::vector<std::string>& names) {
+    return TlsIdentity::of(issue_credentials(authority, "process", names, 10).value()).value();
+  };
+  const Authority ours = new_authority(10);
+  server_identity = in_memory(ours, {"127.0.0.1"});
+  EXPECT_THAT(talk(in_memory(new_authority(10), {})), HasSubstr("TLS: "));
+  EXPECT_NE(talk(nullptr), "xxxxx");
+  // After these failures an identity with a directory would read that again.
+  EXPECT_EQ(talk(in_memory(ours, {})), "xxxxx");
 }
 
 TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
@@ -190,8 +204,10 @@ TEST_F(TlsTest, MistakesAreNamed) {
   ASSERT_FALSE(none.has_value());
   EXPECT_THAT(none.error().message(), HasSubstr("none/ca.crt"));
   EXPECT_EQ(make_authority(directory + "/ca", 10).error().code, Errc::exist);
-  EXPECT_EQ(issue_certificate(directory + "/ca", directory + "/x", "x", {"a,b"}, 10).error().code,
-            Errc::invalid);
+  EXPECT_EQ(issue_credentials(new_authority(10), "x", {"a,b"}, 10).error().code, Errc::invalid);
+  EXPECT_EQ(issue_credentials({"no certificate", "no key"}, "x", {}, 10).error().code,
+            Errc::corrupt);
+  EXPECT_EQ(TlsIdentity::of({}).error().code, Errc::invalid);
 }
 
 }  // namespace

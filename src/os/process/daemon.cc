@@ -7,6 +7,7 @@
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/syslog_sink.h>
 #include <spdlog/spdlog.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <syslog.h>
@@ -18,6 +19,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <fstream>
 #include <memory>
 #include <vector>
@@ -197,6 +199,14 @@ std::string absolute(const std::string& path) {
   return whole;
 }
 
+// Returns nothing unless standard error is a regular file that still has a name.
+std::optional<PathToReopen> file_of_standard_error() {
+  std::error_code error;
+  const std::filesystem::path path = std::filesystem::read_symlink("/proc/self/fd/2", error);
+  if (error || !std::filesystem::is_regular_file(path, error)) return std::nullopt;
+  return PathToReopen(path);
+}
+
 constexpr const char* attempts_variable = "PLUMERIA_ATTEMPTS";
 constexpr int pause_max = 30;  // seconds
 
@@ -230,10 +240,17 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   options_.log = absolute(options_.log);
   options_.pid_file = absolute(options_.pid_file);
   if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);
+  if (options_.foreground) standard_error_file_ = file_of_standard_error();
   std::string wrong;
   if (is_again()) {
     pause_before_retry(attempts_, options_.foreground);
     if (!options_.foreground && ::chdir("/") != 0) wrong = "cannot change to /";
+  } else if (options_.is_detached) {
+    ::prctl(PR_SET_NAME, program_invocation_short_name);  // instead of "exe"
+    if (!redirect(options_.log).empty()) {
+      options_.log = "syslog";
+      log_file_.reset();
+    }
   } else if (!options_.foreground) {
     int ends[2];
     if (::pipe2(ends, O_CLOEXEC) != 0) {
@@ -300,6 +317,13 @@ void Daemon::ready(std::string_view message) {
   if (to_command_ >= 0) ::setsid();
   if (!message.empty()) log_info(message);
   tell(EXIT_SUCCESS, message);
+}
+
+std::string Daemon::log_for_another() const {
+  if (log_file_) return log_file_->check() ? log_file_->name() : "syslog";
+  // In the foreground, standard error is often a pipe or a terminal, which must not be kept open.
+  return standard_error_file_ && standard_error_file_->check() ? standard_error_file_->name()
+                                                               : "syslog";
 }
 
 bool Daemon::is_next_life() { return std::getenv(attempts_variable) != nullptr; }

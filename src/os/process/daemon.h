@@ -25,6 +25,9 @@ namespace plumeria::os {
 
 struct DaemonOptions {
   bool foreground = false;
+  // The process is a DetachedProcess: no command waits for it, so it does not fork. It falls back
+  // to syslog if it cannot open its log file.
+  bool is_detached = false;
   std::string log = "/var/log/plumeria.log";  // or "syslog"; unused in the foreground
   std::string pid_file;                       // empty: none
   std::string name;                           // in each line of the log
@@ -61,6 +64,9 @@ class Daemon {
   // the same arguments, environment and process id. If the daemon was not ready() yet, the next
   // attempt starts after a pause that grows.
   [[noreturn]] void begin_again(const Error& error);
+  // A value of DaemonOptions::log with which another daemon logs where this one does. It is
+  // "syslog" unless this one's messages go to a regular file that can safely be opened again.
+  std::string log_for_another() const;
   static bool is_next_life();
   // Whether begin_again() started this run. No command waits for it, and errors may be transient.
   bool is_again() const { return attempts_ > 0; }
@@ -69,7 +75,8 @@ class Daemon {
   void tell(int exit_code, std::string_view message);
 
   DaemonOptions options_;
-  std::optional<PathToReopen> log_file_;  // none in the foreground, and with syslog
+  std::optional<PathToReopen> log_file_;             // none in the foreground, and with syslog
+  std::optional<PathToReopen> standard_error_file_;  // only in the foreground
   std::string started_in_;
   int attempts_ = 0;  // restarts since the daemon was last ready
   bool is_ready_ = false;

@@ -17,13 +17,14 @@ namespace plumeria::os {
 
 void adopt_orphans() { ::prctl(PR_SET_CHILD_SUBREAPER, 1); }
 
-std::vector<pid_t> descendants() {
+std::vector<pid_t> descendants(const std::vector<pid_t>& spared) {
   std::multimap<pid_t, pid_t> children;
   std::error_code error;
   for (const auto& entry : std::filesystem::directory_iterator("/proc", error)) {
     const std::string name = entry.path().filename();
     pid_t pid = 0;
     if (std::from_chars(name.data(), name.data() + name.size(), pid).ec != std::errc{}) continue;
+    if (std::ranges::count(spared, pid) > 0) continue;
     std::ifstream file(entry.path() / "stat");
     std::string text;
     std::getline(file, text, '\0');
@@ -44,13 +45,13 @@ std::vector<pid_t> descendants() {
   return all;
 }
 
-void signal_descendants(int number) {
+void signal_descendants(int number, const std::vector<pid_t>& spared) {
   // After any other signal a process may keep forking faster than its children can be found.
   const bool halts = number == SIGSTOP || number == SIGKILL;
   std::set<pid_t> told;
   for (bool found = true; found;) {
     found = false;
-    for (const pid_t pid : descendants()) {
+    for (const pid_t pid : descendants(spared)) {
       if (!told.insert(pid).second) continue;
       ::kill(pid, number);
       found = halts;

@@ -42,6 +42,13 @@ void fill_standard_descriptors() {
 
 bool is_terminal(std::FILE* stream) { return ::isatty(::fileno(stream)) == 1; }
 
+std::string read_line() {
+  // Without a buffer, so that what follows the line is left for the next reader.
+  std::string line;
+  for (char next = 0; ::read(STDIN_FILENO, &next, 1) == 1 && next != '\n';) line += next;
+  return line;
+}
+
 void raise_open_files_max() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;
@@ -58,5 +65,7 @@ std::size_t open_files_max() {
 void pass_on_variable(const char* name, const std::string& value) {
   ::setenv(name, value.c_str(), 1);
 }
+
+void withhold_variable(const char* name) { ::unsetenv(name); }
 
 }  // namespace plumeria::os

@@ -1,6 +1,6 @@
 // The identity of this process, and what it has inherited: terminal, limits and environment.
 //
-// Threads     Any, except for pass_on_variable().
+// Threads     Any, except for the changes of the environment.
 // Errors      None. A value that cannot be determined is replaced by a harmless one.
 #pragma once
 
@@ -25,6 +25,8 @@ int fork_depth();
 // number of standard error, and messages would be written into it.
 void fill_standard_descriptors();
 bool is_terminal(std::FILE* stream);
+// Waits for a line of standard input, and returns it without its newline; empty at the end.
+std::string read_line();
 
 // Raises the limit on open files as far as this process may.
 void raise_open_files_max();
@@ -33,5 +35,7 @@ std::size_t open_files_max();
 // Sets an environment variable for the programs that this process starts or executes. No other
 // thread may read the environment meanwhile.
 void pass_on_variable(const char* name, const std::string& value);
+// Removes an environment variable, under the same condition.
+void withhold_variable(const char* name);
 
 }  // namespace plumeria::os

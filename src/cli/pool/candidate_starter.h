@@ -1,0 +1,47 @@
+// Starts a provisional `plumeria lockd` when a store on a pool has no coordinator.
+//
+// The candidate is a process of its own. So a crash of the mount spares the coordinator, and the
+// replay of a log never delays a FUSE request. It ends by itself (serve/candidate.h).
+//
+// Ownership  Borrows the executor. Destroying the starter leaves its candidates running.
+// Threads    Every call comes from the executor.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "os/process/detached_process.h"
+#include "serve/coordinator_finder.h"
+
+namespace plumeria::cli {
+
+// What a mount or a command passes on to the candidates that it starts.
+struct StarterOptions {
+  std::string listen;          // as for `lockd --listen`; empty: its default
+  std::string log = "syslog";  // as for --log
+};
+
+// The arguments of `plumeria` that run a provisional candidate.
+std::vector<std::string> candidate_arguments(const std::string& url, const StarterOptions& options,
+                                             const serve::Vacancy& vacancy);
+
+class CandidateStarter {
+ public:
+  CandidateStarter(os::RealExecutor& executor, std::string url, StarterOptions options);
+
+  // Does nothing while an earlier candidate is still at work on the same vacancy. One that has won
+  // and then fallen silent does not count, or a single mount would wait for it for ever.
+  void start(const serve::Vacancy& vacancy);
+  // The candidates that have not ended.
+  std::vector<pid_t> running() const;
+
+ private:
+  os::RealExecutor& executor_;
+  const std::string url_;
+  const StarterOptions options_;
+  std::vector<std::unique_ptr<os::DetachedProcess>> candidates_;  // the latest is last
+  serve::Vacancy latest_vacancy_;
+};
+
+}  // namespace plumeria::cli

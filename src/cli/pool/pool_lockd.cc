@@ -1,0 +1,178 @@
+#include "cli/pool/pool_lockd.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <optional>
+#include <utility>
+
+#include "base/log.h"
+#include "cli/admin/admin.h"
+#include "cli/output/lock_report.h"
+#include "cli/output/pool_report.h"
+#include "cli/output/status_report.h"
+#include "cli/pool/pool_store.h"
+#include "os/process/this_process.h"
+#include "serve/candidate.h"
+
+namespace plumeria::cli {
+namespace {
+
+using Role = serve::Candidate::Role;
+
+constexpr Duration role_look_again = 20ms;
+// A coordinator that cannot record its resignation in this time leaves as if it had crashed.
+constexpr Duration resign_timeout = 10s;
+
+const char* role_name(Role role) {
+  return role == Role::coordinator ? "coordinator" : role == Role::member ? "member" : "waiting";
+}
+
+class PoolLockd {
+ public:
+  PoolLockd(Runtime& runtime, Launch& launch, const PoolLockdOptions& options)
+      : runtime_(runtime),
+        launch_(launch),
+        options_(options),
+        store_(runtime, options.url, options.timeout) {
+    runtime.on_signal([this](int signal) { signalled(signal); });
+  }
+
+  Task<Status> run() {
+    CO_TRY_STATUS(co_await store_.open());
+    // The starter of a provisional candidate has checked this, and waits for it.
+    if (!options_.is_provisional) CO_TRY_STATUS(co_await store_.check_may_coordinate());
+    CO_TRY_STATUS(co_await listen());
+    candidate_.emplace(runtime_.world(), store_.disk(), *transport_, candidate_options());
+    admin_.emplace(
+        *transport_, [this] { return status(); },
+        [this](const nlohmann::json& asked) { return page_of_locks(asked); });
+    tasks_.spawn(announce());
+    const Status ended = co_await candidate_->run();
+    is_ending_ = true;
+    if (ended) log_info("ending");
+    co_await store_.close();
+    co_return ended;
+  }
+
+ private:
+  // The certificate must name the published host, and the port is known only after listening.
+  Task<Status> listen() {
+    const std::string own_host = stores::local_ip_address(store_.disk().store());
+    const std::string wanted =
+        options_.listen.empty() ? os::join_address(own_host, "0") : options_.listen;
+    CO_TRY(const os::Place named,
+           os::parse_address(options_.address.empty() ? wanted : options_.address));
+    const std::string host = os::is_any_host(named.host) ? own_host : named.host;
+    std::vector<std::string> hosts(1, host);
+    os::AsioTransport::Options secure;
+    secure.retry_max = reconnect_pause_max;
+    CO_TRY(secure.tls, co_await store_.identity(std::move(hosts)));
+    transport_.emplace(runtime_.executor, runtime_.random, secure);
+    CO_TRY(const std::string listening, transport_->listen(wanted));
+    CO_TRY(const os::Place bound, os::parse_address(listening));
+    address_ = os::join_address(host, options_.address.empty() ? bound.port : named.port);
+    co_return Status();
+  }
+
+  serve::CandidateOptions candidate_options() const {
+    serve::CandidateOptions options;
+    options.address = address_;
+    options.label = coordinator_label(os::host_name(), os::process_id());
+    options.lease_duration = store_.lease_duration();
+    options.program_deadline = options_.program_deadline;
+    options.log_size = store_.superblock().log_size;
+    options.geometry = store_.superblock().geometry;
+    options.is_provisional = options_.is_provisional;
+    options.stalled_version = options_.vacancy.stalled_version;
+    options.unreachable_epoch = options_.vacancy.unreachable_epoch;
+    return options;
+  }
+
+  // Lets the command return once the candidate has a role, so that what follows it finds one.
+  Task<void> announce() {
+    const TimePoint until = runtime_.executor.now() + options_.timeout;
+    while (!options_.is_provisional && !is_ending_ && candidate_->role() == Role::waiting &&
+           runtime_.executor.now() < until) {
+      co_await sleep_for(runtime_.world(), role_look_again);
+    }
+    if (is_ending_) co_return;
+    launch_.ready(description());
+  }
+
+  void signalled(int signal) {
+    if (!launch_.take_signal(signal)) return;
+    launch_.end_if_starting(signal);
+    if (std::exchange(is_ending_, true)) return;
+    candidate_->stop();
+    runtime_.executor.at(runtime_.executor.now() + resign_timeout, [this] {
+      launch_.die({Errc::unavailable, options_.url + " (ending without having resigned)"});
+    });
+  }
+
+  std::string description() const {
+    const Role role = candidate_->role();
+    return absl::StrCat(options_.is_provisional ? "provisional " : "",
+                        role == Role::waiting ? "candidate" : role_name(role), " at ", address_,
+                        " for ", options_.url);
+  }
+
+  nlohmann::json status() const {
+    const Role role = candidate_->role();
+    nlohmann::json status{{"what", description()},
+                          {"pid", os::process_id()},
+                          {"address", address_},
+                          {"role", role_name(role)}};
+    if (role == Role::coordinator) status["server"] = report(candidate_->status());
+    if (role == Role::member) status["member"] = report(candidate_->member().status());
+    return status;
+  }
+
+  nlohmann::json page_of_locks(const nlohmann::json& asked) {
+    const lockd::ListQuestion question = list_question(asked);
+    switch (candidate_->role()) {
+      case Role::coordinator:
+        return page_to_json(candidate_->locks().program_locks(question));
+      case Role::member:
+        return page_to_json(candidate_->member().program_locks(question));
+      case Role::waiting:
+        break;
+    }
+    return page_to_json(lockd::ListPage());
+  }
+
+  Runtime& runtime_;
+  Launch& launch_;
+  const PoolLockdOptions& options_;
+  PoolStore store_;
+  std::string address_;  // as published
+  std::optional<os::AsioTransport> transport_;
+  std::optional<serve::Candidate> candidate_;
+  std::optional<AdminServer> admin_;
+  bool is_ending_ = false;
+  TaskScope tasks_;
+};
+
+}  // namespace
+
+Status check_coordinator_address(const std::string& address) {
+  if (address.empty()) return {};
+  TRY(const os::Place place, os::parse_address(address));
+  if (place.unix_path.empty()) return {};
+  return fail(Errc::invalid, address + " (a coordinator on a pool needs HOST:PORT)");
+}
+
+Exit run_pool_lockd(const PoolLockdOptions& options, LaunchOptions launch_options) {
+  for (const std::string& address : {options.listen, options.address}) {
+    const Status usable = check_coordinator_address(address);
+    if (!usable) return complain(usable.error());
+  }
+  launch_options.name = absl::StrCat("lockd ", options.url);
+  launch_options.is_detached = options.is_provisional;
+  Launch launch(std::move(launch_options));
+  Runtime runtime;
+  PoolLockd lockd(runtime, launch, options);
+  const Status ended = runtime.executor.run_until_done(lockd.run());
+  return ended ? Exit::ok : launch.failed(ended.error());
+}
+
+}  // namespace plumeria::cli

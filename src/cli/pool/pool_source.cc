@@ -1,0 +1,129 @@
+#include "cli/pool/pool_source.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <optional>
+#include <utility>
+
+#include "cli/output/pool_report.h"
+#include "cli/pool/pool_store.h"
+#include "fsck/repair/store_claim.h"
+#include "serve/coordinator_finder.h"
+
+namespace plumeria::cli {
+namespace {
+
+constexpr Duration cluster_worth_telling = 3s;  // A cluster that is merely busy answers sooner.
+
+Task<Status> open_and_tell(Runtime& runtime, PoolStore& store, const Tell& tell) {
+  const TimerId timer =
+      runtime.executor.at(runtime.executor.now() + cluster_worth_telling, [&store, &tell] {
+        tell(absl::StrCat(store.url(), " (no answer from the Ceph cluster yet); trying for ",
+                          std::chrono::duration<double>(store.timeout()).count(), " s"));
+      });
+  const Status opened = co_await store.open();
+  runtime.executor.cancel(timer);
+  co_return opened;
+}
+
+class PoolSource final : public MountSource {
+ public:
+  PoolSource(Runtime& runtime, std::string url, StarterOptions options)
+      : runtime_(runtime),
+        url_(std::move(url)),
+        listen_(options.listen),
+        starter_(runtime.executor, url_, std::move(options)) {}
+
+  Task<Status> start(Duration timeout, const Tell& tell) override {
+    store_.emplace(runtime_, url_, timeout);
+    CO_TRY_STATUS(co_await open_and_tell(runtime_, *store_, tell));
+    CO_TRY_STATUS(co_await store_->check_may_coordinate());
+    os::AsioTransport::Options secure;
+    secure.retry_max = reconnect_pause_max;
+    CO_TRY(secure.tls, co_await store_->identity(std::vector<std::string>()));
+    CO_TRY_STATUS(check_listen_address(secure));
+    transport_.emplace(runtime_.executor, runtime_.random, secure);
+    serve::FinderOptions options;
+    options.lease_duration = store_->lease_duration();
+    options.on_vacancy = [this](const serve::Vacancy& vacancy) { starter_.start(vacancy); };
+    finder_ = serve::CoordinatorFinder::start(runtime_.world(), store_->disk(), *transport_,
+                                              std::move(options));
+    co_return Status();
+  }
+  void ending() override {}
+  Task<Status> stop() override {
+    (void)co_await store_->within(pool_close_timeout, with_status(finder_->stop()));
+    co_await store_->close();
+    co_return Status();
+  }
+
+  disk::VirtualDisk& disk() override { return store_->disk(); }
+  net::Transport& transport() override { return *finder_; }
+  net::PeerId lock_server() override { return finder_->coordinator(); }
+  std::vector<pid_t> helpers() const override { return starter_.running(); }
+  void report_to(nlohmann::json& to) override {
+    to["coordinator"] = coordinator_report(finder_->view());
+    const std::string why_not = finder_->last_error(finder_->coordinator());
+    to["connection"] = why_not.empty() ? finder_->address() + ", connected"
+                                       : "not connected to a coordinator: " + why_not;
+  }
+
+ private:
+  // A wrong host would otherwise show only when the present coordinator dies. The port is not
+  // tried, because a candidate of another mount on this machine may have it.
+  Status check_listen_address(const os::AsioTransport::Options& secure) {
+    if (listen_.empty()) return {};
+    TRY(os::Place place, os::parse_address(listen_));
+    os::AsioTransport trial(runtime_.executor, runtime_.random, secure);
+    TRY_STATUS(trial.listen(os::join_address(place.host, "0")));
+    return {};
+  }
+
+  Runtime& runtime_;
+  const std::string url_, listen_;
+  CandidateStarter starter_;
+  std::optional<PoolStore> store_;
+  std::optional<os::AsioTransport> transport_;
+  std::unique_ptr<serve::CoordinatorFinder> finder_;
+};
+
+class PoolReader final : public StoreReader {
+ public:
+  PoolReader(Runtime& runtime, std::string url) : runtime_(runtime), url_(std::move(url)) {}
+
+  Task<Status> open(Duration timeout, const Tell& tell) override {
+    store_.emplace(runtime_, url_, timeout);
+    return open_and_tell(runtime_, *store_, tell);
+  }
+  Task<Status> check_unused() override {
+    if (unused_at_) {
+      CO_TRY(const lock::View view, co_await store_->read_view());
+      if (view.epoch == *unused_at_) co_return Status();
+      co_return fail(Errc::in_use, url_ + " (somebody began to use it while it was read)");
+    }
+    CO_TRY(const fsck::StoreUse use, co_await store_->observe_unused());
+    unused_at_ = use.view.epoch;
+    co_return Status();
+  }
+  Task<void> close() override { return store_->close(); }
+  disk::VirtualDisk& disk() override { return store_->disk(); }
+
+ private:
+  Runtime& runtime_;
+  const std::string url_;
+  std::optional<PoolStore> store_;
+  std::optional<lock::Epoch> unused_at_;  // Every new coordinator raises the epoch.
+};
+
+}  // namespace
+
+std::unique_ptr<MountSource> make_pool_source(Runtime& runtime, std::string url,
+                                              StarterOptions options) {
+  return std::make_unique<PoolSource>(runtime, std::move(url), std::move(options));
+}
+
+std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url) {
+  return std::make_unique<PoolReader>(runtime, std::move(url));
+}
+
+}  // namespace plumeria::cli

@@ -1,0 +1,30 @@
+// Finds out who coordinates a store on a pool, for the commands that only ask. No coordinator is
+// started, and nothing is written.
+//
+// Threads  Blocks, and has an executor of its own.
+#pragma once
+
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+
+#include "base/result.h"
+#include "lock/view.h"
+#include "os/net/tls.h"
+
+namespace plumeria::cli {
+
+struct PoolStatus {
+  nlohmann::json store;
+  lock::View view;
+  bool has_coordinator = false;                // The view names one, and it answers or beats.
+  std::optional<nlohmann::json> server;        // the coordinator's own report, if it answers
+  std::shared_ptr<const os::TlsIdentity> tls;  // for further questions, if it has a coordinator
+};
+
+// Takes a quarter of a lease duration if the view names a coordinator that has fallen silent.
+// A signal ends the process.
+Result<PoolStatus> look_at_pool(const std::string& url);
+
+}  // namespace plumeria::cli

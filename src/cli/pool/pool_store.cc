@@ -1,0 +1,148 @@
+#include "cli/pool/pool_store.h"
+
+#include <absl/strings/str_cat.h>
+
+#include "base/log.h"
+#include "cli/pool/ceph_access.h"
+#include "fsck/scan/superblocks.h"
+
+namespace plumeria::cli {
+namespace {
+
+// The setting holds the certificate and then the key, both in PEM format.
+constexpr const char* authority_setting = "authority";
+constexpr std::string_view key_begins = "-----BEGIN PRIVATE KEY-----";
+// Nobody renews these certificates, and each process throws its own away when it ends.
+constexpr int certificate_days = 36500;
+
+}  // namespace
+
+PoolStore::PoolStore(Runtime& runtime, std::string url, Duration timeout)
+    : runtime_(runtime), url_(std::move(url)), timeout_(timeout) {}
+
+Error PoolStore::named(Error error) const {
+  if (error.what.starts_with(url_)) return error;
+  error.what = url_ + (error.what.empty() ? "" : ": " + error.what);
+  return error;
+}
+
+Error PoolStore::no_answer(Duration timeout) const {
+  return {Errc::unavailable,
+          absl::StrCat(url_, " (the pool has not answered for ",
+                       std::chrono::duration<double>(timeout).count(),
+                       " s; `ceph health detail` tells whether OSDs or monitors are down)")};
+}
+
+Task<Result<PoolStore::Connection>> PoolStore::connect(bool encrypts) {
+  stores::CephOptions options = ceph_options();
+  options.timeout = timeout_;
+  options.encrypts = encrypts;
+  return stores::connect_to_pool(runtime_.executor, *stores::parse_rados_url(url_), options);
+}
+
+Task<Status> PoolStore::open_disk() {
+  CO_TRY(Connection connection, co_await connect(/*encrypts=*/false));
+  auto opening = disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_);
+  CO_TRY(disk_, co_await within(timeout_, std::move(opening)));
+  is_open_ = true;
+  co_return Status();
+}
+
+Task<Status> PoolStore::open() {
+  CO_TRY_STATUS(co_await open_disk());
+  Result<format::Superblock> found = co_await within(timeout_, fsck::read_superblock(*disk_));
+  if (found) {
+    superblock_ = *std::move(found);
+    co_return Status();
+  }
+  if (found.error().code != Errc::not_a_store) co_return fail(named(found.error()));
+  co_return fail(Errc::not_a_store,
+                 url_ + " (its mkfs has not finished; `plumeria destroy` removes it)");
+}
+
+Task<Status> PoolStore::make_disk(Connection connection) {
+  CO_TRY_STATUS(co_await stores::check_may_fence(*connection));
+  CO_TRY(disk_, co_await disk::ObjectDisk::create(runtime_.world(), std::move(connection), url_));
+  is_open_ = true;
+  const os::Authority made = os::new_authority(certificate_days);
+  Bytes value = to_bytes(as_bytes(made.certificate + made.key));
+  CO_TRY_STATUS(co_await disk_->set_once(authority_setting, std::move(value)));
+  co_return Status();
+}
+
+Task<Status> PoolStore::create() {
+  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
+  co_return co_await within(timeout_, make_disk(std::move(connection)));
+}
+
+Task<void> PoolStore::close() {
+  if (!std::exchange(is_open_, false)) co_return;
+  const Status closed = co_await within(pool_close_timeout, disk_->close());
+  if (!closed) log_info("not closed: " + closed.error().message());
+}
+
+Task<Status> PoolStore::destroy() {
+  co_await close();
+  CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
+  co_return co_await disk::ObjectDisk::destroy(runtime_.world(), *connection, url_);
+}
+
+Task<Result<bool>> PoolStore::is_empty() {
+  CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
+  CO_TRY(const std::vector<std::string> objects, co_await connection->list_objects(1));
+  co_return objects.empty();
+}
+
+Duration PoolStore::lease_duration() const {
+  return std::chrono::milliseconds(superblock_.lease_milliseconds);
+}
+
+Task<Status> PoolStore::check_may_coordinate() { return stores::check_may_fence(disk_->store()); }
+
+Task<Result<lock::View>> PoolStore::read_view() {
+  CO_TRY(const disk::Register stored,
+         co_await within(timeout_, disk_->read_register(lock::view_register)));
+  if (stored.version == 0) co_return lock::View();
+  co_return lock::decode_view(stored.value);
+}
+
+Task<Result<fsck::StoreUse>> PoolStore::observe_unused() {
+  CO_TRY(const lock::View view, co_await read_view());
+  const Duration timeout = timeout_ + 2 * view.lease_duration;
+  CO_TRY(fsck::StoreUse use, co_await within(timeout, fsck::observe_use(runtime_.world(), *disk_)));
+  const Status unused = fsck::refuse_if_in_use(use);
+  if (!unused) co_return fail(named(unused.error()));
+  co_return use;
+}
+
+Task<Result<Bytes>> PoolStore::read_authority(Connection connection) {
+  CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
+         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_));
+  Result<Bytes> value = co_await encrypted->setting(authority_setting);
+  (void)co_await encrypted->close();  // It has written nothing.
+  co_return value;
+}
+
+// The key must not cross the network in the clear. It gets a connection of its own, so that the
+// cluster's configuration still decides whether file data pay for encryption.
+Task<Result<os::Authority>> PoolStore::authority() {
+  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
+  CO_TRY(const Bytes value, co_await within(timeout_, read_authority(std::move(connection))));
+  const std::string text(as_text(value));
+  const std::size_t key = text.find(key_begins);
+  if (key == std::string::npos) co_return fail(Errc::corrupt, url_ + ": certificate authority");
+  os::Authority found;
+  found.certificate = text.substr(0, key);
+  found.key = text.substr(key);
+  co_return found;
+}
+
+Task<Result<std::shared_ptr<const os::TlsIdentity>>> PoolStore::identity(
+    std::vector<std::string> hosts) {
+  CO_TRY(const os::Authority issuer, co_await authority());
+  CO_TRY(const os::Credentials credentials,
+         os::issue_credentials(issuer, "Plumeria process", hosts, certificate_days));
+  co_return os::TlsIdentity::of(credentials);
+}
+
+}  // namespace plumeria::cli
