@@ -13,7 +13,8 @@ file(GLOB manual_pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/man/*.8)
 install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
 install(FILES share/plumeria.bash RENAME plumeria
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-install(FILES share/plumeria-serve@.service DESTINATION lib/systemd/system)
+install(FILES share/plumeria-lockd@.service share/plumeria-serve@.service
+  DESTINATION lib/systemd/system)
 # One script with four names: what mount(8) and umount(8) look for, if it is in /sbin. For a mount
 # that exists they go by the type that the kernel shows.
 foreach(helper mount.fuse.plumeria umount.fuse.plumeria
@@ -35,7 +36,7 @@ set(CPACK_PACKAGE_DESCRIPTION
 writes the others see at once, and when a machine dies the others go on with
 everything that was fsynced. There is no metadata server: every mount runs the
 whole file system over one shared virtual disk, which is a directory of one of
-the machines. It uses FUSE of the kernel and no library of it.")
+the machines or a Ceph pool. It uses FUSE of the kernel and no library of it.")
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/package)
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)

@@ -3,26 +3,29 @@
 # The commands and their options; tests/install/completion_test.py compares them with --help.
 _plumeria_options() {
   local daemon="--foreground -f --log --pid-file --nice"
+  local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
   case $1 in
-    "") echo "mkfs mount umount sync serve lockd snapshot status lock locks who cert fsck" \
-      "logdump bench version --version" ;;
-    mkfs) echo "--label --log-size --inode-size --lease" ;;
-    mount) echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
+    "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
+      "fsck logdump bench version --version" ;;
+    mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
+    destroy) echo "--yes -y $ceph" ;;
+    mount) echo "--tls -o --cache-size --name-cache --coordinator-listen $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --listen --lease --revoke-deadline $daemon" ;;
-    lockd) echo "--tls --insecure --store --listen --address --timeout $daemon" ;;
+    lockd) echo "--tls --insecure --store --listen --address --revoke-deadline $ceph $daemon" ;;
     snapshot) echo "--tls" ;;
     cert | sync) ;;
-    "cert init" | "cert issue") echo "--days" ;;
-    "snapshot create" | "snapshot list") echo "--tls --timeout --json" ;;
-    "snapshot delete") echo "--tls --timeout" ;;
-    "snapshot mount") echo "--tls -o --cache-size --name-cache --timeout $daemon" ;;
-    status) echo "--tls --json" ;;
-    lock) echo "--tls --store --table --range --timeout --try" ;;
-    locks) echo "--tls --store --table --json" ;;
-    who) echo "--tls --store --table" ;;
-    fsck) echo "--tls --findings --repair --snapshot" ;;
-    logdump) echo "--slot --block --verbose -v --json" ;;
+    "cert init") echo "--days" ;;
+    "cert issue") echo "--days $ceph" ;;
+    "snapshot create" | "snapshot list") echo "--tls --json $ceph" ;;
+    "snapshot delete") echo "--tls $ceph" ;;
+    "snapshot mount") echo "--tls -o --cache-size --name-cache $ceph $daemon" ;;
+    status) echo "--tls --json $ceph" ;;
+    lock) echo "--tls --store --table --range --try $ceph" ;;
+    locks) echo "--tls --store --table --json $ceph" ;;
+    who) echo "--tls --store --table $ceph" ;;
+    fsck) echo "--tls --findings --repair --snapshot $ceph" ;;
+    logdump) echo "--slot --block --verbose -v --json $ceph" ;;
     bench) echo "--files --size --threads --quick --json" ;;
     "bench lock") echo "--tls --count --json" ;;
   esac
@@ -37,14 +40,14 @@ _plumeria_value() {
       [[ $current == *,* ]] && before=${current%,*},
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
-        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=" \
-        -- "${current##*,}")
+        -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=
+          ceph_conf= ceph_user= ceph_keyring=" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames
       mapfile -t COMPREPLY < <(compgen -W "syslog" -- "$current"; compgen -f -- "$current")
       ;;
-    --pid-file | --tls)
+    --pid-file | --tls | --ceph-conf | --ceph-keyring)
       compopt -o filenames
       mapfile -t COMPREPLY < <(compgen -f -- "$current")
       ;;
@@ -56,7 +59,7 @@ _plumeria_value() {
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | \
       --address | --table | --findings | --snapshot | --slot | --files | --size | --threads | \
-      --count | --days | --range | --revoke-deadline) ;;
+      --count | --days | --range | --revoke-deadline | --ceph-user | --coordinator-listen) ;;
     *) return 1 ;;
   esac
 }
@@ -100,7 +103,7 @@ _plumeria() {
     mapfile -t COMPREPLY < <(compgen -W "exclusive shared" -- "$current")
   elif [[ $command == lock && " ${COMP_WORDS[*]:0:COMP_CWORD} " == *" -- "* ]]; then
     mapfile -t COMPREPLY < <(compgen -c -- "$current")
-  elif [[ $command != @(version|lockd|lock|locks|who|"bench lock") ]]; then
+  elif [[ $command != @(version|destroy|lockd|lock|locks|who|"bench lock") ]]; then
     compopt -o filenames
     mapfile -t COMPREPLY < <(compgen -d -- "$current")
   fi

@@ -77,7 +77,7 @@ plumeria mkfs /tmp/store-parent/store
 step unit
 mkdir -p /etc/plumeria
 cp /usr/share/doc/plumeria/example.conf /etc/plumeria/demo.conf
-systemd-analyze verify plumeria-serve@demo.service
+systemd-analyze verify plumeria-serve@demo.service plumeria-lockd@demo.service
 sed -n '/^    \[Unit\]/,/^$/s/^    //p' /usr/share/doc/plumeria/operations.md >/tmp/mnt-b.mount
 grep -q '^Type=fuse.plumeria' /tmp/mnt-b.mount
 systemd-analyze verify /tmp/mnt-b.mount
@@ -134,6 +134,7 @@ class Package(unittest.TestCase):
                   "/usr/sbin/mount.fuseblk.plumeria": "-rwxr-xr-x",
                   "/usr/sbin/umount.fuseblk.plumeria": "-rwxr-xr-x",
                   "/usr/lib/systemd/system/plumeria-serve@.service": "-rw-r--r--",
+                  "/usr/lib/systemd/system/plumeria-lockd@.service": "-rw-r--r--",
                   "/usr/share/bash-completion/completions/plumeria": "-rw-r--r--",
                   "/usr/share/doc/plumeria/copyright": "-rw-r--r--",
                   "/usr/lib/pkgconfig/plumeria-lock.pc": "-rw-r--r--",
