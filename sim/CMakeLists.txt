@@ -2,13 +2,20 @@
 add_layer(sim
   SOURCES checkers/history.cc checkers/shared_state.cc checkers/tree_history.cc
     checkers/whole_history.cc world/disk.cc world/disk_handle.cc world/disk_image.cc
-    world/network.cc world/which_run.cc world/world.cc
+    world/network.cc world/objects.cc world/objects_instance.cc world/stored_object.cc
+    world/which_run.cc world/world.cc
   LINKS base disk format lock net absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_commit(sim)
 add_unit_tests(sim
   SOURCES checkers/history_test.cc checkers/tree_history_test.cc checkers/whole_history_test.cc
     world/contract_test.cc world/disk_test.cc world/network_test.cc world/tell_run.cc
     world/world_test.cc)
+
+# The disk on a pool (src/disk/object), on the simulated pool.
+add_unit_tests(object_disk
+  SOURCES pool/fence_test.cc pool/index_test.cc pool/lifetime_test.cc pool/pool_contract_test.cc
+    pool/snapshots_test.cc pool/space_test.cc world/tell_run.cc
+  LINKS sim)
 
 if(NOT PLUMERIA_VARIANT)
   add_program_test(NAME sim.failure LABELS sim BUILDS sim_test

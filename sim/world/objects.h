@@ -21,6 +21,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "disk/object/object_store.h"
@@ -128,6 +129,10 @@ class SimPool {
     bool is_stalled = false;
     std::vector<Callback> waiting;
   };
+  struct Cut {
+    const Node* node = nullptr;
+    std::vector<Callback> waiting;  // requests and answers
+  };
   struct Plan {
     const Node* node = nullptr;
     std::uint64_t requests = 0;  // that still come before it
@@ -138,6 +143,7 @@ class SimPool {
   void travel(const Node& node, Callback arrive);
   void to_placement_group(const Client& from, std::uint32_t placement_group, Callback arrive);
   void to_monitors(const Client& from, Callback arrive);
+  void to_instance(std::shared_ptr<Client> to, Callback arrive);
   void count(const Client& from, std::uint64_t& counter);
 
   Status check_blocklist(const Client& from, std::uint32_t placement_group);
@@ -158,7 +164,7 @@ class SimPool {
   Epoch epoch_ = 0;
   std::map<std::string, Epoch> blocklist_;                     // by address: since when
   std::map<std::string, std::shared_ptr<Client>> watches_;     // by address
-  std::map<std::uint64_t, std::vector<Callback>> cut_off_;     // by Node::index(): what waits
+  std::map<std::uint64_t, Cut> cut_off_;                       // by Node::index()
   std::optional<std::vector<Callback>> waiting_for_monitors_;  // nothing: they are there
   bool has_figures_ = true;
   std::uint64_t last_instance_ = 0;

@@ -1,4 +1,4 @@
-// One object of the simulated pool, with its clones: what an OSD does to it, without time or faults.
+// One object of the simulated pool with its clones: what an OSD does, without time or faults.
 #pragma once
 
 #include <cstdint>
@@ -41,10 +41,11 @@ class StoredObject {
   const ObjectState* at(disk::PoolSnapshot snapshot) const;
   ObjectState* head() { return head_ ? &*head_ : nullptr; }
   std::size_t clones() const { return clones_.size(); }
+  std::uint64_t used_bytes() const { return head_ ? head_->used_bytes() : 0; }
   bool is_gone() const { return !head_ && clones_.empty(); }
 
-  // Applies all of `change` or nothing. `existing` are the snapshots that have not been removed.
-  Status apply(const disk::ObjectChange& change, const std::set<disk::PoolSnapshot>& existing);
+  // Applies all of `change` or nothing.
+  Status apply(const disk::ObjectChange& change, bool pool_is_full);
   // Drops the clone that only this snapshot needed.
   void trim(disk::PoolSnapshot removed);
 
@@ -53,9 +54,9 @@ class StoredObject {
     std::set<disk::PoolSnapshot> snapshots;
     ObjectState state;
   };
-  Status check(const disk::ObjectChange& change) const;
-  void clone_for(const disk::SnapshotContext& context,
-                 const std::set<disk::PoolSnapshot>& existing);
+  Status check(const disk::ObjectChange& change, bool pool_is_full) const;
+  void clone_for(const disk::SnapshotContext& context);
+  void apply_step(const disk::ObjectChange::Step& step);
 
   std::optional<ObjectState> head_;
   disk::PoolSnapshot sequence_{};  // the highest of the contexts of its changes

@@ -1,0 +1,257 @@
+// How one process sees the simulated pool: each call of disk::ObjectStore as a request and its
+// answer.
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/run_all.h"
+#include "sim/world/objects.h"
+
+namespace plumeria::sim {
+
+// A request may be served when the instance is gone, so it knows only the pool and its Client.
+class SimPool::Instance final : public disk::ObjectStore {
+ public:
+  using Extents = std::vector<disk::Extent>;
+  using Names = std::vector<std::string>;
+  using Answers = std::vector<Bytes>;
+
+  Instance(SimPool& pool, Node& node, std::string_view space)
+      : pool_(pool), executor_(node.world().executor), watcher_ended_(executor_) {
+    const std::string its_address = absl::StrCat(node.name(), ":", ++pool.last_instance_);
+    client_ = std::make_shared<Client>(
+        Client{node, node.life(), std::string(space), its_address, pool.epoch_, {}, this});
+    ++pool_.instances_;
+  }
+  ~Instance() override {
+    client_->instance = nullptr;
+    --pool_.instances_;
+  }
+
+  Task<Result<disk::ObjectContent>> read(std::string object, disk::ObjectRead question) override {
+    return ask<disk::ObjectContent>(
+        group_of(object), pool_.counts_.reads,
+        [object, question](SimPool& pool, Client& from) -> Result<disk::ObjectContent> {
+          const ObjectState* state = pool.find({from.space, object}, question.snapshot);
+          if (state == nullptr) return fail(Errc::no_entry, object);
+          return state->read(question);
+        });
+  }
+
+  Task<Result<Extents>> extents(std::string object, disk::Extent range,
+                                disk::PoolSnapshot snapshot) override {
+    return ask<Extents>(group_of(object), pool_.counts_.reads,
+                        [=](SimPool& pool, Client& from) -> Result<Extents> {
+                          const ObjectState* state = pool.find({from.space, object}, snapshot);
+                          if (state == nullptr) return fail(Errc::no_entry, object);
+                          return state->extents(range, pool.options_.reports_holes);
+                        });
+  }
+
+  Task<Status> change(std::string object, disk::ObjectChange change) override {
+    return ask<void>(group_of(object), pool_.counts_.changes,
+                     [object, change = std::move(change)](SimPool& pool, Client& from) {
+                       return pool.apply(from, object, change);
+                     });
+  }
+
+  // Like RADOS, it also lists a removed object of which a clone is left.
+  Task<Result<Names>> list_objects(std::size_t limit) override {
+    return ask<Names>(0, pool_.counts_.reads, [limit](SimPool& pool, Client& from) {
+      Names names;
+      for (const auto& [name, stored] : pool.objects_) {
+        if (name.first == from.space && names.size() < limit) names.push_back(name.second);
+      }
+      return names;
+    });
+  }
+
+  Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_another() override {
+    Serve<void> greet = [](SimPool&, Client&) { return Status(); };
+    CO_TRY_STATUS(co_await ask_monitors<void>(std::move(greet)));
+    co_return pool_.open(client_->node, client_->space);
+  }
+
+  std::string address() const override { return client_->address; }
+
+  Task<Status> blocklist(std::string address) override {
+    return ask_monitors<void>([address](SimPool& pool, Client& from) {
+      pool.add_to_blocklist(from, address);
+      return Status();
+    });
+  }
+
+  Task<Status> probe() override {
+    std::vector<Task<Status>> reads;
+    for (std::uint32_t group = 0; group < pool_.placement_groups(); ++group) {
+      reads.push_back(
+          ask<void>(group, pool_.counts_.others, [](SimPool&, Client&) { return Status(); }));
+    }
+    return run_all(executor_, std::move(reads));
+  }
+
+  Task<Status> watch(std::string object, Watcher watcher) override {
+    CHECK(!watcher_);
+    watcher_ = std::move(watcher);
+    is_watching_ = true;
+    return ask<void>(group_of(object), pool_.counts_.others,
+                     [object, client = client_](SimPool& pool, Client&) -> Status {
+                       if (!pool.peek(object, client->space)) return fail(Errc::no_entry, object);
+                       client->watched = object;
+                       pool.watches_[client->address] = client;
+                       return {};
+                     });
+  }
+
+  Task<void> unwatch() override {
+    is_watching_ = false;
+    if (client_->watched) {
+      Serve<void> end = [](SimPool& pool, Client& from) {
+        pool.watches_.erase(from.address);
+        return Status();
+      };
+      (void)co_await ask<void>(group_of(*client_->watched), pool_.counts_.others, std::move(end));
+    }
+    while (watcher_calls_.running() > 0) co_await watcher_ended_.next();
+    watcher_ = nullptr;
+  }
+
+  Task<Result<Answers>> notify(std::string object, Bytes message, Duration timeout) override {
+    const auto round = std::make_shared<Round>(Round{client_, Promise<Result<Answers>>(executor_)});
+    Serve<void> begin = [object, message, timeout, round](SimPool& pool, Client& from) -> Status {
+      if (!pool.peek(object, from.space)) return fail(Errc::no_entry, object);
+      begin_round(pool, round, object, message, timeout);
+      return {};
+    };
+    CO_TRY_STATUS(co_await ask<void>(group_of(object), pool_.counts_.others, std::move(begin)));
+    Future<Result<Answers>> answers = round->promise.future();
+    co_return co_await answers;
+  }
+
+  Task<Result<disk::PoolSnapshot>> create_snapshot_id() override {
+    return ask_monitors<disk::PoolSnapshot>([](SimPool& pool, Client&) {
+      return *pool.snapshots_.insert(disk::PoolSnapshot{++pool.last_snapshot_}).first;
+    });
+  }
+
+  Task<Status> remove_snapshot_id(disk::PoolSnapshot id) override {
+    return ask_monitors<void>([id](SimPool& pool, Client&) {
+      pool.remove_snapshot(id);
+      return Status();
+    });
+  }
+
+  Task<Result<disk::Usage>> usage() override {
+    return ask_monitors<disk::Usage>([](SimPool& pool, Client&) -> Result<disk::Usage> {
+      if (!pool.has_figures_) return fail(Errc::unavailable, "the usage of the pool");
+      const std::uint64_t total = pool.options_.quota;
+      return disk::Usage{total, total - std::min(total, pool.used_bytes_)};
+    });
+  }
+
+ private:
+  template <class T>
+  using Serve = absl::AnyInvocable<Result<T>(SimPool&, Client&)>;
+
+  // One notify(), as the OSD sees it.
+  struct Round {
+    std::shared_ptr<Client> notifier;
+    Promise<Result<Answers>> promise;
+    Answers answers;
+    std::size_t awaited = 0;
+    bool has_ended = false;
+  };
+
+  std::uint32_t group_of(const std::string& object) const {
+    return pool_.placement_group_of(object, client_->space);
+  }
+
+  template <class T>
+  static void reply(SimPool& pool, std::shared_ptr<Client> to, Promise<Result<T>> promise,
+                    Result<T> result) {
+    pool.to_instance(to, [&pool, to, promise, result = std::move(result)]() mutable {
+      if (to->instance == nullptr) {
+        pool.simulation_.fail(to->address + " was destroyed while it had a call in flight");
+      }
+      promise.set(std::move(result));
+    });
+  }
+
+  // The request goes to a placement group, or else to the monitors.
+  template <class T>
+  Future<Result<T>> send(std::optional<std::uint32_t> group, Serve<T> serve) {
+    const Promise<Result<T>> promise(executor_);
+    Callback arrive = [&pool = pool_, from = client_, group, promise,
+                       serve = std::move(serve)]() mutable {
+      const Status allowed = group ? pool.check_blocklist(*from, *group) : Status();
+      reply<T>(pool, from, promise,
+               allowed ? serve(pool, *from) : Result<T>(fail(allowed.error())));
+    };
+    if (group) {
+      pool_.to_placement_group(*client_, *group, std::move(arrive));
+    } else {
+      pool_.to_monitors(*client_, std::move(arrive));
+    }
+    return promise.future();
+  }
+  template <class T>
+  Task<Result<T>> ask(std::optional<std::uint32_t> group, std::uint64_t& counter, Serve<T> serve) {
+    pool_.count(*client_, counter);
+    Future<Result<T>> answer = send<T>(group, std::move(serve));
+    co_return co_await answer;
+  }
+  template <class T>
+  Task<Result<T>> ask_monitors(Serve<T> serve) {
+    return ask<T>(std::nullopt, pool_.counts_.others, std::move(serve));
+  }
+
+  static void begin_round(SimPool& pool, const std::shared_ptr<Round>& round,
+                          const std::string& object, const Bytes& message, Duration timeout) {
+    for (const auto& [address, watcher] : pool.watches_) {
+      if (watcher->space != round->notifier->space || watcher->watched != object) continue;
+      const bool misses =
+          pool.cut_off_.contains(watcher->node.index()) ||
+          pool.random_.with_probability(pool.options_.missed_notifications, 1'000'000);
+      // An OSD that has lost a watch does not even wait for its answer.
+      if (!misses || pool.random_.with_probability(1, 2)) ++round->awaited;
+      if (misses) continue;
+      pool.to_instance(watcher, [to = watcher, round, message] {
+        if (to->instance == nullptr || !to->instance->is_watching_) return;
+        to->instance->watcher_calls_.spawn(to->instance->answer(round, message));
+      });
+    }
+    // The watch of a dead instance times out, but not before it has delayed a notification.
+    std::erase_if(pool.watches_, [&](const auto& watch) {
+      return watch.second->space == round->notifier->space && watch.second->instance == nullptr;
+    });
+    pool.simulation_.after(round->awaited == 0 ? Duration{0} : timeout,
+                           [&pool, round] { end_round(pool, *round); });
+  }
+  Task<void> answer(std::shared_ptr<Round> round, Bytes message) {
+    const Bytes bytes = co_await watcher_(std::move(message));
+    pool_.travel(client_->node, [&pool = pool_, round, bytes] {
+      round->answers.push_back(bytes);
+      if (round->answers.size() == round->awaited) end_round(pool, *round);
+    });
+    watcher_ended_.notify_all();
+  }
+  static void end_round(SimPool& pool, Round& round) {
+    if (std::exchange(round.has_ended, true)) return;
+    reply<Answers>(pool, round.notifier, round.promise, round.answers);
+  }
+
+  SimPool& pool_;
+  Executor& executor_;
+  std::shared_ptr<Client> client_;
+  Watcher watcher_;
+  bool is_watching_ = false;
+  Event watcher_ended_;
+  TaskScope watcher_calls_;
+};
+
+std::unique_ptr<disk::ObjectStore> SimPool::open(Node& node, std::string_view space) {
+  return std::make_unique<Instance>(*this, node, space);
+}
+
+}  // namespace plumeria::sim
