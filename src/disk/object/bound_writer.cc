@@ -68,9 +68,10 @@ Task<Status> BoundWriter::resume() {
   while (is_paused_ && in_flight_ > 0) co_await woken_.next();
   while (is_paused_) {
     const std::uint64_t notifications_before = notifications_;
-    CO_TRY(const std::optional<SnapshotList> list, co_await snapshots_.read_unless_frozen());
+    const Result<std::optional<SnapshotList>> state = co_await snapshots_.read_unless_frozen();
+    if (!state) co_return as_error_of_change(state.error());
     if (notifications_ != notifications_before) continue;
-    if (list) {
+    if (const std::optional<SnapshotList>& list = *state) {
       context_ = list->context();
       is_paused_ = false;
     } else {

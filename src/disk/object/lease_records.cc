@@ -44,6 +44,10 @@ Task<Result<Standing>> standing_of(const ControlObject& control, LeaseNumber lea
 
 }  // namespace
 
+tl::unexpected<Error> as_error_of_change(const Error& error) {
+  return fail(error.code == Errc::not_a_store ? Errc::fenced : error.code, error.what);
+}
+
 Task<Status> LeaseRecords::admit(LeaseNumber lease) const {
   while (true) {
     CO_TRY(Standing standing, co_await standing_of(control_, lease));
@@ -59,10 +63,9 @@ Task<Status> LeaseRecords::admit(LeaseNumber lease) const {
 
 Task<Status> LeaseRecords::check(LeaseNumber lease) const {
   const Result<std::optional<Bytes>> record = co_await control_.read_one(lease_key(lease));
-  if (record && !*record) co_return refused(lease);
-  if (record) co_return Status();
-  if (record.error().code == Errc::not_a_store) co_return fail(Errc::fenced, record.error().what);
-  co_return fail(record.error());
+  if (!record) co_return as_error_of_change(record.error());
+  if (!*record) co_return refused(lease);
+  co_return Status();
 }
 
 Task<Result<bool>> LeaseRecords::update_as(LeaseNumber lease, ControlUpdate update) const {

@@ -17,6 +17,9 @@
 
 namespace plumeria::disk::object {
 
+// What a change reports if it cannot read `control`: the removal of a store ends its leases.
+tl::unexpected<Error> as_error_of_change(const Error& error);
+
 class LeaseRecords {
  public:
   explicit LeaseRecords(const ControlObject& control) : control_(control) {}
