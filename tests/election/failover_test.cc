@@ -1,0 +1,189 @@
+// How coordinators come and go, and how long clerks wait meanwhile.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "cluster.h"
+
+namespace plumeria::election_test {
+namespace {
+
+MountOptions with_candidates() { return {.starts_candidates = true}; }
+
+// Each seed strikes at another moment between two beats and two renewals.
+class Failover : public testing::TestWithParam<std::uint64_t> {
+ protected:
+  void add_mounts() {
+    a = &cluster.add_mount("a", with_candidates());
+    b = &cluster.add_mount("b", with_candidates());
+    cluster.acquire(*a, contested);
+    cluster.run_for(cluster.simulation.stream("moment").between(3s, 6s));
+  }
+  void expect_lock_within(Duration limit) {
+    EXPECT_LT(cluster.acquire(*b, contested) / 1ms, limit / 1ms);
+    cluster.run_for(lease_time);
+    EXPECT_EQ(a->suspensions + b->suspensions, 0);
+    EXPECT_EQ(cluster.running_candidates(), running_afterwards);
+  }
+
+  Cluster cluster{GetParam()};
+  Mount *a = nullptr, *b = nullptr;
+  std::size_t running_afterwards = 1;
+};
+INSTANTIATE_TEST_SUITE_P(Seeds, Failover, testing::Range<std::uint64_t>(1, 13));
+
+TEST_P(Failover, AMemberReplacesAKilledCoordinatorWithinThreeSeconds) {
+  Lockd& first = cluster.add_coordinator("first");
+  cluster.add_member("second");
+  add_mounts();
+  first.node.crash();
+  expect_lock_within(3s);
+  EXPECT_EQ(cluster.lockds.size(), 2u) << "a mount has started a candidate";
+}
+
+TEST_P(Failover, MountsReplaceAKilledCoordinatorWithinThreeSeconds) {
+  add_mounts();
+  cluster.lockds.front().node.crash();
+  expect_lock_within(3s + process_start_time);
+}
+
+TEST_P(Failover, MountsReplaceAStoppedCoordinatorAsFast) {
+  add_mounts();
+  cluster.lockds.front().node.pause();
+  running_afterwards = 2;
+  expect_lock_within(3s + process_start_time);
+  cluster.lockds.front().node.resume();
+  cluster.run_for(1s);
+  EXPECT_EQ(cluster.running_candidates(), 1u);
+}
+
+TEST_P(Failover, ACoordinatorThatHasLostOnlyTheDiskIsReplacedAlthoughItKeepsGranting) {
+  Lockd& first = cluster.add_coordinator("first");
+  add_mounts();
+  cluster.gate.holds = [](const Call& call) { return call.by == "first"; };
+  for (int i = 0; i < 200; ++i) {
+    cluster.acquire(i % 2 == 0 ? *b : *a, contested);
+    cluster.run_for(50ms);
+  }
+  EXPECT_NE(cluster.view().coordinator.address, first.name);
+  EXPECT_EQ(a->suspensions + b->suspensions, 0);
+}
+
+TEST_P(Failover, ACoordinatorThatResignsIsReplacedAtOnce) {
+  Lockd& first = cluster.add_coordinator("first");
+  cluster.add_member("second");
+  add_mounts();
+  first.candidate.stop();
+  cluster.run_for(1ms);
+  expect_lock_within(1s);
+  EXPECT_TRUE(first.ended.value().has_value());
+  EXPECT_EQ(cluster.view().coordinator.address, "second");
+}
+
+TEST_P(Failover, TheLocksOfAKilledMountWaitForItsLease) {
+  add_mounts();
+  a->node.crash();
+  expect_lock_within(lease_time + 100ms);
+}
+
+TEST_P(Failover, TwoMountsThatStartAtOnceEndWithOneCoordinator) {
+  a = &cluster.start_mount("a", with_candidates());
+  b = &cluster.start_mount("b", with_candidates());
+  EXPECT_TRUE(cluster.run_until([&] { return a->is_joined() && b->is_joined(); }, 200ms));
+  expect_lock_within(10ms);
+  EXPECT_EQ(cluster.lockds.size(), 2u);
+  EXPECT_EQ(raw(cluster.view().epoch), 1u);
+}
+
+TEST_P(Failover, APermanentCandidateTakesOverFromAProvisionalOne) {
+  add_mounts();
+  Lockd& permanent = cluster.start_lockd("permanent");
+  ASSERT_TRUE(cluster.run_until([&] { return permanent.coordinates(); }, 1s));
+  expect_lock_within(1s);
+  EXPECT_TRUE(cluster.lockds.front().ended.value().has_value());
+}
+
+TEST_P(Failover, AClerkWithAListOfAddressesFollowsTheCoordinator) {
+  Lockd& first = cluster.add_coordinator("first");
+  cluster.add_member("second");
+  add_mounts();
+  b = &cluster.add_mount("listing", {.addresses = {"absent", "second", "first"}});
+  cluster.acquire(*b, {lock::LockClass::inode, 8}, 1s);
+  first.node.crash();
+  expect_lock_within(3500ms);
+}
+
+TEST(Provisional, EndsSoonAfterItsLastClerkAndLeavesNothingToWaitFor) {
+  Cluster cluster;
+  Mount& a = cluster.add_mount("a", with_candidates());
+  ASSERT_TRUE(cluster.simulation.run(a.node, a.clerk->leave()).has_value());
+  a.node.crash();
+  cluster.run_for(700ms);
+  EXPECT_EQ(cluster.running_candidates(), 1u);
+  cluster.run_for(700ms);
+  EXPECT_EQ(cluster.running_candidates(), 0u);
+  EXPECT_THAT(cluster.view().leases, testing::IsEmpty());
+  Mount& b = cluster.start_mount("b", with_candidates());
+  EXPECT_LT(cluster.acquire(b, contested), 2 * process_start_time);
+}
+
+TEST(Provisional, WaitsForItsStarterButNotForEver) {
+  Cluster cluster;
+  cluster.start_provisional("nobody", {});
+  cluster.run_for(lease_time * 4 / 10);
+  EXPECT_EQ(cluster.running_candidates(), 1u);
+  cluster.run_for(lease_time * 2 / 10);
+  EXPECT_EQ(cluster.running_candidates(), 0u);
+}
+
+TEST(Provisional, RecoversItsKilledStarterBeforeItEnds) {
+  Cluster cluster;
+  cluster.add_mount("a", with_candidates()).node.crash();
+  cluster.run_for(lease_time + 2s);
+  EXPECT_EQ(cluster.running_candidates(), 0u);
+  EXPECT_THAT(cluster.view().leases, testing::IsEmpty());
+  EXPECT_GT(cluster.calls(Call::read_log, cluster.lockds.front().name), 0u);
+}
+
+TEST(Provisional, EndsAlthoughAReplayKeepsFailingSoThatARepairCanRun) {
+  Cluster cluster;
+  Mount& a = cluster.add_mount("a", with_candidates());
+  a.node.crash();
+  cluster.disk.fail_next(sim::DiskOperation::read, Errc::io, 1000);
+  cluster.run_for(lease_time + 2s);
+  EXPECT_EQ(cluster.running_candidates(), 0u);
+  EXPECT_NE(cluster.view().find(a.lease()), nullptr);
+}
+
+TEST(Inheritance, ASuccessorWithShorterLeasesWaitsForTheLongerOnes) {
+  Cluster cluster;
+  Lockd& first = cluster.add_coordinator("first");
+  Lockd& second = cluster.start_lockd("second", lease_time / 5);
+  Mount& a = cluster.add_mount("a");
+  Mount& b = cluster.add_mount("b");
+  cluster.acquire(a, contested);
+  cluster.run_for(lease_time);
+  EXPECT_TRUE(first.coordinates()) << "it beats by its own duration";
+  a.node.pause();
+  first.node.crash();
+  EXPECT_GT(cluster.acquire(b, contested), lease_time);
+  EXPECT_TRUE(second.coordinates());
+  cluster.run_for(1s);
+  EXPECT_EQ(cluster.view().lease_duration, lease_time / 5);
+}
+
+TEST(Finder, ReadsNoViewWhileTheCoordinatorAnswers) {
+  Cluster cluster;
+  cluster.add_coordinator("first");
+  cluster.add_mount("a");
+  cluster.run_for(1s);
+  int reads = 0;
+  cluster.gate.holds = [&reads](const Call& call) {
+    if (call.by == "a") ++reads;
+    return false;
+  };
+  cluster.run_for(10 * lease_time);
+  EXPECT_EQ(reads, 0);
+}
+
+}  // namespace
+}  // namespace plumeria::election_test
