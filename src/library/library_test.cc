@@ -133,6 +133,14 @@ TEST_F(LibraryTest, ALockIsKeptUntilSomebodyAsks) {
   EXPECT_GT(a.acquire("x").fence(), fence + 1);
 }
 
+TEST_F(LibraryTest, TheCoordinatorIsFoundInAListOfAddresses) {
+  Client listing("127.0.0.1:1," + service.address(), "listing");
+  const Lock held = listing.acquire("x");
+  EXPECT_FALSE(a.try_acquire("x").has_value());
+  plumeria_lock_client* client = nullptr;
+  EXPECT_EQ(plumeria_lock_open(&client, (service.address() + ",").c_str(), nullptr), EINVAL);
+}
+
 TEST_F(LibraryTest, ATryGetsWhatIsOnlyKept) {
   { const Lock used = a.acquire("x"); }
   std::optional<Lock> tried = b.try_acquire("x");

@@ -75,6 +75,19 @@ TEST(ViewTest, SurvivesEncoding) {
   EXPECT_EQ(*decoded, view);
 }
 
+TEST(ViewTest, OnlyAnElectedCoordinatorChangesTheLayout) {
+  View view = example_view();
+  const Bytes plain = encode_view(view);
+  EXPECT_EQ(load<std::uint16_t>(plain.data() + 4), 1u);
+  EXPECT_EQ(plain.size(),
+            44 + 3 * 34 + view.leases[0].label.size() + view.leases[1].label.size() + 8);
+  view.coordinator = {
+      .address = "host:7", .beat = 99, .is_provisional = true, .lease = LeaseNumber{4}};
+  const Bytes elected = encode_view(view);
+  EXPECT_EQ(load<std::uint16_t>(elected.data() + 4), 2u);
+  EXPECT_EQ(decode_view(elected).value(), view);
+}
+
 TEST(ViewTest, EveryDamagedByteIsFound) {
   const Bytes good = encode_view(example_view());
   for (std::size_t i = 0; i < good.size(); ++i) {
