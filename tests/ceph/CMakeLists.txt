@@ -1,0 +1,19 @@
+# The store on real OSDs. Each test has a cluster of its own.
+if(NOT PLUMERIA_HAS_RADOS)
+  return()
+endif()
+add_executable(ceph_test connect_test.cc contract_test.cc fence_test.cc object_store_test.cc)
+target_include_directories(ceph_test SYSTEM PRIVATE ${RADOS_INCLUDE_DIR})
+target_link_libraries(ceph_test PRIVATE planted_faults object_disk rados_store ${RADOS_LIBRARY}
+  GTest::gmock GTest::gtest_main)
+runs_briefly(ceph_test)
+
+# add_ceph_test(NAME TIER FILTER option…): the tests that match, on a cluster with those options.
+function(add_ceph_test name tier filter)
+  add_program_test(NAME ceph.${name} TIER ${tier} WAITS LABELS ceph TIMEOUT 1800 BUILDS ceph_test
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/with ${ARGN} --
+      $<TARGET_FILE:ceph_test> --gtest_filter=${filter})
+endfunction()
+add_ceph_test(memstore quick -Fence.* --memstore)
+add_ceph_test(bluestore long -Fence.* --bluestore)
+add_ceph_test(fence full Fence.* --osds 3)

@@ -1,0 +1,171 @@
+// How a store finds its cluster, and what it says to bad input. The cluster has one OSD.
+#include "tests/ceph/test_cluster.h"
+
+namespace plumeria::stores {
+namespace {
+
+constexpr const char* may_blocklist =
+    R"(allow r, allow command \"osd blocklist\" with blocklistop=add)";
+
+class ScopedVariable {
+ public:
+  ScopedVariable(const char* name, const std::string& value) : name_(name) {
+    if (const char* const before = std::getenv(name)) before_ = before;
+    ::setenv(name, value.c_str(), 1);
+  }
+  ~ScopedVariable() { before_ ? ::setenv(name_, before_->c_str(), 1) : ::unsetenv(name_); }
+
+ private:
+  const char* const name_;
+  std::optional<std::string> before_;
+};
+
+class Connect : public testing::Test, public RealPool {
+ protected:
+  static std::string file_with(const std::string& content) {
+    const std::string path = cluster_directory() / fresh_name();
+    std::ofstream(path) << content;
+    return path;
+  }
+  // Makes a user with the capabilities, and returns the options that name it.
+  static CephOptions user_with(const std::string& monitor, const std::string& osd) {
+    const std::string user = fresh_name();
+    const std::string keyring = ceph_command(
+        "auth get-or-create", absl::StrCat(R"("entity": "client.)", user, R"(", "caps": ["mon", ")",
+                                           monitor, R"(", "osd", ")", osd, "\"]"));
+    return {.user = user, .keyring = file_with(keyring), .timeout = generous_timeout};
+  }
+  std::string only_this_store(const std::string& access = "rw") const {
+    return absl::StrCat("allow ", access, " pool=", url.pool, " namespace=", url.name);
+  }
+
+  // The message is all that the user sees: librados itself must print nothing.
+  void expect_refusal(const CephOptions& options, Errc code,
+                      const std::vector<std::string>& phrases) {
+    testing::internal::CaptureStderr();
+    const auto store = try_to_connect(options);
+    const Status usable = store ? wait(check_may_fence(**store)) : fail(store.error());
+    EXPECT_EQ(testing::internal::GetCapturedStderr(), "");
+    ASSERT_FALSE(usable);
+    EXPECT_EQ(usable.error().code, code) << usable.error().message();
+    for (const std::string& phrase : phrases) {
+      EXPECT_THAT(usable.error().what, testing::HasSubstr(phrase));
+    }
+  }
+};
+
+TEST_F(Connect, DocumentedCapabilitiesSufficeAndTheirCheckLeavesNothing) {
+  for (const char* monitor : {may_blocklist, "profile rbd"}) {
+    const auto store = must(try_to_connect(user_with(monitor, only_this_store())));
+    const std::string blocklist = ceph_command("osd blocklist ls");
+    must(wait(check_may_fence(*store)));
+    EXPECT_EQ(ceph_command("osd blocklist ls"), blocklist);
+    EXPECT_THAT(must(wait(store->list_objects(1))), testing::IsEmpty());
+    EXPECT_GT(must(wait(store->usage())).available, 0u);
+    must(wait(store->remove_snapshot_id(must(wait(store->create_snapshot_id())))));
+    must(wait(store->blocklist(must(wait(store->connect_another()))->address())));
+    must(wait(store->probe()));
+  }
+}
+
+TEST_F(Connect, CephArgsNamesUserKeyringAndConfigurationButOptionsWin) {
+  const CephOptions user = user_with("allow r", only_this_store());
+  const std::string configuration = cluster_directory() / "ceph.conf";
+  const ScopedVariable wrong("CEPH_CONF", "/no/such/file");
+  const ScopedVariable arguments("CEPH_ARGS", absl::StrCat("--id ", user.user, " --keyring ",
+                                                           user.keyring, " -c ", configuration));
+  expect_refusal({}, Errc::access, {"client." + user.user + " lacks the capability to blocklist"});
+  const std::string keyring = std::filesystem::path(configuration).replace_filename("keyring");
+  must(wait(check_may_fence(*must(try_to_connect({.user = "admin", .keyring = keyring})))));
+}
+
+TEST_F(Connect, EncryptedConnectionWorks) {
+  must(wait(must(try_to_connect({.timeout = generous_timeout, .encrypts = true}))->probe()));
+}
+
+TEST_F(Connect, MissingOrBrokenConfiguration) {
+  expect_refusal({.config = "/no/such"}, Errc::no_entry, {"/no/such", "--ceph-conf"});
+  const std::string broken = file_with("[global\n");
+  expect_refusal({.config = broken}, Errc::invalid, {broken, "cannot be read or parsed"});
+}
+
+TEST_F(Connect, NoMonitor) {
+  const std::string nowhere = file_with(
+      absl::StrCat("[global]\nmon_host = v2:127.0.0.1:1\nkeyring = ", cluster_directory().string(),
+                   "/keyring\n"));
+  const TimePoint began = executor.now();
+  expect_refusal({.config = nowhere, .timeout = 2s}, Errc::unavailable,
+                 {"127.0.0.1:1", "mon_host"});
+  EXPECT_LT(executor.now() - began, 10s);
+}
+
+TEST_F(Connect, NoOsd) {
+  const StoppedDaemon stopped("osd.0");
+  // On a busy machine a short timeout may pass before the monitor has answered.
+  Error error(Errc::io, "");
+  for (Duration timeout = 1s; timeout < generous_timeout; timeout *= 2) {
+    const auto store = try_to_connect({.timeout = timeout});
+    ASSERT_FALSE(store);
+    error = store.error();
+    if (error.what.find("the OSDs") != std::string::npos) break;
+  }
+  EXPECT_EQ(error.code, Errc::unavailable);
+  EXPECT_THAT(error.what, testing::HasSubstr("ceph health detail"));
+}
+
+TEST_F(Connect, WrongOrMissingKey) {
+  const std::string wrong =
+      file_with("[client.admin]\nkey = AQAAAAAAAAAAABAAAAAAAAAAAAAAAAAAAAAAAA==\n");
+  expect_refusal({.keyring = wrong}, Errc::access, {"refuse", wrong, "ceph auth get client.admin"});
+  for (const std::string& keyring : {std::string("/no/such"), file_with("nonsense\n")}) {
+    expect_refusal({.keyring = keyring}, Errc::access, {keyring, "--ceph-keyring"});
+  }
+  expect_refusal({.user = "nobody"}, Errc::access, {"client.nobody", "--ceph-user"});
+}
+
+TEST_F(Connect, MissingCapability) {
+  const std::string remedy = "osd '" + only_this_store() + "'";
+  expect_refusal(user_with("allow r", only_this_store()), Errc::access, {"to blocklist", remedy});
+  expect_refusal(user_with(may_blocklist, only_this_store("r")), Errc::access, {"write", remedy});
+  expect_refusal(user_with(may_blocklist, "allow rw pool=other"), Errc::access, {"read", remedy});
+  expect_refusal(user_with("allow command fsid", only_this_store()), Errc::access,
+                 {"ask the monitors", remedy});
+}
+
+TEST_F(Connect, NoSuchPool) {
+  url.pool = "absent";
+  expect_refusal({}, Errc::no_entry, {"no pool absent", "ceph osd pool create absent"});
+}
+
+TEST_F(Connect, ErasureCodedPool) {
+  const ExtraPool pool(R"("pg_num": 1, "pool_type": "erasure")");
+  url.pool = pool.name();
+  expect_refusal({}, Errc::not_supported, {"erasure-coded", "use a replicated pool"});
+}
+
+TEST_F(Connect, PoolOfCephFs) {
+  const ExtraPool pool;
+  pool.command("osd pool application enable", R"("app": "cephfs")");
+  url.pool = pool.name();
+  expect_refusal({}, Errc::not_supported, {"belongs to CephFS", "ceph osd pool create"});
+}
+
+TEST_F(Connect, PoolWithPoolSnapshots) {
+  const ExtraPool pool;
+  pool.command("osd pool mksnap", R"("snap": "s")");
+  url.pool = pool.name();
+  expect_refusal({}, Errc::not_supported, {"pool snapshots", "ceph osd pool create"});
+}
+
+TEST_F(Connect, NameThatIsTakenOrIsNoStore) {
+  const auto store = connect();
+  const auto open = [&] { return wait(disk::ObjectDisk::open(world(), connect(), url.text())); };
+  EXPECT_EQ(error_of(open()), Errc::not_a_store);
+  must(wait(store->change("foreign", {.steps = {disk::ObjectChange::Create{}}})));
+  EXPECT_EQ(error_of(open()), Errc::not_a_store);
+  EXPECT_EQ(error_of(wait(disk::ObjectDisk::create(world(), connect(), url.text()))), Errc::exist);
+  EXPECT_THAT(must(wait(store->list_objects(9))), testing::ElementsAre("foreign"));
+}
+
+}  // namespace
+}  // namespace plumeria::stores

@@ -1,0 +1,297 @@
+// The rules of disk/object/object_store.h hold on librados. The cluster has one OSD.
+#include "tests/ceph/test_cluster.h"
+
+namespace plumeria::stores {
+namespace {
+
+using disk::Extent;
+using disk::ObjectContent;
+using disk::ObjectKeys;
+using disk::PoolSnapshot;
+using Change = disk::ObjectChange;
+using testing::ElementsAre;
+using testing::IsEmpty;
+using testing::UnorderedElementsAre;
+
+Bytes bytes_of(std::string_view text) { return to_bytes(as_bytes(text)); }
+Change::Write writing(std::uint64_t offset, std::string_view text) {
+  return {offset, SharedBytes(bytes_of(text))};
+}
+
+template <class T>
+Task<void> count_success(Task<T> task, int* successes) {
+  const T result = co_await task;
+  if (result) ++*successes;
+}
+
+Task<Bytes> echo(Bytes message) { co_return message; }
+
+class Objects : public testing::Test, public RealPool {
+ protected:
+  Status change(const Change& what, const std::string& object = "o") {
+    return wait(store->change(object, what));
+  }
+  Result<ObjectContent> read(const disk::ObjectRead& question) {
+    return wait(store->read("o", question));
+  }
+  std::string text(PoolSnapshot snapshot = PoolSnapshot::head) {
+    return std::string(as_text(must(read({.snapshot = snapshot, .data = Extent{0, 100}})).data));
+  }
+  std::vector<Bytes> notify(Duration timeout = 30s) {
+    return must(wait(store->notify("o", bytes_of("hello"), timeout)));
+  }
+  void move_to(const ExtraPool& pool) {
+    url.pool = pool.name();
+    store = connect();
+  }
+
+  std::unique_ptr<disk::ObjectStore> store = connect();
+};
+
+TEST_F(Objects, ReadAnswersSeveralQuestionsAtOnce) {
+  EXPECT_EQ(error_of(read({})), Errc::no_entry);
+  const ObjectKeys keys = {{"a", bytes_of("1")}, {"b", {}}, {"c", bytes_of("3")}, {"d", {}}};
+  must(change({.steps = {writing(2, "xyz"), Change::SetKeys{keys}}}));
+  must(read({}));
+  const ObjectContent content = must(
+      read({.data = Extent{1, 100}, .size = true, .keys = {"a", "z"}, .key_range = {{"b", 1}}}));
+  EXPECT_EQ(as_text(content.data), std::string("\0xyz", 4));
+  EXPECT_EQ(content.size, 5u);
+  EXPECT_EQ(content.keys, (ObjectKeys{{"a", bytes_of("1")}, {"c", bytes_of("3")}}));
+  EXPECT_TRUE(content.has_more_keys);
+  EXPECT_FALSE(must(read({.key_range = {{"b", 5}}})).has_more_keys);
+  EXPECT_THAT(must(read({.data = Extent{5, 1}})).data, IsEmpty());
+}
+
+TEST_F(Objects, FailedConditionChangesNothing) {
+  constexpr auto present = Change::Existence::present, absent = Change::Existence::absent;
+  EXPECT_EQ(error_of(change({.existence = present, .steps = {writing(0, "x")}})), Errc::no_entry);
+  must(change({.existence = absent, .steps = {Change::SetKeys{{{"k", bytes_of("1")}}}}}));
+  EXPECT_EQ(error_of(change({.existence = absent, .steps = {writing(0, "x")}})), Errc::exist);
+  for (const ObjectKeys& wrong : {ObjectKeys{{"k", {}}}, ObjectKeys{{"z", bytes_of("1")}}}) {
+    EXPECT_EQ(error_of(change({present, wrong, {writing(0, "x")}})), Errc::mismatch);
+  }
+  EXPECT_EQ(text(), "");
+  must(change({present, {{"k", bytes_of("1")}, {"z", {}}}, {writing(0, "y")}}));
+  EXPECT_EQ(text(), "y");
+}
+
+TEST_F(Objects, OnlyTheStepsThatSaySoCreateOrExtend) {
+  must(change({.steps = {Change::Zero{{0, 10}}}}));
+  must(change({.steps = {Change::Truncate{10}}}));
+  EXPECT_EQ(error_of(change({.steps = {Change::RemoveKeys{{"k"}}}})), Errc::no_entry);
+  EXPECT_EQ(error_of(change({.steps = {Change::Remove{}}})), Errc::no_entry);
+  EXPECT_EQ(error_of(read({})), Errc::no_entry);
+  must(change({.steps = {writing(0, "abc"), Change::Zero{{1, 1}}}}));
+  must(change({.steps = {Change::Zero{{5, 10}}}}));
+  EXPECT_EQ(text(), std::string("a\0c", 3));
+  must(change({.steps = {Change::Truncate{4}}}));
+  EXPECT_EQ(text(), std::string("a\0c\0", 4));
+}
+
+TEST_F(Objects, LargeWriteIsNotCopiedAndItsBufferIsReleasedOnlyAfterLibradosHas) {
+  const SharedBytes data(Bytes(1 << 20, std::byte{7}));
+  LentBuffers buffers;
+  librados::bufferlist lent = buffers.lend(SharedBytes::copy_of(data.view()));
+  buffers.reclaim();
+  const Bytes overwrites_freed_memory(1 << 20, std::byte{9});
+  EXPECT_EQ(copy_from_buffer(lent), to_bytes(data.view()));
+  EXPECT_EQ(buffers.lend(data).c_str(), as_text(data.view()).data());
+  must(change({.steps = {Change::Write{0, data}}}));
+  EXPECT_EQ(must(read({.data = Extent{0, 4 << 20}})).data, to_bytes(data.view()));
+}
+
+TEST_F(Objects, ExtentsCoverTheData) {
+  const auto extents = [&](Extent range) {
+    return wait(store->extents("o", range, PoolSnapshot::head));
+  };
+  EXPECT_EQ(error_of(extents({0, 4096})), Errc::no_entry);
+  must(change({.steps = {writing(1 << 20, std::string(4096, 'x'))}}));
+  const std::vector<Extent> found = must(extents({4096, 4 << 20}));
+  ASSERT_EQ(found.size(), 1u);
+  EXPECT_THAT(found[0].offset, testing::AllOf(testing::Ge(4096u), testing::Le(1u << 20)));
+  EXPECT_EQ(found[0].offset + found[0].length, (1u << 20) + 4096);
+  EXPECT_THAT(must(extents({2 << 20, 4096})), IsEmpty());
+}
+
+TEST_F(Objects, NamespacesAreApart) {
+  for (const char* object : {"a", "b", "o"}) must(change({.steps = {Change::Create{}}}, object));
+  EXPECT_THAT(must(wait(store->list_objects(9))), UnorderedElementsAre("a", "b", "o"));
+  EXPECT_EQ(must(wait(store->list_objects(2))).size(), 2u);
+  url.name = fresh_name();
+  store = connect();
+  EXPECT_THAT(must(wait(store->list_objects(9))), IsEmpty());
+  EXPECT_EQ(error_of(read({})), Errc::no_entry);
+}
+
+TEST_F(Objects, SnapshotKeepsWhatALaterContextChanges) {
+  must(change({.steps = {writing(0, "old")}}));
+  const PoolSnapshot id = must(wait(store->create_snapshot_id()));
+  must(change({.steps = {writing(0, "new")}, .context = {id, {id}}}));
+  EXPECT_EQ(text(id), "old");
+  EXPECT_EQ(text(), "new");
+  EXPECT_EQ(error_of(change({.steps = {writing(0, "x")}, .checks_context = true})), Errc::stale);
+  must(change({.steps = {Change::Remove{}}, .context = {id, {id}}}));
+  EXPECT_THAT(must(wait(store->extents("o", {0, 100}, id))), ElementsAre(Extent{0, 3}));
+  EXPECT_THAT(must(wait(store->list_objects(9))), IsEmpty());
+  must(wait(store->remove_snapshot_id(id)));
+  must(wait(store->remove_snapshot_id(id)));
+}
+
+TEST_F(Objects, BlocklistRefusesOneInstanceOnly) {
+  const auto victim = must(wait(store->connect_another()));
+  const auto bystander = must(wait(victim->connect_another()));
+  must(wait(store->blocklist(victim->address())));
+  must(wait(store->probe()));
+  EXPECT_EQ(error_of(wait(victim->change("o", {.steps = {writing(0, "x")}}))), Errc::fenced);
+  EXPECT_EQ(error_of(wait(victim->read("o", {}))), Errc::fenced);
+  must(wait(bystander->change("o", {.steps = {writing(0, "y")}})));
+  EXPECT_EQ(text(), "y");
+}
+
+TEST_F(Objects, InstanceOutlivesTheOneThatConnectedIt) {
+  store = must(wait(store->connect_another()));
+  store = must(wait(store->connect_another()));
+  must(change({.steps = {writing(0, "x")}}));
+  EXPECT_EQ(local_ip_address(*store), "127.0.0.1");
+}
+
+TEST_F(Objects, ProbeHasANameInEachPlacementGroup) {
+  const ExtraPool odd(R"("pg_num": 5)");
+  EXPECT_EQ(GroupNames::find(admin_client(odd.name())->placement())->names().size(), 5u);
+  EXPECT_EQ(GroupNames::find(admin_client()->placement())->names().size(), 16u);
+}
+
+TEST_F(Objects, WatcherAnswersAlsoAfterTheOsdHasDroppedIt) {
+  const auto watcher = must(wait(store->connect_another()));
+  EXPECT_EQ(error_of(wait(watcher->watch("o", echo))), Errc::no_entry);
+  must(change({.steps = {Change::Create{}}}));
+  must(wait(watcher->watch("o", echo)));
+  EXPECT_THAT(notify(), ElementsAre(bytes_of("hello")));
+  must(change({.steps = {Change::Remove{}, Change::Create{}}}));
+  EXPECT_TRUE(eventually([&] { return notify(1s).size() == 1; }));
+  wait(watcher->unwatch());
+  EXPECT_THAT(notify(), IsEmpty());
+}
+
+TEST_F(Objects, SilentWatcherIsNoError) {
+  must(change({.steps = {Change::Create{}}}));
+  RealPool other;  // Its executor does not run during the notification.
+  other.url = url;
+  const auto silent = other.connect();
+  must(other.wait(silent->watch("o", echo)));
+  const TimePoint began = executor.now();
+  EXPECT_THAT(notify(10ms), IsEmpty());
+  EXPECT_LT(executor.now() - began, 29s);  // The OSD's default is 30 s.
+  other.wait(silent->unwatch());
+}
+
+// By default librados blocks its caller at 1,024 requests or 100 MiB.
+TEST_F(Objects, StalledOsdBlocksNoCallerAndLosesNoRequest) {
+  constexpr int small_writes = 1100, large_writes = 28;
+  const SharedBytes large(Bytes(4 << 20));
+  int written = 0, probed = 0;
+  TaskScope scope;
+  {
+    const StoppedDaemon stopped("osd.0");
+    for (int i = 0; i < small_writes + large_writes; ++i) {
+      const Change::Write step{0, i < large_writes ? large : large.slice(0, 1)};
+      scope.spawn(count_success(store->change(absl::StrCat(i % 4), {.steps = {step}}), &written));
+    }
+    scope.spawn(count_success(store->probe(), &probed));
+    pass(300ms);
+    EXPECT_EQ(written + probed, 0);
+  }
+  ASSERT_TRUE(eventually([&] { return scope.running() == 0; }));
+  EXPECT_EQ(written, small_writes + large_writes);
+  EXPECT_EQ(probed, 1);
+}
+
+TEST_F(Objects, AbsentMonitorDelaysOnlyWhatNeedsIt) {
+  const auto victim = must(wait(store->connect_another()));
+  int finished = 0;
+  TaskScope scope;
+  {
+    const StoppedDaemon stopped("mon");
+    scope.spawn(count_success(store->blocklist(victim->address()), &finished));
+    scope.spawn(count_success(store->connect_another(), &finished));
+    scope.spawn(count_success(store->connect_another(), &finished));
+    scope.spawn(count_success(store->usage(), &finished));
+    must(change({.steps = {writing(0, "x")}}));
+    must(wait(store->extents("o", {0, 1}, PoolSnapshot::head)));
+    must(wait(store->probe()));
+    EXPECT_EQ(finished, 0);
+  }
+  ASSERT_TRUE(eventually([&] { return scope.running() == 0; }));
+  EXPECT_EQ(finished, 4);
+}
+
+TEST_F(Objects, ProcessEndsThoughACallHangs) {
+  GTEST_FLAG_SET(death_test_style, "threadsafe");
+  const auto exit_while_waiting = [&] {
+    // The monitor stays stopped until this process has gone.
+    const StoppedDaemon stopped("mon");
+    int finished = 0;
+    TaskScope scope;
+    scope.spawn(count_success(store->usage(), &finished));
+    pass(100ms);
+    store.reset();
+    std::exit(7 + finished);
+  };
+  EXPECT_EXIT(exit_while_waiting(), testing::ExitedWithCode(7), "^$");
+  const StoppedDaemon continued_by_its_destructor("mon");
+}
+
+TEST_F(Objects, NoThreadOfLibradosTakesSignals) {
+  // Those of the tests' own administrator are made by the main thread, so only new ones count.
+  std::set<std::filesystem::path> before;
+  for (const auto& thread : std::filesystem::directory_iterator("/proc/self/task")) {
+    before.insert(thread.path());
+  }
+  const auto other = connect();
+  int threads = 0;
+  for (const auto& thread : std::filesystem::directory_iterator("/proc/self/task")) {
+    if (before.contains(thread.path())) continue;
+    std::ifstream status(thread.path() / "status");
+    for (std::string line; std::getline(status, line);) {
+      // A thread that is ending shows an empty mask, and belongs to a process of no threads.
+      if (line == "Threads:\t0") break;
+      if (!line.starts_with("SigBlk:")) continue;
+      EXPECT_TRUE(std::stoull(line.substr(7), nullptr, 16) >> (SIGTERM - 1) & 1) << thread.path();
+      ++threads;
+    }
+  }
+  EXPECT_GT(threads, 3);
+}
+
+TEST_F(Objects, PoolOverItsQuotaRefusesOnlyUnforcedGrowth) {
+  const ExtraPool small;
+  small.command("osd pool set-quota", R"("field": "max_bytes", "val": "1000000")");
+  move_to(small);
+  EXPECT_TRUE(eventually([&] { return wait(store->usage()).value_or(disk::Usage()).total > 0; }));
+  EXPECT_EQ(must(wait(store->usage())).available, 1'000'000u);
+  must(change({.steps = {writing(0, std::string(1'000'001, 'x'))}}));
+  std::uint64_t end = 1'000'001;
+  EXPECT_TRUE(eventually(
+      [&] { return error_of(change({.steps = {writing(end++, "x")}})) == Errc::no_space; }));
+  EXPECT_EQ(must(wait(store->usage())).available, 0u);
+  EXPECT_EQ(must(wait(store->usage())).total, 1'000'000u);
+  must(change({.steps = {writing(end, "x")}, .even_if_full = true}));
+  must(wait(store->watch("o", echo)));
+  wait(store->unwatch());
+  must(change({.steps = {Change::Remove{}}}));
+}
+
+TEST_F(Objects, DeletedPoolDoesNotReadAsHoles) {
+  const ExtraPool doomed;
+  move_to(doomed);
+  must(change({.steps = {writing(0, "x")}}));
+  doomed.remove();
+  Result<ObjectContent> content;
+  ASSERT_TRUE(eventually([&] { return !(content = read({})); }));
+  EXPECT_THAT(content.error().message(), testing::HasSubstr("the pool has been deleted"));
+  EXPECT_EQ(error_of(wait(store->probe())), Errc::io);
+}
+
+}  // namespace
+}  // namespace plumeria::stores
