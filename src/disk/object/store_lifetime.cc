@@ -18,9 +18,9 @@ constexpr std::size_t inspected_names_max = 1024;
 constexpr std::size_t names_per_scan = 1u << 16;
 constexpr std::size_t destroyed_together = 64;
 
-// A pool goes on listing a removed object until it has freed the object's clones. Returns whether
-// there are such remains, or Errc::exist if an object does exist.
-Task<Result<bool>> has_only_remains(ObjectStore& store, std::string name) {
+// Errc::exist if the namespace has an object. A pool goes on listing a removed object until it has
+// freed the object's clones, so each name is tried.
+Task<Status> check_namespace_empty(ObjectStore& store, std::string name) {
   CO_TRY(const std::vector<std::string> names, co_await store.list_objects(inspected_names_max));
   for (const std::string& listed : names) {
     ObjectRead question;
@@ -28,7 +28,7 @@ Task<Result<bool>> has_only_remains(ObjectStore& store, std::string name) {
     if (content) co_return fail(Errc::exist, name);
     if (content.error().code != Errc::no_entry) co_return fail(content.error());
   }
-  co_return !names.empty();
+  co_return Status();
 }
 
 Task<Status> remove_if_present(ObjectStore& store, std::string object) {
@@ -75,13 +75,12 @@ Task<Status> remove_data_and_index(Executor& executor, ObjectStore& store) {
 }  // namespace
 
 Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::string name) {
-  CO_TRY(const bool has_remains, co_await has_only_remains(store, name));
+  CO_TRY_STATUS(co_await check_namespace_empty(store, name));
+  // A removed store of this name may have had snapshots. An OSD remembers their sequence for a
+  // while even for objects that it no longer lists, and refuses writes with an older one.
   SnapshotList list;
-  if (has_remains) {
-    // An OSD refuses to write to them with a context that is older than their snapshots.
-    CO_TRY(list.sequence, co_await store.create_snapshot_id());
-    CO_TRY_STATUS(co_await store.remove_snapshot_id(list.sequence));
-  }
+  CO_TRY(list.sequence, co_await store.create_snapshot_id());
+  CO_TRY_STATUS(co_await store.remove_snapshot_id(list.sequence));
   ObjectKeys values;
   values[SnapshotRecords::list_key] = list.encode();
   co_return co_await ControlObject::create(store, std::move(name), world.random.next(),
