@@ -26,12 +26,14 @@ endif()
 
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
-  SOURCES checkers/lock_order.cc checkers/reference.cc cluster/cluster.cc cluster/kernel_files.cc
-    cluster/kernel_model.cc cluster/kernel_names.cc cluster/nemesis.cc cluster/rollback_run.cc
-    cluster/run.cc cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
-    workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
-    workloads/tree_run.cc workloads/workload.cc
-  LINKS sim fsck clerk fs lockd mount net recovery serve wal)
+  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
+    cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_files.cc cluster/kernel_model.cc
+    cluster/kernel_names.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
+    cluster/rollback_run.cc cluster/run.cc cluster/snapshot_look.cc cluster/trouble.cc
+    workloads/ace_run.cc workloads/ace_sequence.cc workloads/file_workload.cc
+    workloads/name_workload.cc workloads/operation_workload.cc workloads/tree_run.cc
+    workloads/workload.cc
+  LINKS sim fsck clerk fs lockd mount net object_disk recovery serve wal)
 
 add_executable(plumeria-sim main.cc)
 target_link_libraries(plumeria-sim PRIVATE planted_faults sim_cluster)
@@ -44,10 +46,11 @@ add_unit_tests(sim_cluster
     scenarios/alone_test.cc scenarios/damage_test.cc scenarios/directory_cycle_test.cc
     scenarios/disk_error_test.cc scenarios/full_disk_test.cc scenarios/keep_test.cc
     scenarios/limits_test.cc scenarios/logged_data_test.cc scenarios/look_ahead_test.cc
-    scenarios/loss_test.cc scenarios/nameless_test.cc scenarios/power_cut_test.cc
-    scenarios/privileges_test.cc scenarios/repair_test.cc scenarios/reserved_space_test.cc
-    scenarios/reuse_test.cc scenarios/snapshot_test.cc scenarios/sync_test.cc
-    scenarios/times_test.cc scenarios/waits_test.cc scenarios/write_back_test.cc world/tell_run.cc
+    scenarios/loss_test.cc scenarios/nameless_test.cc scenarios/pool_test.cc
+    scenarios/power_cut_test.cc scenarios/privileges_test.cc scenarios/repair_test.cc
+    scenarios/reserved_space_test.cc scenarios/reuse_test.cc scenarios/snapshot_test.cc
+    scenarios/sync_test.cc scenarios/times_test.cc scenarios/waits_test.cc
+    scenarios/write_back_test.cc world/tell_run.cc
   COST 900)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)
@@ -58,6 +61,15 @@ add_program_test(NAME sim.seeds
   VARIANTS release LABELS sim TIMEOUT 20000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.seeds
   COMMAND plumeria-sim --quiet --seeds 1-8
+  VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
+# On a pool, where coordinators are killed, paused and cut off. Each tier adds further seeds.
+add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-40
+  LABELS sim TIMEOUT 900 COST 60 BUILDS plumeria-sim)
+add_program_test(NAME sim.pool_seeds_more COMMAND plumeria-sim --quiet --store pool --seeds 41-300
+  TIER full LABELS sim TIMEOUT 1800 COST 300 BUILDS plumeria-sim)
+add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store pool --seeds 301-2000
+  TIER long LABELS sim TIMEOUT 6000 COST 1000 BUILDS plumeria-sim)
+add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
 # A mount is destroyed while a revoke waits for a pin of its write-back.
 add_program_test(NAME sim.seed_1543

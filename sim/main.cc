@@ -2,11 +2,11 @@
 //
 //   plumeria-sim --seed N                     one run
 //   plumeria-sim --seeds A-B                  many, until the first failure
+//   --store disk|pool                         default: disk
 //   --workload files|names|tree|operations    default: by the seed
-//   --fault none|network|partition|…|all|disk default: by the seed, never disk
-//   --fault rollback                          an older copy of the store is served
+//   --fault NAME                              of sim/cluster/trouble.h; default: by the seed
 //   --calls N                                 of the workload tree; default: 400
-//   --lock-servers N                          beside the server; default: by the seed
+//   --lock-servers N                          processes of `lockd`; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
 //   --plant NAME|none                         a planted fault (base/fault.h)
 //   --twice                                   each seed twice; their traces must be equal
@@ -38,6 +38,7 @@ namespace {
 
 struct Arguments {
   std::uint64_t first = 1, last = 1;
+  StoreKind store = StoreKind::disk;
   std::string workload, fault, plant, trim_above;
   bool twice = false, trace = false, quiet = false, embedded = false;
   std::size_t mounts = 0;
@@ -45,17 +46,31 @@ struct Arguments {
   std::optional<std::uint64_t> calls;
 };
 
+void choose_disk_cluster(RunOptions& options, RandomStream& random, const Arguments& arguments) {
+  options.embedded = random.with_probability(1, 10) || arguments.embedded;
+  if (arguments.mounts > 1) options.embedded = false;
+  if (options.trouble == Trouble::rollback) {
+    options.embedded = false;
+    if (options.workload == "tree") options.workload = "operations";
+  }
+  if (options.embedded) return;
+  // Drawn apart, so that a seed runs the rest as it did before there were any.
+  RandomStream servers(options.seed * 104729 + 5);
+  options.lock_servers =
+      arguments.lock_servers.value_or(servers.with_probability(1, 3) ? servers.between(1, 4) : 0);
+}
+
 // What a seed runs unless it was said.
 RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   RandomStream random(seed);
   RunOptions options;
   options.seed = seed;
+  options.store = arguments.store;
   options.workload = workload_names()[random.below(3)];
   // Drawn apart, so that the other seeds run what they did before there was this one.
   if (RandomStream(seed * 15485863 + 7).with_probability(1, 5)) options.workload = "operations";
-  const std::vector<Trouble> troubles = all_troubles();
+  const std::vector<Trouble> troubles = drawn_troubles(options.store);
   options.trouble = troubles[random.below(troubles.size())];
-  options.embedded = random.with_probability(1, 10);
   options.mounts = arguments.mounts;
   options.calls = arguments.calls;
   if (!arguments.trim_above.empty()) {
@@ -63,25 +78,21 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   }
   if (!arguments.workload.empty()) options.workload = arguments.workload;
   if (!arguments.fault.empty()) options.trouble = *trouble_of(arguments.fault);
-  if (arguments.embedded) options.embedded = true;
-  if (arguments.mounts > 1) options.embedded = false;
-  if (options.trouble == Trouble::rollback) {
-    options.embedded = false;
-    if (options.workload == "tree") options.workload = "operations";
+  if (options.store == StoreKind::pool) {
+    options.lock_servers = arguments.lock_servers.value_or(random.below(3));
+    // Keep the trouble and change the workload, because lost leases are what a pool is run for.
+    if (arguments.workload.empty() && options.workload == "tree" &&
+        !costs_no_lease(options.trouble)) {
+      options.workload = random.with_probability(1, 2) ? "files" : "operations";
+    }
+  } else {
+    choose_disk_cluster(options, random, arguments);
   }
   // Comparing call by call makes no sense where calls may be lost.
-  const bool keeps_all = options.trouble == Trouble::none || options.trouble == Trouble::network ||
-                         options.trouble == Trouble::calm || options.trouble == Trouble::restart ||
-                         options.trouble == Trouble::power;
-  if (options.workload == "tree" && (!keeps_all || options.trouble == Trouble::network)) {
+  if (options.workload == "tree" && !costs_no_lease(options.trouble)) {
     options.trouble = Trouble::calm;
   }
   if (options.workload == "tree" && options.embedded) options.trouble = Trouble::none;
-  if (options.embedded) return options;
-  // Drawn apart, so that a seed runs the rest as it did before there were any.
-  RandomStream servers(seed * 104729 + 5);
-  options.lock_servers =
-      arguments.lock_servers.value_or(servers.with_probability(1, 3) ? servers.between(1, 4) : 0);
   return options;
 }
 
@@ -89,6 +100,7 @@ std::string hint_for(const RunOptions& options, const Arguments& arguments) {
   std::string hint = absl::StrCat(
       "seed ", options.seed, " (commit ", commit(), "); repeat it: plumeria-sim --seed ",
       options.seed, " --workload ", options.workload, " --fault ", trouble_name(options.trouble));
+  if (options.store == StoreKind::pool) hint += " --store pool";
   if (options.embedded) hint += " --embedded";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
   if (options.calls) absl::StrAppend(&hint, " --calls ", *options.calls);
@@ -213,6 +225,10 @@ int main(const std::vector<std::string>& words) {
       return complain(word + " is not an option, or lacks its value");
     } else if (word == "--seed" || word == "--seeds") {
       if (!parse_seeds(words[++i], arguments)) return complain("no seeds: " + words[i]);
+    } else if (word == "--store") {
+      const std::string& kind = words[++i];
+      if (kind != "disk" && kind != "pool") return complain("no kind of store: " + kind);
+      arguments.store = kind == "pool" ? StoreKind::pool : StoreKind::disk;
     } else if (word == "--workload") {
       arguments.workload = words[++i];
       const auto& names = workload_names();
@@ -238,6 +254,12 @@ int main(const std::vector<std::string>& words) {
     } else {
       return complain("no option: " + word);
     }
+  }
+  if (!arguments.fault.empty() && !applies_to(*trouble_of(arguments.fault), arguments.store)) {
+    return complain("this kind of store does not have the fault " + arguments.fault);
+  }
+  if (arguments.embedded && arguments.store == StoreKind::pool) {
+    return complain("a mount of a pool is never embedded");
   }
   // Whole logs are read thousands of times; their memory need not go back to the system each time.
   mallopt(M_MMAP_THRESHOLD, 64 << 20);

@@ -1,14 +1,11 @@
-// A whole cluster of production code in one simulation: a server and some mounts, or one embedded
-// mount, on a simulated disk and network, each mount under a model of a kernel.
+// A whole cluster of production code in one simulation: some mounts, each under a model of a
+// kernel, on a backend that has the store and its coordinator.
 //
-//   server node      SimDisk ── serve::Server ── SimTransport
-//   mount node i     SimTransport ── disk::RemoteDisk, mount::Mount ── Kernel
-//   lock server i    SimTransport ── lockd::Member
-//   embedded         SimDisk ── serve::Server ── net::Loopback ── mount::Mount ── Kernel
+//   mount node i     StoreLink ── mount::Mount ── Kernel
+//   the others       see sim/cluster/disk_backend.h and sim/cluster/pool_backend.h
 //
-// A process can crash (kill -9), die in a power cut of the server's machine, or stop cleanly. It
-// can then be restarted, as a new process on the same node. A mount's Kernel and file descriptors
-// die with it.
+// A process can crash (kill -9), be paused, or stop cleanly. It can then be restarted, as a new
+// process on the same node. A mount's Kernel and file descriptors die with it.
 //
 // Ownership  The cluster owns everything; applications are tasks that run in a mount's process
 //            (spawn) and are destroyed with it.
@@ -22,33 +19,15 @@
 #include <string>
 #include <vector>
 
-#include "lockd/member.h"
 #include "mount/mount.h"
-#include "serve/server.h"
+#include "sim/cluster/backend.h"
+#include "sim/cluster/cluster_options.h"
+#include "sim/cluster/disk_backend.h"
 #include "sim/cluster/kernel_model.h"
-#include "sim/world/disk.h"
-#include "sim/world/network.h"
-#include "sim/world/world.h"
 
 namespace plumeria::sim {
 
-struct ClusterOptions {
-  std::uint64_t seed = 1;
-  std::size_t mounts = 2;
-  bool embedded = false;         // one node with everything; mounts is 1
-  std::size_t lock_servers = 0;  // beside the server; embedded: none
-  Duration lease = 2s;
-  std::uint64_t log_size = wal::log_size_min;
-  format::Geometry geometry;
-  std::uint64_t cache_size = 16ull << 20;
-  double trim_log_above = wal::trim_above_default;
-  bool discards_eagerly = false;
-  std::uint64_t event_budget = 50'000'000;
-  SimulationOptions simulation;  // its seed and event budget are those above
-  NetworkOptions network;
-  DiskOptions disk;
-  KernelOptions kernel;
-};
+class PoolBackend;
 
 class Cluster {
  public:
@@ -60,9 +39,14 @@ class Cluster {
 
   Simulation& simulation() { return simulation_; }
   const Simulation& simulation() const { return simulation_; }
-  SimDisk& disk() { return disk_; }
   SimNetwork& network() { return network_; }
+  const ClusterOptions& options() const { return options_; }
   std::size_t mounts() const { return mounts_.size(); }
+
+  Backend& backend() const { return *backend_; }
+  // Each requires a store of its kind.
+  DiskBackend& disk_backend() const;
+  PoolBackend& pool_backend() const;
 
   // Starts everything that is down and waits until it is up.
   void start();
@@ -101,27 +85,21 @@ class Cluster {
     return simulation_.run(*mounts_[mount].node, std::move(task));
   }
 
-  // The server (embedded: the one process).
-  Node& server_node() { return *server_.node; }
+  // Shorthands for a disk and its server (embedded: the one process).
+  SimDisk& disk() { return disk_backend().disk(); }
+  Node& server_node() { return disk_backend().server_node(); }
   bool server_is_up() const;
-  serve::Server& server();  // Requires: server_is_up.
-  void crash_server();
+  serve::Server& server() { return disk_backend().server(); }  // Requires: server_is_up.
+  void crash_server() { server_node().crash(); }
   void start_server();  // Requires: down.
-  Status stop_server();
-  // Lock servers beside the server. start() starts them; nobody waits for them.
-  std::size_t lock_servers() const { return lock_servers_.size(); }
-  Node& lock_server_node(std::size_t index) { return *lock_servers_[index].node; }
-  void start_lock_server(std::size_t index);  // Another process, if there is one.
-  void stop_lock_server(std::size_t index);   // It gives its locks back, and ends when told to.
-  bool lock_server_stops(std::size_t index) const { return lock_servers_[index].stops; }
-
+  Status stop_server() { return disk_backend().stop_server(); }
   // The server's machine loses its power: unflushed writes are kept, dropped and torn, the server
   // (embedded: the mount) dies. start_server() (start_mount(0)) turns it on again.
-  void power_cut() { disk_.power_cut(); }
+  void power_cut() { disk().power_cut(); }
 
-  // A view for checks, from outside of the server's machine.
-  disk::VirtualDisk& inspection() { return *inspection_; }
-  Node& inspector() { return *inspector_; }
+  // The store for checks, from a machine that no fault strikes.
+  disk::VirtualDisk& inspection() { return backend_->inspection(); }
+  Node& inspector() { return inspector_; }
 
   // Problems of the store as fsck sees it now, and what a checker of the world has seen so far
   // (Simulation::violate); every process must be down or quiet.
@@ -132,7 +110,6 @@ class Cluster {
 
  private:
   struct MountProcess;
-  struct ServerProcess;
   // Checks at every grant that no two mounts use a lock in conflicting modes, and that no kernel
   // caches what another mount has locked exclusively. Checks the lock order at every request.
   struct LockChecker;
@@ -142,37 +119,20 @@ class Cluster {
     std::unique_ptr<MountProcess> process;
     Duration resumed_at{};
   };
-  struct ServerSlot {
-    Node* node = nullptr;
-    std::unique_ptr<ServerProcess> process;
-  };
-
-  struct LockServerSlot {
-    Node* node = nullptr;
-    std::unique_ptr<SimTransport> transport;
-    std::unique_ptr<lockd::Member> member;
-    bool stops = false;
-    std::unique_ptr<TaskScope> tasks;
-  };
 
   void check_grant(std::size_t mount, lock::LockName name, lock::Mode mode);
   void format();
-  void bury_lock_server(LockServerSlot& slot);
   void bury_mount(std::size_t mount);
-  void bury_server();
-  Task<void> run_server(ServerProcess* process);
+  Task<Status> bring_up(std::size_t mount, MountProcess* process);
   Task<void> run_mount(std::size_t mount, MountProcess* process);
 
   const ClusterOptions options_;
   Simulation simulation_;
-  SimDisk disk_;
   SimNetwork network_;
   RandomStream random_;
-  Node* inspector_ = nullptr;
-  std::unique_ptr<disk::VirtualDisk> inspection_;
-  ServerSlot server_;
+  Node& inspector_;
+  std::unique_ptr<Backend> backend_;
   std::vector<MountSlot> mounts_;
-  std::vector<LockServerSlot> lock_servers_;
 };
 
 }  // namespace plumeria::sim

@@ -1,47 +1,27 @@
 // Injects faults, drawn from the seed, into a cluster while a workload runs, and heals them.
 //
-// It notifies the workload when a mount may have lost changes: when the mount crashes, and when it
-// had to join again.
+// This class has the faults of mounts and of the network. Each kind of store adds those of its
+// backend in a subclass. The workload is notified when a mount may have lost changes: when the
+// mount crashes, and when it had to join again.
 //
 // Ownership  Borrows the cluster and the workload.
 // Threads    One; acts outside of all nodes.
 #pragma once
 
-#include <map>
+#include <functional>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "sim/cluster/cluster.h"
+#include "sim/cluster/trouble.h"
 #include "sim/workloads/workload.h"
 
 namespace plumeria::sim {
 
-enum class Trouble {
-  none,
-  network,    // losses, duplicates, delays, broken connections
-  partition,  // one way and both ways, short and longer than a lease
-  pause,      // SIGSTOP of a mount, short and longer than a lease
-  crash,      // kill -9 of a mount
-  restart,    // kill -9 of the server
-  power,      // power cut of the server's machine
-  calm,       // faults that must cause no loss: network, short pauses, restart, power
-  all,
-  disk,         // errors of reads, writes and flushes, some or all, for a while; only by its name
-  held_answer,  // a renewal's answer is the last thing that gets through; only by its name
-  rollback,  // an older copy of the store is served (sim/cluster/rollback_run.h); only by its name
-};
-std::optional<Trouble> trouble_of(const std::string& name);
-const char* trouble_name(Trouble trouble);
-std::vector<Trouble> all_troubles();  // of which a seed draws one
-
 class Nemesis {
  public:
-  // `workload` may be null; losses are then not reported.
-  Nemesis(Cluster& cluster, Workload* workload, Trouble trouble, RandomStream random,
-          Duration lease);
-  ~Nemesis();
+  virtual ~Nemesis();
   Nemesis(const Nemesis&) = delete;
   Nemesis& operator=(const Nemesis&) = delete;
 
@@ -52,6 +32,26 @@ class Nemesis {
   void watch();
   // Ends all faults at once, for good, and starts what is down.
   void heal();
+
+ protected:
+  Nemesis(Cluster& cluster, Workload* workload, Trouble trouble);
+
+  std::size_t any_mount() { return random_.below(cluster_.mounts()); }
+  Duration short_time();  // too short to cost a lease
+  Duration long_time();
+  Duration any_time();
+  // Does nothing if the run has healed by then.
+  void later(Duration delay, std::function<void()> action);
+  void heal_network_after(Duration delay);
+  void restart_after_each_crash(Node& node);
+  void partition(bool is_short);
+  void crash();
+
+  Cluster& cluster_;
+  Workload* const workload_;
+  const Trouble trouble_;
+  const Duration lease_;
+  RandomStream random_;
 
  private:
   struct Watched {
@@ -66,42 +66,34 @@ class Nemesis {
     std::uint32_t who = 0;
   };
 
+  // The troubles of which Trouble::calm or Trouble::all draws one for each strike.
+  virtual std::vector<Trouble> parts_of(Trouble mixture) const = 0;
+  virtual Node* coordinator() = 0;  // null while there is none
+  // Called at each strike, for processes whose faults no mount may notice.
+  virtual void disturb_bystanders() = 0;
+  virtual void strike_backend(Trouble trouble, bool is_short) = 0;
+  virtual void heal_backend() = 0;
+
   Trouble draw();
-  std::size_t any_mount() { return random_.below(cluster_.mounts()); }
-  Duration short_time();
-  Duration long_time();
   void shake_network();
-  void partition(bool is_short);
   void partition_one_way_then_the_other(const std::string& mount, const std::string& server);
   void hold_answer_up();
   void pause(bool is_short);
-  void crash();
-  void restart();
-  void power();
-  void disk_errors();
-  void disk_works();
-  void disturb_a_lock_server();
-  void later(Duration delay, void (Nemesis::*end)());
   void restart_all();
-  void heal_network();
   void calm_network();
   void mount_died(std::size_t mount);
   void watch_dead();
 
-  Cluster& cluster_;
-  Workload* workload_;
-  const Trouble trouble_;
-  RandomStream random_;
-  RandomStream lock_servers_random_;  // of its own, so that other runs are what they were
-  const Duration lease_;
   const NetworkOptions calm_options_;
   bool healed_ = false;
   Duration held_up_until_{};
-  std::optional<Duration> disk_fails_since_;
-  int disk_failures_ = 0;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);  // for hooks that outlive us
   std::vector<Watched> watched_;
   std::vector<Dead> dead_;
 };
+
+// `workload` may be null; losses are then not reported.
+std::unique_ptr<Nemesis> make_disk_nemesis(Cluster& cluster, Workload* workload, Trouble trouble);
+std::unique_ptr<Nemesis> make_pool_nemesis(Cluster& cluster, Workload* workload, Trouble trouble);
 
 }  // namespace plumeria::sim

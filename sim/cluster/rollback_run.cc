@@ -72,8 +72,8 @@ class Rollback {
   void serve_copy() {
     std::vector<std::string> clients;
     for (std::size_t i = 0; i < cluster_.mounts(); ++i) clients.push_back(cluster_.node(i).name());
-    for (std::size_t i = 0; i < cluster_.lock_servers(); ++i) {
-      clients.push_back(cluster_.lock_server_node(i).name());
+    for (std::size_t i = 0; i < cluster_.disk_backend().lock_servers(); ++i) {
+      clients.push_back(cluster_.disk_backend().lock_server_node(i).name());
     }
     const std::string& server = cluster_.server_node().name();
     cluster_.crash_server();
@@ -135,7 +135,7 @@ class Rollback {
     }
     const auto all_have_groups = [this] {
       const auto servers = cluster_.server().status().locks.servers;
-      return servers.size() == 1 + cluster_.lock_servers() &&
+      return servers.size() == 1 + cluster_.disk_backend().lock_servers() &&
              std::ranges::all_of(servers, [](const auto& one) { return one.groups > 0; });
     };
     if (!simulation_.run_until(all_have_groups, losing::limit)) return "a lock server stays away";

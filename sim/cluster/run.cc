@@ -21,6 +21,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   RandomStream random(options.seed * 7919 + 1);
   ClusterOptions cluster;
   cluster.seed = options.seed;
+  cluster.store = options.store;
   cluster.embedded = options.embedded;
   cluster.mounts = options.mounts != 0 ? options.mounts : random.between(2, 4);
   if (options.embedded) cluster.mounts = 1;
@@ -34,7 +35,18 @@ ClusterOptions cluster_options(const RunOptions& options) {
   if (random.with_probability(1, 3))
     cluster.geometry.inode_size = format::inode_size_min << random.below(3);
   cluster.discards_eagerly = random.with_probability(1, 3);  // as on a disk that is nearly full
+  // A slow pool has many requests in flight when a fault strikes.
+  cluster.pool.trip_time_max = 500us * (1 << random.below(4));
+  cluster.pool.reports_holes = random.with_probability(3, 4);
   return cluster;
+}
+
+std::unique_ptr<Nemesis> make_nemesis(Cluster& cluster, Workload* workload, Trouble trouble) {
+  if (trouble == Trouble::rollback) return nullptr;
+  if (cluster.options().store == StoreKind::pool) {
+    return make_pool_nemesis(cluster, workload, trouble);
+  }
+  return make_disk_nemesis(cluster, workload, trouble);
 }
 
 std::unique_ptr<Workload> make_workload(const std::string& name, Cluster& cluster) {
@@ -51,9 +63,9 @@ class ImaginedCuts {
  public:
   explicit ImaginedCuts(Cluster& cluster)
       : cluster_(cluster), random_(cluster.simulation().stream("imagined cuts")) {
-    cluster_.disk().on_change([this](Place place) { changed(place); });
+    cluster_.backend().on_change([this](Place place) { changed(place); });
   }
-  ~ImaginedCuts() { cluster_.disk().on_change({}); }
+  ~ImaginedCuts() { cluster_.backend().on_change({}); }
   ImaginedCuts(const ImaginedCuts&) = delete;
   ImaginedCuts& operator=(const ImaginedCuts&) = delete;
 
@@ -94,7 +106,7 @@ class Snapshots {
         cluster_.simulation().run(cluster_.inspector(), cluster_.inspection().list_snapshots());
     for (const disk::Snapshot& snapshot : *all) {
       rarely<"world: a snapshot was made among clients and faults">();
-      const SnapshotLook look = look_at_snapshot(cluster_.disk(), snapshot.id);
+      const SnapshotLook look = look_at_snapshot(cluster_.backend(), snapshot.id);
       if (look.problems.empty() && look.tree.find("error") == std::string::npos) continue;
       return absl::StrCat("snapshot ", snapshot.name, ": ", absl::StrJoin(look.problems, "\n"),
                           "\n", look.tree);
@@ -156,6 +168,8 @@ std::string stop_and_check(Cluster& cluster) {
     const Status stopped = cluster.stop_mount(i);
     if (!stopped) return absl::StrCat("mount", i, " cannot stop: ", stopped.error().message());
   }
+  const Status finished = cluster.backend().finish();
+  if (!finished) return finished.error().message();
   const std::vector<std::string> problems = cluster.check();
   if (problems.empty()) return "";
   return absl::StrCat("fsck: ", absl::StrJoin(problems, "\n      "));
@@ -168,15 +182,7 @@ void collect_marks(Cluster& cluster, RunReport& report) {
   marks["world: message doubled"] += network.doubled;
   marks["world: message reordered"] += network.reordered;
   marks["world: connection broken"] += network.breaks;
-  for (const auto& [lease, count] : cluster.disk().counts()) {
-    marks["world: write refused by a fence"] += count.refused;
-  }
-  if (cluster.server_is_up()) {
-    const serve::ServerStatus server = cluster.server().status();
-    marks["lock server: log of a dead mount replayed"] += server.replays;
-    marks["lock server: logs replayed at a start"] += server.first.logs;
-    marks["lock server: lease expired"] += server.locks.expired;
-  }
+  cluster.backend().add_marks(marks);
   for (std::size_t i = 0; i < cluster.mounts(); ++i) {
     if (!cluster.is_up(i)) continue;
     const KernelCount& kernel = cluster.kernel(i).count();
@@ -212,11 +218,7 @@ RunReport run(const RunOptions& options) {
     workload = make_workload(options.workload, cluster);
     workload->prepare();
   }
-  std::optional<Nemesis> nemesis;
-  if (options.trouble != Trouble::rollback) {
-    nemesis.emplace(cluster, workload.get(), options.trouble, simulation.stream("nemesis"),
-                    ClusterOptions{}.lease);
-  }
+  const std::unique_ptr<Nemesis> nemesis = make_nemesis(cluster, workload.get(), options.trouble);
   if (workload) {
     report.failure = nemesis ? run_clients(cluster, *workload, *nemesis, options)
                              : run_rollback(cluster, *workload, simulation.stream("rollback"));

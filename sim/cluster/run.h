@@ -29,11 +29,12 @@ namespace plumeria::sim {
 
 struct RunOptions {
   std::uint64_t seed = 1;
+  StoreKind store = StoreKind::disk;
   std::string workload = "files";
   Trouble trouble = Trouble::none;
   std::size_t mounts = 0;  // 0: by the seed
   bool embedded = false;
-  std::size_t lock_servers = 0;          // beside the server
+  std::size_t lock_servers = 0;          // as in ClusterOptions
   Duration faults_for = 20s;             // of virtual time
   std::optional<double> trim_log_above;  // wal::Log; nothing: by the seed
   std::optional<std::uint64_t> calls;    // of the workload "tree"
@@ -50,7 +51,8 @@ struct RunReport {
 
 const std::vector<std::string>& workload_names();
 
-// Requires: a workload of that name; for Trouble::rollback, neither "tree" nor an embedded mount.
+// Requires: a workload of that name, and a trouble that applies to the store; for
+// Trouble::rollback, neither "tree" nor an embedded mount.
 RunReport run(const RunOptions& options);
 
 }  // namespace plumeria::sim

@@ -13,6 +13,7 @@ struct Case {
   const char* workload;
   Trouble trouble;
   std::size_t lock_servers = 0;
+  StoreKind store = StoreKind::disk;
 };
 
 class RunTest : public testing::TestWithParam<Case> {};
@@ -23,6 +24,7 @@ TEST_P(RunTest, TheSameSeedTakesTheSameCourseTwice) {
   options.workload = GetParam().workload;
   options.trouble = GetParam().trouble;
   options.lock_servers = GetParam().lock_servers;
+  options.store = GetParam().store;
   options.faults_for = 4s;
   const RunReport first = run(options);
   const RunReport second = run(options);
@@ -37,11 +39,14 @@ INSTANTIATE_TEST_SUITE_P(Workloads, RunTest,
                                          Case{"names", Trouble::none}, Case{"names", Trouble::all},
                                          Case{"operations", Trouble::none},
                                          Case{"operations", Trouble::all},
-                                         Case{"tree", Trouble::calm}),
+                                         Case{"tree", Trouble::calm},
+                                         Case{"files", Trouble::all, 0, StoreKind::pool},
+                                         Case{"names", Trouble::all, 2, StoreKind::pool}),
                          [](const auto& param_info) {
                            return std::string(param_info.param.workload) + "_" +
                                   trouble_name(param_info.param.trouble) +
-                                  (param_info.param.lock_servers > 0 ? "_lock_servers" : "");
+                                  (param_info.param.lock_servers > 0 ? "_lock_servers" : "") +
+                                  (param_info.param.store == StoreKind::pool ? "_pool" : "");
                          });
 
 }  // namespace

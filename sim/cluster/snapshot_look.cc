@@ -5,6 +5,7 @@
 #include "disk/snapshot_view.h"
 #include "format/superblock.h"
 #include "fsck/scan/check.h"
+#include "fsck/scan/superblocks.h"
 #include "mount/mount.h"
 #include "net/loopback.h"
 #include "serve/server.h"
@@ -58,22 +59,20 @@ struct Looker {
 
 }  // namespace
 
-SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id) {
+SnapshotLook look_at_snapshot(const Backend& store, disk::SnapshotId id) {
   SnapshotLook look;
   Simulation elsewhere(1);
   Node& node = elsewhere.add_node("looker");
-  SimDisk copy(elsewhere, DiskOptions{});
-  copy.become_copy_after_power_cut(disk);
-  const auto below = copy.open(node);
-  disk::SnapshotView view(*below, id);
+  const std::unique_ptr<StoreCopy> copy = store.copy_after_power_cut(node);
+  disk::SnapshotView view(copy->disk(), id);
   const auto report = elsewhere.run(node, fsck::run(node.world(), view, {}));
   if (report) {
     look.problems = report->problems;
   } else {
     look.problems.push_back(absl::StrCat("the check is impossible: ", report.error().message()));
   }
-  const Bytes first = copy.peek({disk::Segment{format::superblock_segment}, 0}, format::block_size);
-  Looker looker(node, *below, id, format::decode_superblock(first).value());
+  const auto superblock = elsewhere.run(node, fsck::read_superblock(copy->disk()));
+  Looker looker(node, copy->disk(), id, superblock.value());
   look.tree = elsewhere.run(node, looker.look());
   node.crash();
   return look;

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "sim/world/disk.h"
+#include "sim/cluster/backend.h"
 
 namespace plumeria::sim {
 
@@ -13,6 +13,6 @@ struct SnapshotLook {
   std::vector<std::string> problems;  // that fsck finds
 };
 
-SnapshotLook look_at_snapshot(const SimDisk& disk, disk::SnapshotId id);
+SnapshotLook look_at_snapshot(const Backend& store, disk::SnapshotId id);
 
 }  // namespace plumeria::sim

@@ -60,7 +60,7 @@ class SnapshotTest : public testing::TestWithParam<bool> {
     return cluster.run(mount, describe_tree(&cluster.kernel(mount), ""));
   }
   static SnapshotLook look(Cluster& cluster, disk::SnapshotId id) {
-    return look_at_snapshot(cluster.disk(), id);
+    return look_at_snapshot(cluster.backend(), id);
   }
   static std::vector<disk::Snapshot> list(Cluster& cluster) {
     return *cluster.simulation().run(cluster.inspector(), cluster.inspection().list_snapshots());

@@ -534,7 +534,7 @@ class TreeRun {
 
   std::string compare_snapshots() {
     for (const auto& [id, snapshot] : snapshots_) {
-      const SnapshotLook look = look_at_snapshot(cluster_.disk(), id);
+      const SnapshotLook look = look_at_snapshot(cluster_.backend(), id);
       if (look.tree != snapshot.tree) {
         return absl::StrCat("snapshot ", snapshot.name, " shows\n", look.tree, "and not\n",
                             snapshot.tree);

@@ -1,0 +1,42 @@
+// What a simulated cluster consists of, and how its world behaves.
+#pragma once
+
+#include <cstdint>
+
+#include "format/geometry.h"
+#include "sim/cluster/kernel_model.h"
+#include "sim/world/disk.h"
+#include "sim/world/network.h"
+#include "sim/world/objects.h"
+#include "sim/world/world.h"
+#include "wal/log.h"
+
+namespace plumeria::sim {
+
+enum class StoreKind {
+  disk,  // behind one server (sim/cluster/disk_backend.h)
+  pool,  // which every process reaches directly (sim/cluster/pool_backend.h)
+};
+
+struct ClusterOptions {
+  std::uint64_t seed = 1;
+  StoreKind store = StoreKind::disk;
+  std::size_t mounts = 2;
+  bool embedded = false;  // one node with everything; mounts is 1. Not on a pool.
+  // Processes of `plumeria lockd`: beside the server, or the permanent candidates of a pool.
+  std::size_t lock_servers = 0;
+  Duration lease = 2s;
+  std::uint64_t log_size = wal::log_size_min;
+  format::Geometry geometry;
+  std::uint64_t cache_size = 16ull << 20;
+  double trim_log_above = wal::trim_above_default;
+  bool discards_eagerly = false;
+  std::uint64_t event_budget = 50'000'000;
+  SimulationOptions simulation;  // its seed and event budget are those above
+  NetworkOptions network;
+  DiskOptions disk;
+  PoolOptions pool;
+  KernelOptions kernel;
+};
+
+}  // namespace plumeria::sim
