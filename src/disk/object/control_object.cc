@@ -90,7 +90,10 @@ Task<Result<ControlObject>> ControlObject::find(ObjectStore& store, std::string 
   Result<ObjectContent> content =
       co_await store.read(std::string(control_name), std::move(question));
   if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
-  if (!content || !content->keys.contains(label_key)) co_return fail(Errc::not_a_store, name);
+  if (!content || !content->keys.contains(label_key)) {
+    co_return fail(Errc::not_a_store,
+                   name + " (check the name; `plumeria mkfs` makes a new store)");
+  }
   co_return ControlObject(store, std::move(name), std::move(content->keys[label_key]));
 }
 
