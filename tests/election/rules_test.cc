@@ -161,13 +161,15 @@ TEST_F(Election, Rule08_ACoordinatorThatWasCutOffExpiresNobody) {
 }
 
 TEST_F(Election, Rule09_AStallOfTheViewIsNotTakenForADeadCoordinator) {
-  hold([](const Call& call) {
-    return call.kind == Call::read_view || call.kind == Call::write_view;
-  });
+  const auto is_beat = [](const Call& call) {
+    return call.kind == Call::write_view && call.by == "first";
+  };
+  hold(is_beat);
+  cluster.run_for(250ms);  // The candidate reads the last beat before the stall.
+  hold([](const Call&) { return true; });
   cluster.run_for(3 * lease_time);
-  // The readers are served first, and find the beat that they saw half a minute ago.
-  hold([](const Call& call) { return call.kind == Call::write_view && call.by == "first"; });
-  cluster.run_for(lease_time / 20);
+  hold(is_beat);  // The readers are served first, and find that beat again.
+  cluster.run_for(250ms);
   let_go();
   cluster.acquire(b, contested);
   EXPECT_EQ(cluster.view().coordinator.lease, first_lease);
