@@ -120,6 +120,16 @@ TEST(PoolSnapshots, AMakerThatIsPausedAtAnyRequestStillMakesACut) {
       maker.node.pause();
       store.simulation.after(8s, [&] { maker.node.resume(); });
     });
+    // When the snapshot appears, one writer learns of it well before the maker tells the other.
+    const auto list = [&] { return store.pool.peek("control")->keys.at("snapshots"); };
+    std::optional<Status> unbound;
+    store.pool.on_change([&, last = list()](const AppliedChange&) mutable {
+      if (std::exchange(last, list()) == list()) return;
+      Process& runner = relay.runner(0);
+      runner.start(runner.disk->unbind(runner.lease), unbound);
+      store.pool.set_cut_off(maker.node, true);
+      store.simulation.after(1s, [&] { store.pool.heal(); });
+    });
     maker.make_snapshot("first");
     was_paused = !store.pool.call_plan_off();
     expect_only_cuts(relay, maker);
@@ -182,12 +192,14 @@ TEST(PoolSnapshots, AWriterThatStaysSilentFailsIt) {
 }
 
 TEST(PoolSnapshots, ALeaseThatIsBoundDuringTheCreationRespectsIt) {
-  for (std::uint64_t seed = 1; seed <= 60; ++seed) {
-    PoolWithStore store(seed, {.monitor_time_max = 100us});
+  for (std::uint64_t seed = 1; seed <= 300; ++seed) {
+    // An answer that shows no freeze may arrive after the notification.
+    PoolWithStore store(
+        seed, {.stragglers = 150'000, .straggler_time_max = 10ms, .monitor_time_max = 100us});
     Process &writer = store.add_process(), &maker = store.add_process();
     std::optional<Result<SnapshotId>> made;
     maker.start(maker.making_snapshot("s"), made);
-    store.simulation.run_for(seed * 30us);
+    store.simulation.run_for(seed % 20 * 100us);
     ASSERT_TRUE(writer.write({file, 0}, 1));
     ASSERT_TRUE(store.simulation.run_until([&] { return made.has_value(); }, 10s));
     ASSERT_TRUE(writer.write({file, 0}, 2));

@@ -16,7 +16,7 @@ constexpr char fenced_key[] = "fenced";
 // These keys sort last, so that listing them never fetches the value of a register.
 constexpr char writer_prefix[] = "writer/";
 
-std::string lease_key(LeaseNumber lease) { return "lease/" + sortable(raw(lease)); }
+std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
 
 tl::unexpected<Error> refused(LeaseNumber lease) {
   return fail(Errc::fenced, absl::StrCat("lease ", raw(lease)));

@@ -46,7 +46,7 @@ ObjectId ObjectId::group_of(Segment segment) { return group(raw(segment) / segme
 std::string ObjectId::name() const {
   if (level == Level::data) return sortable_pair(segment, number);
   if (level == Level::root) return std::string(index_prefix);
-  return std::string(index_prefix) + "." + key();
+  return absl::StrCat(std::string(index_prefix), ".", key());
 }
 
 ObjectId ObjectId::parent() const {
