@@ -5,8 +5,9 @@
 // Atomicity   Each read() and each change() concerns one object, and is atomic.
 // Durability  A change is durable, and visible to every instance, when it is acknowledged.
 // Order       Requests that are in flight together may take effect in any order.
-// Waiting     No read or change has a timeout: it waits while its placement group is down. (A change
-//             that had timed out could still land later.) Any number of calls may be in flight.
+// Waiting     No read or change has a timeout: it waits while its placement group is down. (A
+//             change that had timed out could still land later.) Any number of calls may be in
+//             flight.
 // Ownership   An instance may be destroyed only when none of its calls is in flight, or when the
 //             executor has stopped. Instances are independent of the one that connected them.
 // Threads     Every call comes from the executor's thread, and its task completes there.
