@@ -5,5 +5,5 @@ foreach(layer base format net lock disk os store diskd lockd clerk wal recovery 
 endforeach()
 # The simulator, where the sanitizers spend their time, uses none of these.
 if(PLUMERIA_SANITIZE)
-  runs_briefly(bench cli daemon fuse os plumeria plumeria-lock store)
+  runs_briefly(bench cli daemon fuse os plumeria plumeria-lock rados_store store)
 endif()

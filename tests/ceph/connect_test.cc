@@ -116,11 +116,17 @@ TEST_F(Connect, NoOsd) {
 TEST_F(Connect, WrongOrMissingKey) {
   const std::string wrong =
       file_with("[client.admin]\nkey = AQAAAAAAAAAAABAAAAAAAAAAAAAAAAAAAAAAAA==\n");
-  expect_refusal({.keyring = wrong}, Errc::access, {"refuse", wrong, "ceph auth get client.admin"});
-  for (const std::string& keyring : {std::string("/no/such"), file_with("nonsense\n")}) {
-    expect_refusal({.keyring = keyring}, Errc::access, {keyring, "--ceph-keyring"});
+  for (const bool encrypts : {false, true}) {
+    expect_refusal({.keyring = wrong, .encrypts = encrypts}, Errc::access,
+                   {"refuse", wrong, "ceph auth get client.admin"});
+    for (const std::string& keyring :
+         {std::string("/no/such"), file_with("nonsense\n"), file_with("")}) {
+      expect_refusal({.keyring = keyring, .encrypts = encrypts}, Errc::access,
+                     {keyring, "--ceph-keyring"});
+    }
+    expect_refusal({.user = "nobody", .encrypts = encrypts}, Errc::access,
+                   {"client.nobody", "--ceph-user"});
   }
-  expect_refusal({.user = "nobody"}, Errc::access, {"client.nobody", "--ceph-user"});
 }
 
 TEST_F(Connect, MissingCapability) {

@@ -6,6 +6,9 @@ find_library(RADOS_LIBRARY rados)
 add_layer(rados_store SOURCES ceph_arguments.cc group_names.cc rados_url.cc
   LINKS base disk os absl::strings)
 add_unit_tests(rados_store SOURCES ceph_arguments_test.cc group_names_test.cc rados_url_test.cc)
+# Every build checks what one without librados does.
+add_layer(without_librados SOURCES without_librados.cc LINKS base disk os)
+add_unit_tests(without_librados SOURCES without_librados_test.cc)
 
 if(PLUMERIA_RADOS AND RADOS_INCLUDE_DIR AND RADOS_LIBRARY)
   set(PLUMERIA_HAS_RADOS ON CACHE INTERNAL "Whether stores on Ceph RADOS work")
@@ -17,5 +20,5 @@ if(PLUMERIA_RADOS AND RADOS_INCLUDE_DIR AND RADOS_LIBRARY)
 else()
   set(PLUMERIA_HAS_RADOS OFF CACHE INTERNAL "Whether stores on Ceph RADOS work")
   message(STATUS "Building without librados (libradospp-dev): rados:// will not work")
-  target_sources(rados_store PRIVATE without_librados.cc)
+  target_link_libraries(rados_store PUBLIC without_librados)
 endif()

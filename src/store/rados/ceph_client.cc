@@ -1,7 +1,11 @@
 #include "store/rados/ceph_client.h"
 
+#include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
+#include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <system_error>
@@ -49,7 +53,7 @@ Result<std::shared_ptr<CephClient>> CephClient::configure(RadosUrl url,
   std::string file = options.config.empty() ? arguments.config : options.config;
   if (file.empty()) file = variable("CEPH_CONF");
   TRY_STATUS(client->read_configuration(file));
-  TRY_STATUS(client->apply(options));
+  client->apply(options);
   return client;
 }
 
@@ -69,30 +73,37 @@ Status CephClient::read_configuration(const std::string& named_file) {
                                  " --list-all-sections` shows why)");
 }
 
-Status CephClient::apply(const CephOptions& options) {
+void CephClient::apply(const CephOptions& options) {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options.timeout).count();
-  std::vector<std::pair<const char*, std::string>> settings = {
-      // A write that has timed out could still land, after its lock has moved on.
-      {"rados_osd_op_timeout", "0"},
-      {"rados_mon_op_timeout", "0"},
-      // No limits, because librados enforces them by blocking the executor. A queue of our own
-      // would let the requests to one stalled placement group hold up all others. The callers
-      // bound the memory that they have in flight.
-      {"objecter_inflight_ops", "0"},
-      {"objecter_inflight_op_bytes", "0"},
-      {"client_mount_timeout", absl::StrCat(seconds)}};
-  if (!options.keyring.empty()) settings.emplace_back("keyring", options.keyring);
-  if (options.encrypts) {
-    settings.emplace_back("ms_client_mode", "secure");
-    settings.emplace_back("ms_mon_client_mode", "secure");
+  // A write that has timed out could still land, after its lock has moved on.
+  set("rados_osd_op_timeout", "0");
+  set("rados_mon_op_timeout", "0");
+  // No limits, because librados enforces them by blocking the executor. A queue of our own would
+  // let the requests to one stalled placement group hold up all others. The callers bound the
+  // memory that they have in flight.
+  set("objecter_inflight_ops", "0");
+  set("objecter_inflight_op_bytes", "0");
+  set("client_mount_timeout", absl::StrCat(seconds));
+  if (!options.keyring.empty()) set("keyring", options.keyring);
+  // Without a key nothing can be encrypted, and librados would keep trying instead of saying so. A
+  // cluster that then lets the client in has no secrets from anybody.
+  if (options.encrypts && has_key()) {
+    set("ms_client_mode", "secure");
+    set("ms_mon_client_mode", "secure");
   }
-  for (const auto& [name, value] : settings) {
-    if (const int code = cluster_.conf_set(name, value.c_str()); code < 0) {
-      return fail(Errc::invalid,
-                  absl::StrCat("librados refuses ", name, " = ", value, " (", reason(code), ")"));
-    }
-  }
-  return {};
+}
+
+bool CephClient::has_key() {
+  if (!absl::StrContains(setting("auth_client_required"), "cephx")) return false;
+  if (!setting("key").empty() || !setting("keyfile").empty()) return true;
+  const std::vector<std::string> keyrings =
+      absl::StrSplit(setting("keyring"), absl::ByAnyChar(",; \t"));
+  return std::ranges::any_of(
+      keyrings, [](const std::string& path) { return ::access(path.c_str(), R_OK) == 0; });
+}
+
+void CephClient::set(const char* name, const std::string& value) {
+  CHECK(cluster_.conf_set(name, value.c_str()) == 0);
 }
 
 std::string CephClient::setting(const char* name) {
@@ -111,17 +122,25 @@ Status CephClient::connect() {
   }
   const std::string keyring = setting("keyring");
   const std::string advice =
-      absl::StrCat(" (`ceph auth get ", user_, "` prints the right ",
-                   "keyring; name it with --ceph-keyring, and the user ", "with --ceph-user)");
+      absl::StrCat(" (`ceph auth get ", user_, "` prints the right keyring; name it with ",
+                   "--ceph-keyring, and the user with --ceph-user)");
+  if (!is_refusal(code) && setting("mon_host").empty()) {
+    return fail(Errc::invalid,
+                absl::StrCat(url_.text(), ": ", monitors_, " cannot be found (set mon_host there; ",
+                             "`ceph config generate-minimal-conf` prints it)"));
+  }
+  if (!has_key()) {
+    return fail(Errc::access, absl::StrCat(url_.text(), ": no key of ", user_, " can be read from ",
+                                           keyring, advice));
+  }
   if (is_refusal(code)) {
     return fail(Errc::access, absl::StrCat(url_.text(), ": ", monitors_, " refuse the key of ",
                                            user_, " from ", keyring, advice));
   }
-  // librados has the same codes for a bad keyring and for bad addresses.
+  // librados has the same codes for a damaged keyring and for bad addresses.
   return fail(Errc::access,
-              absl::StrCat(url_.text(), ": either ", keyring, " has no usable key of ", user_,
-                           advice, ", or ", monitors_, " cannot be found (check mon_host); ",
-                           "librados says \"", reason(code), "\""));
+              absl::StrCat(url_.text(), ": either ", monitors_, " cannot be found (check ",
+                           "mon_host), or ", keyring, " has no usable key of ", user_, advice));
 }
 
 Status CephClient::open_pool() {

@@ -52,7 +52,10 @@ class CephClient {
   static std::shared_ptr<CephClient> make(RadosUrl url);
 
   Status read_configuration(const std::string& named_file);
-  Status apply(const CephOptions& options);
+  void apply(const CephOptions& options);
+  // Whether the configuration names a key, or a keyring that can be read, and lets cephx use it.
+  bool has_key();
+  void set(const char* name, const std::string& value);
   std::string setting(const char* name);
   Error lacks_capability(const std::string& action) const;
 

@@ -36,7 +36,7 @@ struct CephOptions {
   std::string user;        // without "client."
   std::string keyring;     // path
   Duration timeout = 30s;  // for connect_to_pool() and check_may_fence()
-  bool encrypts = false;   // Requires encrypted connections (ms_client_mode = secure).
+  bool encrypts = false;   // Requires encrypted connections, unless the user has no key.
 };
 
 // Makes the paths in CEPH_CONF, CEPH_KEYRING and CEPH_ARGS absolute, so that they still hold for a
