@@ -78,6 +78,8 @@ osd_class_update_on_start = false
 osd_mon_report_interval = 1
 osd_memory_target = 1G
 memstore_device_bytes = {osd_bytes}
+# Memstore's own count of used bytes drifts. Once it is below zero, the OSD takes itself for full.
+fake_statfs_for_testing = {counted_bytes}
 bluestore_block_size = {osd_bytes}
 bluestore_fsck_on_mkfs = false
 """
@@ -206,6 +208,7 @@ class Cluster:
         fsid, port = uuid.uuid4(), free_ports()
         self.conf.write_text(CONFIGURATION.format(
             root=self.root, fsid=fsid, port=port, size=options.size, backend=options.backend,
+            counted_bytes=options.osd_gib << 30 if options.backend == "memstore" else 0,
             osd_bytes=options.osd_gib << 30, settings="".join(f"{s}\n" for s in options.set),
             daemon=DAEMON.format(root=self.root, first_port=port + 1, last_port=port + PORTS - 1)))
         everything = dict.fromkeys(("mon", "osd", "mgr", "mds"), "allow *")
