@@ -84,12 +84,13 @@ function(add_program_test)
 endfunction()
 
 # add_mount_test(NAME name SCRIPT file [ENVIRONMENT name=value…] [PROGRAM target] [TIER tier]
-#                [ALONE] [BUILDS …] [LABELS …] [VARIANTS …]):
+#                [ALONE | SAMPLE [test…]] [BUILDS …] [LABELS …] [VARIANTS …]):
 # a Python program on tests/e2e/harness. Its tests that are marked `timed` or `alone` become a
 # second test, NAME.timed, which runs alone. Other arguments are as for add_program_test().
+#   SAMPLE  in any tier it runs as in the first one: the tests named, or else all that are not slow
 function(add_mount_test)
   cmake_parse_arguments(ARG "ALONE" "NAME;SCRIPT;PROGRAM;TIER"
-    "ENVIRONMENT;BUILDS;LABELS;VARIANTS" ${ARGN})
+    "ENVIRONMENT;SAMPLE;BUILDS;LABELS;VARIANTS" ${ARGN})
   if(NOT ARG_PROGRAM)
     set(ARG_PROGRAM plumeria)
   endif()
@@ -99,7 +100,15 @@ function(add_mount_test)
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:${ARG_PROGRAM}> PYTHONDONTWRITEBYTECODE=1
     PYTHONPATH=${CMAKE_SOURCE_DIR}/tests/e2e ${ARG_ENVIRONMENT})
   if(ARG_ALONE)
-    add_program_test(NAME ${ARG_NAME} TIER full ALONE ${common} python3 ${ARG_SCRIPT})
+    if(NOT ARG_TIER)
+      set(ARG_TIER full)
+    endif()
+    add_program_test(NAME ${ARG_NAME} TIER ${ARG_TIER} ALONE ${common} python3 ${ARG_SCRIPT})
+    return()
+  endif()
+  if(ARG_SAMPLE OR "SAMPLE" IN_LIST ARG_KEYWORDS_MISSING_VALUES)
+    add_program_test(NAME ${ARG_NAME} TIER "${ARG_TIER}" WAITS ${common} PLUMERIA_QUICK=1
+      PLUMERIA_LONG=0 python3 ${ARG_SCRIPT} ${ARG_SAMPLE})
     return()
   endif()
   add_program_test(NAME ${ARG_NAME} TIER "${ARG_TIER}" WAITS ${common} PLUMERIA_TIMED=0

@@ -38,10 +38,15 @@ add_mount_test(NAME e2e.coherence.names_swapped SCRIPT coherence/names_test.py T
 add_program_test(NAME e2e.memory TIER long ALONE LABELS e2e TIMEOUT 3600 BUILDS plumeria
   COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)
 
+if(PLUMERIA_HAS_RADOS)
+  add_subdirectory(pool)
+endif()
+
 # A program that is in none of the lists would never run.
 file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */*_test.py)
 list(TRANSFORM programs REPLACE "_test.py$" "")
 list(REMOVE_ITEM programs commands/run ${quick} ${full} ${alone})
+list(FILTER programs EXCLUDE REGEX ^pool/)
 if(programs)
   message(FATAL_ERROR "tests/e2e/CMakeLists.txt gives no tier to: ${programs}")
 endif()

@@ -15,7 +15,7 @@ from harness.loads import FsyncLoad, read_all, start_loads, write_synced
 UNTAR_SOURCE = pathlib.Path("/usr/include")
 LEASE = harness.short_lease(2.0)  # seconds
 DEFAULT_LEASE = 10.0
-ROUNDS = 50 if harness.LONG else 1 if harness.QUICK else 3
+ROUNDS = (10 if harness.ON_A_POOL else 50) if harness.LONG else 1 if harness.QUICK else 3
 # What the others may wait is the lease of the dead from its death on, the replay of its log, and
 # this for everything else: finding out, locks, their own work.
 REACTION = 1.0
@@ -256,7 +256,8 @@ class Crash(harness.Case):
                 time.sleep(rng.random() * 0.05)
                 self.server.kill()
                 self.restart_server(rng.choice((0, 0, LEASE * 1.5)))
-                self.assertFalse(self.server.status()["server"]["was_clean"])
+                if not harness.ON_A_POOL:  # There the end of a coordinator loses no write.
+                    self.assertFalse(self.server.status()["server"]["was_clean"])
                 self.assertEqual((self.b / "dirty").read_bytes(), dirty)  # not fsynced, not lost
             self.loads_go_on(*loads)
             self.check_all(loads[:3], self.b)
@@ -357,6 +358,19 @@ class Crash(harness.Case):
         self.assertEqual((self.b / "dirty").read_text(), "not fsynced, and not lost")
         self.finish(self.a, self.b)
 
+    def late_changes(self):
+        """How many changes mount a has tried after its lease was over. Each was refused."""
+        if harness.ON_A_POOL:  # Ceph keeps no count.
+            return self.a.status()["mount"]["refused_writes"]
+        late = self.server.status()["store"]["late_changes"]
+        tried, refused = (sum(one[key] for one in late) for key in ("tried", "refused"))
+        print(f"after the thaw: {tried} changes tried, {refused} refused")
+        self.assertEqual(tried, refused)
+        if late:
+            self.assertIn("refused",
+                          harness.run(harness.PLUMERIA, "status", self.server.address).stdout)
+        return tried
+
     @harness.alone
     @harness.stops_daemons
     def test_a_mount_frozen_past_its_lease_writes_nothing_afterwards(self):
@@ -388,13 +402,7 @@ class Crash(harness.Case):
             self.check_wait("frozen mount", took)
             for load in loads:
                 load.stop()
-            late = self.server.status()["store"]["late_changes"]
-            tried.append(sum(l["tried"] for l in late))
-            print(f"after the thaw: {tried[-1]} changes tried, "
-                  f"{sum(l['refused'] for l in late)} refused")
-            self.assertEqual(tried[-1], sum(l["refused"] for l in late))
-            self.assertIn("refused", harness.run(harness.PLUMERIA, "status",
-                                                 self.server.address).stdout if late else "refused")
+            tried.append(self.late_changes())
             # What was dirty is lost, and it is said; the rest goes on.
             with self.assertRaises(OSError):
                 os.fsync(fd)

@@ -210,7 +210,7 @@ class Dirty:
 
 @harness.stops_daemons
 class Lease(harness.Case):
-    seconds = 150
+    seconds = 100 * LEASE
 
     def pair(self):
         self.server, self.a, self.b = self.world.served_pair(lease=LEASE)

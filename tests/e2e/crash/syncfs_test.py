@@ -109,7 +109,8 @@ class Syncfs(harness.Case):
 
     def test_what_the_command_refuses(self):
         mount = self.world.mount(self.store, "m")
-        for path, words in ((self.store, "not in a Plumeria"), (mount / "missing", "missing")):
+        for path, words in ((self.world.directory, "not in a Plumeria"),
+                            (mount / "missing", "missing")):
             done = run(PLUMERIA, "sync", path, check=False)
             self.assertNotEqual(done.returncode, 0)
             self.assertIn(words, done.stderr)
@@ -214,6 +215,7 @@ class Syncfs(harness.Case):
         """))
         self.assertEqual((done.stdout, done.stderr), ("fuse.plumeria\n", ""))
 
+    @harness.not_on_a_pool("needs an embedded mount, which starts no coordinator")
     def test_a_daemon_that_is_killed_as_the_last_process_of_its_namespace_ends(self):
         """As when a container is killed. The kernel then unmounts on the daemon's own thread."""
         command = self.in_namespace('exec "$1" mount "$2" "$3" --foreground')

@@ -47,6 +47,7 @@ LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
 ON_A_POOL = bool(POOL_BACKEND)
+HAS_EXACT_HOLES = POOL_BACKEND != "memstore"  # which reports no holes inside an object
 POOL_LEASE = 4.0  # seconds
 HANG_SECONDS = 30
 FUSE_CONNECTIONS = pathlib.Path("/sys/fs/fuse/connections")

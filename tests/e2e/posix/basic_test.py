@@ -77,9 +77,10 @@ class TwoMounts(harness.Case):
                 self.assertEqual(os.pwrite(a, b"at %d" % number, place), 4)
             os.fsync(a)
             self.assertEqual(os.fstat(b).st_size, longest)
-            self.assertEqual(os.fstat(b).st_blocks * 512, 6 * 4096)
             for number, place in enumerate(places):
                 self.assertEqual(os.pread(b, 5, place - 1), b"\0at %d" % number)
+            if harness.HAS_EXACT_HOLES:
+                self.assertEqual(os.fstat(b).st_blocks * 512, 6 * 4096)
             self.assertEqual(os.lseek(b, 1 << 45, os.SEEK_DATA), 1 << 50)
             self.assertEqual(os.lseek(b, 1 << 50, os.SEEK_HOLE), (1 << 50) + 4096)
             os.ftruncate(b, (1 << 50) + 2)

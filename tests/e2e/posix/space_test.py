@@ -5,6 +5,7 @@ import errno
 import mmap
 import os
 import random
+import unittest
 
 import harness
 from harness import nobody
@@ -32,6 +33,7 @@ class Space(harness.SharedCase):
             call(*arguments)
         self.assertEqual(errno.errorcode[caught.exception.errno], errno.errorcode[number])
 
+    @harness.not_on_a_pool("needs reserved space")
     def test_what_has_a_place_behind_a_hole_gets_no_second_one(self):
         fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR | os.O_SYNC)
         os.pwrite(fd, bytes(60 * KIB), PAGE)
@@ -84,6 +86,7 @@ class Space(harness.SharedCase):
         self.assertEqual(os.fstat(fd).st_size, 0)
         self.fails(errno.EBADF, fallocate, self.open(self.b / "f", os.O_RDONLY), 0, 0, 1)
 
+    @unittest.skipUnless(harness.HAS_EXACT_HOLES, "needs exact holes")
     def test_holes_are_found(self):
         fd = self.open(self.a / "f", os.O_CREAT | os.O_RDWR)
         other = self.open(self.b / "f", os.O_RDONLY)
@@ -114,6 +117,7 @@ class Space(harness.SharedCase):
         fallocate(small, PUNCH | KEEP, 0, 2 * PAGE)
         self.assertEqual(os.lseek(same, 0, os.SEEK_DATA), 40_000 // PAGE * PAGE)
 
+    @harness.not_on_a_pool("needs reserved space")
     def test_blocks_count_what_is_there(self):
         (self.a / "empty").touch()
         self.assertEqual(os.stat(self.b / "empty").st_blocks, 0)
@@ -147,6 +151,7 @@ class Space(harness.SharedCase):
         os.ftruncate(fd, 0)
         check(0)
 
+    @harness.not_on_a_pool("needs reserved space")
     def test_blocks_are_the_same_before_and_after_write_back(self):
         def write(fd, offset, length):
             os.pwrite(fd, b"x" * length, offset)

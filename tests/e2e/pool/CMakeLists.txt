@@ -1,0 +1,40 @@
+# Stores on a pool. Each program starts a Ceph cluster of its own.
+
+file(GLOB programs CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *_test.py)
+list(TRANSFORM programs REPLACE "_test.py$" "")
+foreach(name IN LISTS programs)
+  set(tier quick)
+  if(name STREQUAL outages)
+    set(tier full)
+  endif()
+  add_mount_test(NAME e2e.pool.${name} SCRIPT ${name}_test.py TIER ${tier} LABELS e2e)
+endforeach()
+
+# add_on_a_pool(BACKEND PROGRAM argument…): runs a program of another directory with its stores on
+# a pool. The arguments are those of add_mount_test().
+function(add_on_a_pool backend program)
+  string(REPLACE / . test e2e/${backend}/${program})
+  add_mount_test(NAME ${test} SCRIPT ../${program}_test.py ENVIRONMENT PLUMERIA_POOL=${backend}
+    LABELS e2e ${ARGN})
+endfunction()
+
+add_on_a_pool(memstore coherence/locks SAMPLE)
+add_on_a_pool(memstore coherence/data SAMPLE)
+add_on_a_pool(memstore posix/posix SAMPLE)
+add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
+
+foreach(program coherence/model coherence/names coherence/order crash/crash crash/lease posix/basic
+    posix/space posix/xattrs)
+  add_on_a_pool(memstore ${program} TIER full SAMPLE)
+endforeach()
+
+# All but those that are about the host's disk or about `serve` from beginning to end: in crash/,
+# broken_disk, damage, failing_calls, lockd, network, power_cut, replay, rollback, slow_disk and
+# standby; in posix/, failed_writes and scale.
+foreach(program coherence/claims coherence/data coherence/locks coherence/model
+    coherence/moved_trees coherence/name_cache coherence/names coherence/order coherence/races
+    coherence/serial coherence/share coherence/sizes crash/crash crash/durability crash/lease
+    crash/syncfs posix/basic posix/exec posix/handles posix/new_files posix/posix posix/space
+    posix/xattrs pool/faults pool/outages pool/snapshot)
+  add_on_a_pool(bluestore ${program} TIER long ALONE)
+endforeach()
