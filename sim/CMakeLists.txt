@@ -46,7 +46,8 @@ add_unit_tests(sim_cluster
     scenarios/alone_test.cc scenarios/damage_test.cc scenarios/directory_cycle_test.cc
     scenarios/disk_error_test.cc scenarios/full_disk_test.cc scenarios/keep_test.cc
     scenarios/limits_test.cc scenarios/logged_data_test.cc scenarios/look_ahead_test.cc
-    scenarios/loss_test.cc scenarios/nameless_test.cc scenarios/pool_test.cc
+    scenarios/loss_test.cc scenarios/nameless_test.cc scenarios/pool_costs_test.cc
+    scenarios/pool_test.cc
     scenarios/power_cut_test.cc scenarios/privileges_test.cc scenarios/repair_test.cc
     scenarios/reserved_space_test.cc scenarios/reuse_test.cc scenarios/snapshot_test.cc
     scenarios/sync_test.cc scenarios/times_test.cc scenarios/waits_test.cc
