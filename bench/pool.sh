@@ -36,7 +36,8 @@ rados_bench() {
   rados --conf "$cluster/ceph.conf" --pool plumeria bench 60 "$@" |
     awk '/^Bandwidth \(MB\/sec\)/ { print $NF }' |
     jq -c --arg metric "$metric" \
-      '{fs: "rados-bench", workload: "seq", $metric, value: (. * 1.048576), unit: "MB/s"}' >>"$out"
+      '{fs: "rados-bench", workload: "seq", $metric, value: (. * 1.048576 | round), unit: "MB/s"}' \
+      >>"$out"
 }
 
 cluster=$("$BENCH_PEERS/ceph.sh" start)
