@@ -236,9 +236,7 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   }
   const bool writes_over = plan.pages.size() != dirty_small_pages(file).size();
   if (writes_over) CO_TRY_STATUS(co_await retire_any_of(core, block));
-  // Data in the log save a flush, which a write-through disk does not need.
   const bool in_log = small == SmallData::logged && !plan.pages.empty() && !writes_over &&
-                      !core.disk.traits().is_write_through &&
                       (core.superblock.features & format::feature_logged_data) != 0 &&
                       core.logged_data->is_worth_it();
   const std::uint64_t for_data = in_log ? LoggedData::log_bytes(plan.pages.size()) : 0;
