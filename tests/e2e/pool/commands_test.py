@@ -69,7 +69,7 @@ class Commands(StoreCase):
         mount.kill()
         self.assertRegex(self.exits(0, "logdump", self.store), rf"inode.{inode}\b")
         self.world.fsck(self.store)
-        self.exits(0, "fsck", "--repair", self.store)
+        self.assertIn("lost: lease", self.exits(REPAIRED, "fsck", "--repair", self.store))
         self.assertEqual(self.world.status(self.store)["leases"], [])
         self.assertEqual((self.world.mount(self.store, "again") / "f").read_bytes(), b"durable")
 
