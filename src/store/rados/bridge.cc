@@ -30,17 +30,23 @@ void on_completion(librados::completion_t, void* argument) {
 }
 
 // A thread that waits for the monitors cannot be cancelled, and exit() must not wait for it. Nor
-// may exit() go on to destroy librados's static objects under that thread. Handlers run in reverse
-// order, so this one comes before those destructors.
+// may exit() go on to destroy librados's static objects under that thread.
 void end_without_destructors(int status, void*) {
   std::fflush(nullptr);
   std::_Exit(status);
 }
 
+// Handlers and static destructors run in the reverse order of their registration, and librados
+// makes static objects at any time. So the handler is registered last: exit() begins by destroying
+// the thread-local objects of its caller.
+struct LastExitHandler {
+  ~LastExitHandler() { ::on_exit(end_without_destructors, nullptr); }
+};
+
 }  // namespace
 
 void run_detached(std::function<void()> work) {
-  [[maybe_unused]] static const int registered = ::on_exit(end_without_destructors, nullptr);
+  thread_local const LastExitHandler handler;
   os::thread_without_signals(std::move(work)).detach();
 }
 
