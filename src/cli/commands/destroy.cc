@@ -26,7 +26,7 @@ Status confirm(const DestroyArguments& arguments, const std::string& what) {
   const std::string answer = absl::AsciiStrToLower(absl::StripAsciiWhitespace(os::read_line()));
   if (!os::is_terminal(stdin)) std::fputs("\n", stderr);
   if (answer == "y" || answer == "yes") return {};
-  return fail(Errc::not_permitted,
+  return fail(Errc::interrupted,
               arguments.store + " stays (the answer was not yes; --yes skips the question)");
 }
 
@@ -47,11 +47,8 @@ Status destroy(const DestroyArguments& arguments, const std::string& url) {
   PoolStore store(runtime, url, ceph_options().timeout);
   const Status opened = executor.run_until_done(store.open_disk());
   if (!opened) {
-    // An interrupted removal looks like this. ObjectDisk::destroy() tells it from foreign objects.
-    if (opened.error().code != Errc::not_a_store) return opened;
-    TRY(const bool is_empty, executor.run_until_done(store.is_empty()));
-    if (is_empty) return opened;
-    TRY_STATUS(confirm(arguments, absl::StrCat("what an interrupted command has left of ", url)));
+    if (opened.error().what.find(disk::partly_removed_mark) == std::string::npos) return opened;
+    TRY_STATUS(confirm(arguments, absl::StrCat("what an interrupted removal has left of ", url)));
     return executor.run_until_done(store.destroy());
   }
   TRY(fsck::StoreUse use, executor.run_until_done(store.observe_unused()));

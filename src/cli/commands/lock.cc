@@ -1,6 +1,7 @@
 // plumeria lock exclusive|shared NAME -- CMD [ARG...]
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdlib>
 #include <memory>
@@ -234,6 +235,13 @@ class Holder final : public clerk::RevokeHandler {
   TaskScope scope_;
 };
 
+// How long to try to reach the store. Connecting to Ceph takes a moment even if the lock is free.
+Duration start_timeout(const LockArguments& arguments, const Target& store) {
+  const double seconds = arguments.timeout_seconds.value_or(0);
+  if (store.kind != Target::Kind::pool || seconds == 0) return join_timeout;
+  return std::max<Duration>(duration_of(seconds), 2s);
+}
+
 void run_lock(const LockArguments& arguments, int& code) {
   const Result<Target> store = lock_store(arguments.store);
   if (!store) {
@@ -249,8 +257,8 @@ void run_lock(const LockArguments& arguments, int& code) {
   Runtime runtime;
   runtime.on_signal([](int signal) { std::_Exit(128 + signal); });  // There is nothing to release.
   const std::unique_ptr<LockSource> source = make_lock_source(runtime, *store);
-  const Status started =
-      runtime.executor.run_until_done(source->start(join_timeout, tell_terminal));
+  const Status started = runtime.executor.run_until_done(
+      source->start(start_timeout(arguments, *store), tell_terminal));
   if (!started) {
     code = static_cast<int>(complain(started.error()));
     return;

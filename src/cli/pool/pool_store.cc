@@ -72,7 +72,10 @@ Task<Status> PoolStore::make_disk(Connection connection) {
 
 Task<Status> PoolStore::create() {
   CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  co_return co_await within(timeout_, make_disk(std::move(connection)));
+  const Status made = co_await within(timeout_, make_disk(std::move(connection)));
+  if (made || made.error().code != Errc::exist) co_return made;
+  co_return fail(Errc::exist,
+                 url_ + " (choose another name; `plumeria destroy` removes a store for good)");
 }
 
 Task<void> PoolStore::close() {
@@ -85,12 +88,6 @@ Task<Status> PoolStore::destroy() {
   co_await close();
   CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
   co_return co_await disk::ObjectDisk::destroy(runtime_.world(), *connection, url_);
-}
-
-Task<Result<bool>> PoolStore::is_empty() {
-  CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
-  CO_TRY(const std::vector<std::string> objects, co_await connection->list_objects(1));
-  co_return objects.empty();
 }
 
 Duration PoolStore::lease_duration() const {

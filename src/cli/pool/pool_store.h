@@ -44,8 +44,6 @@ class PoolStore {
   Task<void> close();
   // Closes the disk and removes the store, however long that takes. See ObjectDisk::destroy().
   Task<Status> destroy();
-  // Whether the namespace has no object at all.
-  Task<Result<bool>> is_empty();
   Task<Result<os::Authority>> authority();
 
   // The rest requires that the disk is open.

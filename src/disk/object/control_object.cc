@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/checksum.h"
+#include "disk/object/object_disk.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {
@@ -112,7 +113,7 @@ Status ControlObject::check_label() const {
   if (!reader.finished() || its_object_size != object_size) return damaged(label_key);
   if (identity == removed_identity) {
     return fail(Errc::not_a_store,
-                absl::StrCat(name_, " is partly removed (remove it again to finish that)"));
+                absl::StrCat(name_, partly_removed_mark, " (remove it again to finish that)"));
   }
   return {};
 }

@@ -19,6 +19,9 @@
 
 namespace plumeria::disk {
 
+// In the message of the Errc::not_a_store that open() returns after an interrupted destroy().
+constexpr const char* partly_removed_mark = " is partly removed";
+
 class ObjectDisk : public VirtualDisk, public FlushesWrites {
  public:
   // Makes an empty disk in the namespace, and opens it. `name` is what messages call the store.

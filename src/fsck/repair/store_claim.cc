@@ -71,7 +71,8 @@ Status refuse_if_in_use(const StoreUse& use) {
   } else if (!coordinator.is_provisional || users.empty()) {
     users.push_back(absl::StrCat("the lock server at ", coordinator.address));
   }
-  return fail(Errc::in_use, absl::StrCat("the store is used by ", absl::StrJoin(users, ", ")));
+  return fail(Errc::in_use, absl::StrCat("the store is used by ", absl::StrJoin(users, ", "),
+                                         " (unmount or stop these first)"));
 }
 
 struct StoreClaim::State {

@@ -107,6 +107,8 @@ std::string redirect(const std::string& log) {
   ::dup2(null, STDIN_FILENO);
   ::dup2(null, STDOUT_FILENO);
   ::dup2(messages, STDERR_FILENO);
+  if (messages != null) ::close(messages);
+  ::close(null);
   return {};
 }
 
