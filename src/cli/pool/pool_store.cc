@@ -37,7 +37,14 @@ Task<Result<PoolStore::Connection>> PoolStore::connect(bool encrypts) {
   stores::CephOptions options = ceph_options();
   options.timeout = timeout_;
   options.encrypts = encrypts;
-  return stores::connect_to_pool(runtime_.executor, *stores::parse_rados_url(url_), options);
+  const stores::RadosUrl url = *stores::parse_rados_url(url_);
+  Result<Connection> connection = co_await stores::connect_to_pool(runtime_.executor, url, options);
+  // A daemon that refuses to encrypt looks like one that does not answer.
+  if (!connection && encrypts && connection.error().code == Errc::unavailable) {
+    connection.error().what +=
+        "; the cluster must also allow encrypted connections (msgr2, mode secure)";
+  }
+  co_return connection;
 }
 
 Task<Status> PoolStore::open_disk() {
