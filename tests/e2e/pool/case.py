@@ -40,11 +40,16 @@ class Worker:
         self.sharer = FsyncLoad(mount / "shared", 512, prefix=name, pause=PAUSE)
         self.loads = [self.sharer, *start_loads(mount, name, PAUSE),
                       FsyncLoad(mount / f"{name}-large", 200_000, pause=20 * PAUSE)]
-        self.is_harmed = False  # whether its loads may have failed
+        self.is_working = True  # whether all its loads have to go on without an error
 
-    def stop_loads(self):
+    def kill_loads(self):
+        """Does not wait for them, because a call to a stopped mount cannot be interrupted."""
+        self.is_working = False
         for load in self.loads:
             load.process.kill()
+
+    def stop_loads(self):
+        self.kill_loads()
         for load in self.loads:
             load.stop()
 
@@ -68,8 +73,7 @@ class BusyCase(PoolCase):
         """Returns them when they have been at work for a random while."""
         workers = [Worker(self.world.mount(self.store, name, *options)) for name in names]
         for worker in workers:
-            for load in worker.loads:
-                self.addCleanup(load.process.kill)
+            self.addCleanup(worker.kill_loads)
         self.workers += workers
         self.go_on(*workers)
         time.sleep(self.rng.random())
@@ -106,10 +110,18 @@ class BusyCase(PoolCase):
         for pid in self.rng.sample(victims, len(victims)):
             os.kill(pid, signal.SIGKILL)
         for worker in workers:
-            worker.is_harmed = True
             worker.mount.kill()
             worker.stop_loads()
             worker.mount.detach()
+
+    def stop(self, *workers, pids=()):
+        """Like kill(), but with SIGSTOP. Returns the processes."""
+        victims = [*pids, *(worker.mount.popen.pid for worker in workers)]
+        for pid in victims:
+            os.kill(pid, signal.SIGSTOP)
+        for worker in workers:
+            worker.kill_loads()
+        return victims
 
     def wait_recovered(self, mounts):
         """Waits until only so many mounts have a lease."""
@@ -123,17 +135,20 @@ class BusyCase(PoolCase):
                     for worker in self.workers for load in worker.loads)
         print(f"{steps} durable steps are there on {mount.path.name}")
 
-    def finish(self):
-        """Mounts that the test has not harmed have lost nothing. A mount with empty caches finds
-        every fsynced byte, and fsck finds no damage."""
-        unharmed = [worker for worker in self.workers if not worker.is_harmed]
-        self.go_on(*unharmed)
+    def end_work(self):
+        """Stops all loads. The workers that were to go on have done so, and have lost nothing."""
+        survivors = [worker for worker in self.workers if worker.is_working]
+        self.go_on(*survivors)
         for worker in self.workers:
             worker.stop_loads()
-        for worker in unharmed:
+        for worker in survivors:
             self.assertEqual([load.error.value for load in worker.loads], [0] * len(worker.loads))
             status = worker.mount.status()["mount"]
             self.assertEqual((status["rejoins"], status["files"]["lost"]), (0, 0))
+
+    def finish(self):
+        """A mount with empty caches finds every fsynced byte, and fsck finds no damage."""
+        self.end_work()
         checker = self.world.mount(self.store, "checker")
         self.check_fsynced(checker)
         for daemon in (*(worker.mount for worker in self.workers), checker):

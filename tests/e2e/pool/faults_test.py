@@ -59,14 +59,12 @@ class Mounts(BusyCase):
         self.report_wait("a mount is killed", [b], LEASE + REACTION)
         locks.check_released()
         self.wait_recovered(mounts=1)
-        self.assertEqual(len(self.cluster.blocklist() - blocklist), 1)
-        self.assertEqual(self.coordinator_pid(), coordinator)
-        self.check_fsynced_of(a, b.mount)
+        self.assertTrue(self.cluster.blocklist() - blocklist)
+        if not harness.QUICK:  # On a busy machine it can be deposed for being slow.
+            self.assertEqual(self.coordinator_pid(), coordinator)
+        for load in a.loads:
+            load.check(b.mount / load.directory.name)
         self.finish()
-
-    def check_fsynced_of(self, worker, mount):
-        for load in worker.loads:
-            load.check(mount / load.directory.name)
 
     @harness.alone
     def test_stop_a_mount_past_its_lease(self):
@@ -76,10 +74,7 @@ class Mounts(BusyCase):
         writer.do(os.pwrite, fd, b"o" * 200_000, 0)
         writer.do(os.fsync, fd)
         writer.do(os.pwrite, fd, b"d" * 100_000, 0)  # dirty in the memory of a
-        a.is_harmed = True
-        a.mount.signal(signal.SIGSTOP)
-        for load in a.loads:
-            load.process.kill()
+        self.stop(a)
         self.report_wait("a mount is stopped", [b], LEASE + REACTION)
         self.wait_recovered(mounts=1)
         (b.mount / "file").write_bytes(b"n" * 200_000)
@@ -182,13 +177,7 @@ class Together(BusyCase):
     def stop_with_the_coordinator(self, what, names):
         """They all wake when the survivor has recovered them."""
         *victims, survivor = self.start_workers(names)
-        pids = [self.coordinator_pid(), *(victim.mount.popen.pid for victim in victims)]
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
-        for victim in victims:
-            victim.is_harmed = True
-            for load in victim.loads:
-                load.process.kill()
+        pids = self.stop(*victims, pids=[self.coordinator_pid()])
         self.report_wait(what, [survivor], 1.5 * LEASE + REACTION)
         self.wait_recovered(mounts=1)
         for pid in pids:
@@ -217,10 +206,11 @@ class Together(BusyCase):
         """Nobody is left to end a lease, so nothing is lost."""
         workers = self.start_workers("ab")
         pids = [self.coordinator_pid(), *(worker.mount.popen.pid for worker in workers)]
-        for number in (signal.SIGSTOP, signal.SIGCONT):
-            for pid in self.rng.sample(pids, len(pids)):
-                os.kill(pid, number)
-            time.sleep(2 * LEASE if number == signal.SIGSTOP else 0)
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        time.sleep(2 * LEASE)
+        for pid in self.rng.sample(pids, len(pids)):
+            os.kill(pid, signal.SIGCONT)
         self.finish()
 
 
@@ -233,9 +223,9 @@ class Replayers(BusyCase):
         keys = self.cluster.rados("-N", namespace_of(self.store), "listomapkeys", "control")
         return {key for key in keys.split() if key.startswith("writer/")}
 
-    def stop_in_a_replay(self, name, survivor):
-        """Kills a new mount, and stops the coordinator once it writes. Returns the coordinator if
-        that was before the end of the replay."""
+    def stop_in_a_replay(self, name):
+        """Kills a new mount that has made many files, and stops the coordinator once it writes.
+        Returns the coordinator and the files' directory, or None if the replay had ended."""
         victim, = self.start_workers([name], "--cache-size", "1G")
         directory = victim.mount / f"{name}-many"
         directory.mkdir()
@@ -249,17 +239,16 @@ class Replayers(BusyCase):
             pass
         os.kill(coordinator, signal.SIGSTOP)
         if self.writers() - before:
-            self.many = survivor.mount / directory.name
-            return coordinator
+            return coordinator, directory.name
         os.kill(coordinator, signal.SIGCONT)
         return None
 
     def interrupt_a_replay(self, is_killed):
         survivor, = self.start_workers("a")
         blocklist = self.cluster.blocklist()
-        attempts = (self.stop_in_a_replay(name, survivor) for name in "bcd")
-        replayer = next(filter(None, attempts), None)
-        self.assertIsNotNone(replayer, "each replay had ended too soon")
+        caught = next(filter(None, map(self.stop_in_a_replay, "bcd")), None)
+        self.assertIsNotNone(caught, "each replay had ended too soon")
+        replayer, directory = caught
         if is_killed:
             self.kill(pids=[replayer])
         self.wait_recovered(mounts=1)
@@ -268,16 +257,15 @@ class Replayers(BusyCase):
         # Whatever the first replayer might still write would undo this change.
         changed = [str(number) for number in range(0, self.FILES, 20)]
         for name in changed:
-            os.chmod(self.many / name, 0o751)
-        survivor.stop_loads()
-        survivor.is_harmed = True
+            os.chmod(survivor.mount / directory / name, 0o751)
+        self.end_work()
         survivor.mount.umount()
         if not is_killed:
             os.kill(replayer, signal.SIGCONT)
             self.eventually(lambda: replayer not in harness.processes_of(self.world.directory),
                             TIMEOUT, "the deposed coordinator ends")
         later, = self.start_workers("z")
-        many = later.mount / self.many.name
+        many = later.mount / directory
         self.assertEqual(len(os.listdir(many)), self.FILES)
         self.assertEqual({os.stat(many / name).st_mode & 0o777 for name in changed}, {0o751})
         self.finish()

@@ -117,7 +117,7 @@ class Space(OutageCase):
         quota = self.stored() + 128 * MIB
         self.set_quota(quota)
         self.eventually(lambda: os.statvfs(a.path).f_blocks * 4096 <= quota, 30, "df has the quota")
-        self.a.is_harmed = self.b.is_harmed = True
+        self.a.is_working = self.b.is_working = False  # Their loads run until they get ENOSPC.
         files = self.fill(a / "filler", content)
         self.assertGreater(len(files), 8)
         # The mounts stop short of the quota when they can. Ceph itself must refuse, too.

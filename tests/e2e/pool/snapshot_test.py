@@ -95,9 +95,7 @@ class Busy(BusyCase):
 
     def check_snapshots(self):
         """Each that exists passes fsck, and has what was fsynced before it."""
-        for worker in self.workers:
-            worker.stop_loads()
-            worker.is_harmed = True
+        self.end_work()
         for name in names(self.store):
             run(PLUMERIA, "fsck", self.store, "--snapshot", name, timeout=300)
             past = mount_snapshot(self.world, self.store, name)
@@ -135,7 +133,6 @@ class Busy(BusyCase):
         for maker in makers:
             maker.kill()
             maker.join(20)
-        self.go_on(self.a, self.b)
         self.check_snapshots()
         for name, (low, high) in bounds.items():
             past = mount_snapshot(self.world, self.store, name)
@@ -182,7 +179,6 @@ class Busy(BusyCase):
             self.assertTrue(is_maker or code == 0, command.messages())
             victim, = self.start_workers([f"b{number}-"])
         self.timed_create(self.store, "last")
-        self.go_on(self.a)
         self.check_snapshots()
         self.finish()
 
