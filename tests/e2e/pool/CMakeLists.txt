@@ -30,11 +30,15 @@ endforeach()
 
 # All but those that are about the host's disk or about `serve` from beginning to end: in crash/,
 # broken_disk, damage, failing_calls, lockd, network, power_cut, replay, rollback, slow_disk and
-# standby; in posix/, failed_writes and scale.
+# standby; in posix/, failed_writes and scale. They run as many rounds as in the full tier, because
+# each hand-over waits for the OSDs.
 foreach(program coherence/claims coherence/data coherence/locks coherence/model
     coherence/moved_trees coherence/name_cache coherence/names coherence/order coherence/races
     coherence/serial coherence/share coherence/sizes crash/crash crash/durability crash/lease
     crash/syncfs posix/basic posix/exec posix/handles posix/new_files posix/posix posix/space
-    posix/xattrs pool/faults pool/outages pool/snapshot)
+    posix/xattrs)
+  add_on_a_pool(bluestore ${program} TIER long ALONE ENVIRONMENT PLUMERIA_LONG=0)
+endforeach()
+foreach(program pool/faults pool/outages pool/snapshot)
   add_on_a_pool(bluestore ${program} TIER long ALONE)
 endforeach()
