@@ -77,11 +77,12 @@ TEST(PoolLifetime, AnInterruptedRemovalIsFinishedByTheNext) {
     Process& survivor = fill_store(store);
     Node& node = store.simulation.add_node("remover");
     const auto instance = store.pool.open(node);
-    crashed = store.crash_during(node, requests, ObjectDisk::destroy(node.world(), *instance, "S"));
+    ASSERT_TRUE(survivor.run(survivor.disk->begin_removal(survivor.lease)));
+    crashed = store.crash_during(node, requests,
+                                 ObjectDisk::finish_removal(node.world(), *instance, "S"));
     store.simulation.run_for(100ms);
-    // The first request only reads.
-    EXPECT_EQ(error_of(store.open()) == Errc::not_a_store, requests > 0);
-    const Status again = store.destroy();
+    EXPECT_EQ(error_of(store.open()), Errc::not_a_store);
+    const Status again = store.finish_removal();
     EXPECT_TRUE(again || again.error().code == Errc::not_a_store);
     EXPECT_EQ(error_of(survivor.write({file, 0}, 9)), Errc::fenced);
     store.simulation.run_for(5s);
@@ -90,6 +91,30 @@ TEST(PoolLifetime, AnInterruptedRemovalIsFinishedByTheNext) {
     EXPECT_EQ(store.pool.clones(), 0u);
   }
   EXPECT_GT(requests, 20u);
+}
+
+TEST(PoolLifetime, ARemovalDoesNotBeginOnceItsClaimIsFenced) {
+  PoolWithStore store;
+  Process &remover = store.add_process(), &successor = fill_store(store);
+  ASSERT_TRUE(successor.run(successor.disk->fence(remover.lease)));
+  EXPECT_EQ(error_of(remover.run(remover.disk->begin_removal(remover.lease))), Errc::fenced);
+  EXPECT_EQ(error_of(store.finish_removal()), Errc::in_use);
+  EXPECT_EQ(successor.read({file, 0}), 2u);
+}
+
+TEST(PoolLifetime, ALateRemovalSparesANewStoreOfTheSameName) {
+  PoolWithStore store;
+  Process& late = store.add_process();
+  ASSERT_TRUE(store.destroy());
+  ASSERT_TRUE(store.create());
+  Process& fresh = fill_store(store);
+  ASSERT_TRUE(fresh.run(fresh.disk->admit(late.lease)));
+  for (const LeaseNumber claim : {late.lease, LeaseNumber::none}) {
+    EXPECT_FALSE(late.run(late.disk->begin_removal(claim)));
+  }
+  EXPECT_EQ(error_of(store.finish_removal()), Errc::in_use);
+  EXPECT_EQ(fresh.read({file, 0}), 2u);
+  EXPECT_TRUE(store.open());
 }
 
 TEST(PoolLifetime, TheNameIsFreeAtOnceAndOldHandlesDoNotReachTheNewStore) {

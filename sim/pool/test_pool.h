@@ -109,16 +109,22 @@ class PoolWithStore {
     return process;
   }
 
-  // Each of these three runs on the node `admin`.
+  // Each of these four runs on the node `admin`.
   Result<std::unique_ptr<ObjectDisk>> create(std::string_view space = SimPool::default_namespace) {
     return simulation.run(admin, ObjectDisk::create(admin.world(), pool.open(admin, space), "S"));
   }
   Result<std::unique_ptr<ObjectDisk>> open(std::string_view space = SimPool::default_namespace) {
     return simulation.run(admin, ObjectDisk::open(admin.world(), pool.open(admin, space), "S"));
   }
-  Status destroy(std::string_view space = SimPool::default_namespace) {
+  Status finish_removal(std::string_view space = SimPool::default_namespace) {
     const auto store = pool.open(admin, space);
-    return simulation.run(admin, ObjectDisk::destroy(admin.world(), *store, "S"));
+    return simulation.run(admin, ObjectDisk::finish_removal(admin.world(), *store, "S"));
+  }
+  Status destroy(std::string_view space = SimPool::default_namespace) {
+    if (const auto disk = open(space)) {
+      TRY_STATUS(simulation.run(admin, (*disk)->begin_removal(LeaseNumber::none)));
+    }
+    return finish_removal(space);
   }
 
   // Runs `task`, and crashes the node once it has sent `requests` + 1 requests. Returns false if

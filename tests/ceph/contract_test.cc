@@ -10,8 +10,10 @@ class RadosHarness final : public ContractHarness {
  public:
   ~RadosHarness() override {
     EXPECT_TRUE(pool_.wait(mount_->close()));
+    EXPECT_TRUE(pool_.wait(coordinator_->begin_removal(LeaseNumber::none)));
     EXPECT_TRUE(pool_.wait(coordinator_->close()));
-    EXPECT_TRUE(pool_.wait(ObjectDisk::destroy(pool_.world(), mount_->store(), pool_.url.text())));
+    EXPECT_TRUE(
+        pool_.wait(ObjectDisk::finish_removal(pool_.world(), mount_->store(), pool_.url.text())));
   }
   VirtualDisk& disk() override { return *mount_; }
   VirtualDisk& owner() override { return *coordinator_; }

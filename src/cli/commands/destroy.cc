@@ -31,29 +31,44 @@ Status confirm(const DestroyArguments& arguments, const std::string& what) {
 }
 
 // The claim makes sure that nobody has begun to use the store since it was observed, and fences the
-// leases of mounts that have died or are paused.
-Task<Status> claim_and_destroy(World world, PoolStore& store, fsck::StoreUse use) {
+// leases of mounts that have died or are paused. Whoever takes the store over fences the claim.
+Task<Status> claim_and_begin_removal(World world, PoolStore& store, fsck::StoreUse use) {
   fsck::StoreClaim claim(world, store.disk());
   const Status taken = co_await claim.take(std::move(use), os::process_label("destroy"));
   co_await claim.stop_beating();
   CO_TRY_STATUS(taken);
-  co_return co_await store.destroy();
+  const Status begun = co_await store.disk().begin_removal(claim.lease());
+  if (begun || begun.error().code != Errc::fenced) co_return begun;
+  co_return fail(Errc::in_use, store.url() + " (somebody has just begun to use it)");
+}
+
+// Asks the user, and makes the store unusable unless it is so already.
+Status begin_removal(const DestroyArguments& arguments, Runtime& runtime, PoolStore& store) {
+  os::RealExecutor& executor = runtime.executor;
+  const std::string damaged = absl::StrCat("the damaged store ", store.url());
+  const Status opened = executor.run_until_done(store.open_disk());
+  if (!opened) {
+    if (opened.error().code == Errc::corrupt) return confirm(arguments, damaged);
+    if (opened.error().what.find(disk::partly_removed_mark) == std::string::npos) return opened;
+    return confirm(arguments, "what an interrupted removal has left of " + store.url());
+  }
+  Result<fsck::StoreUse> use = executor.run_until_done(store.observe_unused());
+  if (!use) {
+    // No lease is renewed while the view is damaged.
+    if (use.error().code != Errc::corrupt) return fail(use.error());
+    TRY_STATUS(confirm(arguments, damaged));
+    return executor.run_until_done(store.disk().begin_removal(lock::LeaseNumber::none));
+  }
+  TRY_STATUS(confirm(arguments, store.url() + " with all its files and snapshots"));
+  return executor.run_until_done(claim_and_begin_removal(runtime.world(), store, *std::move(use)));
 }
 
 Status destroy(const DestroyArguments& arguments, const std::string& url) {
   Runtime runtime;
   runtime.signals.let_through();
-  os::RealExecutor& executor = runtime.executor;
   PoolStore store(runtime, url, ceph_options().timeout);
-  const Status opened = executor.run_until_done(store.open_disk());
-  if (!opened) {
-    if (opened.error().what.find(disk::partly_removed_mark) == std::string::npos) return opened;
-    TRY_STATUS(confirm(arguments, absl::StrCat("what an interrupted removal has left of ", url)));
-    return executor.run_until_done(store.destroy());
-  }
-  TRY(fsck::StoreUse use, executor.run_until_done(store.observe_unused()));
-  TRY_STATUS(confirm(arguments, absl::StrCat(url, " with all its files and snapshots")));
-  return executor.run_until_done(claim_and_destroy(runtime.world(), store, std::move(use)));
+  TRY_STATUS(begin_removal(arguments, runtime, store));
+  return runtime.executor.run_until_done(store.finish_removal());
 }
 
 Exit run_destroy(const DestroyArguments& arguments) {

@@ -15,6 +15,14 @@ constexpr std::string_view key_begins = "-----BEGIN PRIVATE KEY-----";
 // Nobody renews these certificates, and each process throws its own away when it ends.
 constexpr int certificate_days = 36500;
 
+// Owns the connection meanwhile, because it goes on after a timeout.
+Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
+    std::unique_ptr<disk::ObjectStore> connection) {
+  CO_TRY_STATUS(co_await stores::check_may_fence(*connection));
+  CO_TRY_STATUS(co_await connection->probe());
+  co_return connection;
+}
+
 }  // namespace
 
 PoolStore::PoolStore(Runtime& runtime, std::string url, Duration timeout)
@@ -68,7 +76,6 @@ Task<Status> PoolStore::open() {
 }
 
 Task<Status> PoolStore::make_disk(Connection connection) {
-  CO_TRY_STATUS(co_await stores::check_may_fence(*connection));
   CO_TRY(disk_, co_await disk::ObjectDisk::create(runtime_.world(), std::move(connection), url_));
   is_open_ = true;
   const os::Authority made = os::new_authority(certificate_days);
@@ -79,7 +86,8 @@ Task<Status> PoolStore::make_disk(Connection connection) {
 
 Task<Status> PoolStore::create() {
   CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  const Status made = co_await within(timeout_, make_disk(std::move(connection)));
+  CO_TRY(connection, co_await within(timeout_, checked_for_new_store(std::move(connection))));
+  const Status made = co_await make_disk(std::move(connection));
   if (made || made.error().code != Errc::exist) co_return made;
   co_return fail(Errc::exist,
                  url_ + " (choose another name; `plumeria destroy` removes a store for good)");
@@ -91,10 +99,10 @@ Task<void> PoolStore::close() {
   if (!closed) log_info("not closed: " + closed.error().message());
 }
 
-Task<Status> PoolStore::destroy() {
+Task<Status> PoolStore::finish_removal() {
   co_await close();
   CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
-  co_return co_await disk::ObjectDisk::destroy(runtime_.world(), *connection, url_);
+  co_return co_await disk::ObjectDisk::finish_removal(runtime_.world(), *connection, url_);
 }
 
 Duration PoolStore::lease_duration() const {

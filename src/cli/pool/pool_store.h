@@ -37,13 +37,14 @@ class PoolStore {
   // Opens only the disk, which an interrupted mkfs may have left without a superblock.
   Task<Status> open_disk();
   // Makes an empty disk with a new authority, and opens it. Writes nothing if the name is taken
-  // (Errc::exist), or if the user could not mount the store (Errc::access).
+  // (Errc::exist), or if the user could not mount the store (Errc::access). The timeout ends once
+  // the whole pool has answered, because the search for objects of that name may take long.
   Task<Status> create();
   // Waits briefly for the disk's work to end. Nothing is lost if it does not, because all writes
   // are durable when they are acknowledged. Does nothing unless the disk is open.
   Task<void> close();
-  // Closes the disk and removes the store, however long that takes. See ObjectDisk::destroy().
-  Task<Status> destroy();
+  // Closes the disk and calls ObjectDisk::finish_removal(), however long that takes.
+  Task<Status> finish_removal();
   Task<Result<os::Authority>> authority();
 
   // The rest requires that the disk is open.

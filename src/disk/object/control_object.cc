@@ -34,12 +34,16 @@ std::optional<Bytes> without_checksum(std::string_view key, Bytes stored) {
   return stored;
 }
 
-Bytes make_label(std::uint64_t identity) {
+Bytes encode_label(std::uint64_t identity) {
   Writer writer;
   writer.put(pool_format);
   writer.put(static_cast<std::uint32_t>(object_size));
   writer.put(identity);
-  return with_checksum(label_key, writer.view());
+  return writer.take();
+}
+
+Bytes make_label(std::uint64_t identity) {
+  return with_checksum(label_key, encode_label(identity));
 }
 
 tl::unexpected<Error> has_been_removed(const std::string& name) {
@@ -72,11 +76,18 @@ Task<Result<ControlObject>> ControlObject::open(ObjectStore& store, std::string 
   co_return control;
 }
 
+ControlUpdate ControlObject::removal_mark() {
+  ControlUpdate update;
+  update.desired[label_key] = encode_label(removed_identity);
+  return update;
+}
+
 Task<Result<ControlObject>> ControlObject::open_for_removal(ObjectStore& store, std::string name) {
   CO_TRY(ControlObject control, co_await find(store, std::move(name)));
   const Status usable = control.check_label();
+  if (usable) co_return fail(Errc::in_use, control.name_ + " has been made anew, and stays");
   // A later format may have objects and snapshots that this program would leave behind.
-  if (!usable && usable.error().code == Errc::version) co_return fail(usable.error());
+  if (usable.error().code == Errc::version) co_return fail(usable.error());
   ObjectChange change{.existence = ObjectChange::Existence::present, .even_if_full = true};
   change.expected[label_key] = std::exchange(control.label_, make_label(removed_identity));
   ObjectChange::SetKeys mark;
@@ -186,6 +197,17 @@ Task<Result<bool>> ControlObject::update(ControlUpdate update) const {
   if (done) co_return true;
   if (done.error().code == Errc::mismatch || done.error().code == Errc::no_entry) co_return false;
   co_return fail(done.error());
+}
+
+Task<Status> ControlObject::remove() const {
+  ObjectChange change{.existence = ObjectChange::Existence::present, .even_if_full = true};
+  change.expected[label_key] = label_;
+  change.steps.emplace_back(ObjectChange::Remove{});
+  const Status done = co_await store_->change(std::string(control_name), std::move(change));
+  if (done || (done.error().code != Errc::mismatch && done.error().code != Errc::no_entry)) {
+    co_return done;
+  }
+  co_return has_been_removed(name_);
 }
 
 tl::unexpected<Error> ControlObject::damaged(const std::string& key) const {

@@ -37,8 +37,10 @@ class ControlObject {
                                             std::uint64_t identity, ObjectKeys values);
   // Errc::not_a_store, Errc::version or Errc::corrupt if there is no usable store.
   static Task<Result<ControlObject>> open(ObjectStore& store, std::string name);
-  // Makes open() fail from now on, and every call on what it has returned. Accepts a store that is
-  // damaged, or whose removal has begun already.
+  // The update that makes open() fail, and every call on what it has returned.
+  static ControlUpdate removal_mark();
+  // Opens a store that has the removal mark. A damaged label is replaced by the mark, since nobody
+  // can use such a store. Errc::in_use if open() would succeed.
   static Task<Result<ControlObject>> open_for_removal(ObjectStore& store, std::string name);
 
   ObjectStore& store() const { return *store_; }
@@ -53,6 +55,9 @@ class ControlObject {
   // Returns false, and changes nothing, if a value is not as expected. The next read() tells why.
   // Works on a full pool.
   Task<Result<bool>> update(ControlUpdate update) const;
+
+  // Removes the object. Errc::not_a_store if somebody else has done that.
+  Task<Status> remove() const;
 
   // The error for a value that makes no sense.
   tl::unexpected<Error> damaged(const std::string& key) const;

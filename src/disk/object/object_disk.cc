@@ -118,6 +118,9 @@ class OpenDisk final : public ObjectDisk {
     return unless_deleted(id, registers_.read(std::move(name), in_pool(id)));
   }
 
+  Task<Status> begin_removal(LeaseNumber claim) override {
+    return mark_store_removed(control_, claim);
+  }
   Task<Status> close() override {
     const Status unbound = co_await bindings_.close();
     co_await usage_.close();
@@ -163,7 +166,7 @@ Task<Result<std::unique_ptr<ObjectDisk>>> ObjectDisk::open(World world,
   co_return std::make_unique<object::OpenDisk>(world, std::move(store), std::move(control));
 }
 
-Task<Status> ObjectDisk::destroy(World world, ObjectStore& store, std::string name) {
+Task<Status> ObjectDisk::finish_removal(World world, ObjectStore& store, std::string name) {
   return object::remove_store(world, store, std::move(name));
 }
 

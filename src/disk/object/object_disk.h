@@ -19,7 +19,7 @@
 
 namespace plumeria::disk {
 
-// In the message of the Errc::not_a_store that open() returns after an interrupted destroy().
+// In the message of the Errc::not_a_store that open() returns after begin_removal().
 constexpr const char* partly_removed_mark = " is partly removed";
 
 class ObjectDisk : public VirtualDisk, public FlushesWrites {
@@ -33,10 +33,14 @@ class ObjectDisk : public VirtualDisk, public FlushesWrites {
   static Task<Result<std::unique_ptr<ObjectDisk>>> open(World world,
                                                         std::unique_ptr<ObjectStore> store,
                                                         std::string name);
-  // Removes a disk with its snapshots. The caller has made sure that nobody uses it. From the first
-  // step on open() fails and every lease is refused; calling it again finishes an interrupted
-  // removal. Errc::not_a_store if the namespace holds something else; nothing is removed then.
-  static Task<Status> destroy(World world, ObjectStore& store, std::string name);
+  // The first step of removing the disk: from now on open() fails, and every lease is refused.
+  // `claim` is the lease by which the caller keeps all others out; Errc::fenced if it has ended.
+  // LeaseNumber::none is for a store that is too damaged to be claimed.
+  virtual Task<Status> begin_removal(LeaseNumber claim) = 0;
+  // Removes a disk with its snapshots, after begin_removal() or if its label is damaged. It can be
+  // repeated if it was interrupted. Nothing is removed if the namespace holds a store that can be
+  // opened (Errc::in_use), or no store (Errc::not_a_store).
+  static Task<Status> finish_removal(World world, ObjectStore& store, std::string name);
 
   // Unbinds all leases, and ends the background work. No call may follow.
   virtual Task<Status> close() = 0;

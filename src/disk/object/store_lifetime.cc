@@ -54,12 +54,15 @@ Task<Status> remove_snapshot_ids(World world, const ControlObject& control) {
 }
 
 // Scans the pool rather than the index, which may be damaged. Objects of others stay.
-Task<Status> remove_data_and_index(Executor& executor, ObjectStore& store) {
+Task<Status> remove_data_and_index(Executor& executor, const ControlObject& control) {
+  ObjectStore& store = control.store();
   std::set<std::string> handled;  // by the last scan; they may be listed again
   while (true) {
     const std::size_t limit = handled.size() + names_per_scan;
     CO_TRY(const std::vector<std::string> names, co_await store.list_objects(limit));
     for (auto next = names.begin(); next != names.end();) {
+      // Another process may have finished the removal, and the name may have a new store by now.
+      CO_TRY_STATUS(co_await control.read(std::vector<std::string>()));
       std::vector<Task<Status>> removals;
       for (; next != names.end() && removals.size() < destroyed_together; ++next) {
         if (handled.contains(*next) || !is_data_or_index_name(*next)) continue;
@@ -87,6 +90,16 @@ Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::s
                                            std::move(values));
 }
 
+Task<Status> mark_store_removed(const ControlObject& control, LeaseNumber claim) {
+  const LeaseRecords leases(control);
+  Task<Result<bool>> marking = claim == LeaseNumber::none
+                                   ? control.update(ControlObject::removal_mark())
+                                   : leases.update_as(claim, ControlObject::removal_mark());
+  CO_TRY(const bool is_marked, co_await marking);
+  if (!is_marked) co_return fail(Errc::not_a_store, control.store_name() + " has been removed");
+  co_return Status();
+}
+
 Task<Status> remove_store(World world, ObjectStore& store, std::string name) {
   CO_TRY(const ControlObject control,
          co_await ControlObject::open_for_removal(store, std::move(name)));
@@ -94,8 +107,8 @@ Task<Status> remove_store(World world, ObjectStore& store, std::string name) {
   const LeaseRecords leases(control);
   CO_TRY_STATUS(co_await leases.shut_out_all_writers());
   CO_TRY_STATUS(co_await remove_snapshot_ids(world, control));
-  CO_TRY_STATUS(co_await remove_data_and_index(world.executor, store));
-  co_return co_await remove_if_present(store, std::string(control_name));
+  CO_TRY_STATUS(co_await remove_data_and_index(world.executor, control));
+  co_return co_await control.remove();
 }
 
 }  // namespace plumeria::disk::object

@@ -1,4 +1,4 @@
-// Making and removing a disk on a pool. ObjectDisk::create() and destroy() have the contracts.
+// Making and removing a disk on a pool. ObjectDisk has the contracts.
 //
 // The object `control` is created first and removed last, so a crash leaves no objects without it.
 #pragma once
@@ -11,6 +11,7 @@
 namespace plumeria::disk::object {
 
 Task<Result<ControlObject>> create_store(World world, ObjectStore& store, std::string name);
+Task<Status> mark_store_removed(const ControlObject& control, LeaseNumber claim);
 Task<Status> remove_store(World world, ObjectStore& store, std::string name);
 
 }  // namespace plumeria::disk::object
