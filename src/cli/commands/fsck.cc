@@ -225,6 +225,18 @@ Exit repair_directory(Runtime& runtime, const FsckArguments& arguments, const st
   return print_outcome(*repaired, *report, path);
 }
 
+// A mount that has waited for a repair may begin at once. What a check finds then means nothing,
+// and the result is Errc::in_use.
+Result<fsck::Report> check_unless_used(Runtime& runtime, const FsckArguments& arguments,
+                                       PoolStore& store, Progress& progress) {
+  TRY(const lock::View before, runtime.executor.run_until_done(store.read_view()));
+  if (before.coordinator.lease != lock::LeaseNumber::none) return fail(Errc::in_use);
+  auto report = check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"", progress);
+  TRY(const lock::View after, runtime.executor.run_until_done(store.read_view()));
+  if (after.epoch != before.epoch) return fail(Errc::in_use);
+  return report;
+}
+
 Exit repair_pool(Runtime& runtime, const FsckArguments& arguments, const std::string& url) {
   Progress progress(runtime.executor);
   end_at_signal(runtime, progress);
@@ -240,10 +252,12 @@ Exit repair_pool(Runtime& runtime, const FsckArguments& arguments, const std::st
                      : complain_of_repair(repaired.error(), url);
   }
   end_at_signal(runtime, progress);
-  const auto report =
-      check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"", progress);
+  const auto report = check_unless_used(runtime, arguments, store, progress);
   runtime.executor.run_until_done(store.close());
-  return report ? print_outcome(*repaired, *report, url) : complain(report.error());
+  if (report) return print_outcome(*repaired, *report, url);
+  if (report.error().code != Errc::in_use) return complain(report.error());
+  complain(url + " is repaired and already in use again, so it was not checked once more");
+  return repaired->has_changed() ? Exit::repaired : Exit::ok;
 }
 
 Exit run_fsck(const FsckArguments& arguments) {
