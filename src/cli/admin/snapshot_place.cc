@@ -5,6 +5,7 @@
 #include "cli/admin/admin.h"
 #include "cli/pool/ceph_access.h"
 #include "fuse/mount_table.h"
+#include "os/net/local_sockets.h"
 
 namespace plumeria::cli {
 
@@ -31,6 +32,8 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
   }
   if (stores::is_rados_url(source)) {
+    // Ceph's options can name files to write and code to load, so they are not taken from strangers.
+    if (!os::is_socket_directory_trusted()) return SnapshotPlace{Kind::pool, source, ""};
     TRY(const nlohmann::json access, ask(admin_address_of_mount(directory), "ceph", place_timeout));
     adopt_ceph_access(access);
     return SnapshotPlace{Kind::pool, source, ""};

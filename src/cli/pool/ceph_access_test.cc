@@ -6,6 +6,8 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "os/net/local_sockets.h"
+
 namespace plumeria::cli::ceph_access_test {
 namespace {
 
@@ -23,6 +25,24 @@ class CephAccessTest : public testing::Test {
   const nlohmann::json before = describe_ceph_access();
   const std::string here = std::filesystem::current_path() / "";
 };
+
+TEST(SocketDirectory, IsNotTrustedIfOthersCanHaveMadeItsSockets) {
+  namespace files = std::filesystem;
+  std::string directory = testing::TempDir() + "sockets-XXXXXX";
+  ASSERT_NE(::mkdtemp(directory.data()), nullptr);
+  const auto is_trusted = [](const std::string& path) {
+    ::setenv("PLUMERIA_RUN", path.c_str(), 1);
+    const bool answer = os::is_socket_directory_trusted();
+    ::unsetenv("PLUMERIA_RUN");
+    return answer;
+  };
+  EXPECT_TRUE(is_trusted(directory));
+  files::create_directory_symlink(directory, directory + "/link");
+  EXPECT_FALSE(is_trusted(directory + "/link"));
+  files::permissions(directory, files::perms::all);
+  EXPECT_FALSE(is_trusted(directory));
+  files::remove_all(directory);
+}
 
 TEST_F(CephAccessTest, OptionsReachAnotherProcessWithAbsolutePaths) {
   CLI::App app;

@@ -48,6 +48,13 @@ void make_socket_directory() {
   ::mkdir(socket_directory().c_str(), ::geteuid() == 0 ? 0755 : 0700);
 }
 
+bool is_socket_directory_trusted() {
+  struct stat found {};
+  return ::lstat(socket_directory().c_str(), &found) == 0 && S_ISDIR(found.st_mode) &&
+         (found.st_uid == 0 || found.st_uid == ::geteuid()) &&
+         (found.st_mode & (S_IWGRP | S_IWOTH)) == 0;
+}
+
 void remove_socket(const std::string& path) { ::unlink(path.c_str()); }
 
 Status probe_socket(const std::string& path) {

@@ -15,6 +15,9 @@ namespace plumeria::os {
 std::string socket_directory();
 // Errors are ignored: listening in the directory then fails and reports the reason.
 void make_socket_directory();
+// Whether only this user and root can have made the sockets in that directory. Anybody can create a
+// directory in /tmp.
+bool is_socket_directory_trusted();
 // Unlinks the socket's file. The listener keeps the connections that it has.
 void remove_socket(const std::string& path);
 // Errc::unavailable: no process listens at this socket. Errc::access: this user may not connect.
