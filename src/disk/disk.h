@@ -210,8 +210,8 @@ class VirtualDisk {
   virtual Task<Result<SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                    LeaseNumber lease);
   // Deletes the snapshot durably, and frees the space that only it needed. If a crash comes between
-  // the two, the space is freed when the disk is next opened. Errc::stale: there is no such
-  // snapshot.
+  // the two, the space is freed when the disk is next opened, or else with the next snapshot that
+  // is made or deleted. Errc::stale: there is no such snapshot.
   virtual Task<Status> delete_snapshot(SnapshotId id, LeaseNumber lease);
   // Returns the snapshots, oldest first.
   virtual Task<Result<std::vector<Snapshot>>> list_snapshots();
