@@ -20,11 +20,13 @@ endfunction()
 
 add_on_a_pool(memstore coherence/locks SAMPLE)
 add_on_a_pool(memstore coherence/data SAMPLE)
-add_on_a_pool(memstore posix/posix SAMPLE)
+add_mount_test(NAME e2e.memstore.posix.sample SCRIPT ../posix/posix_test.py LABELS e2e
+  ENVIRONMENT PLUMERIA_POOL=memstore SAMPLE Posix.test_creation Posix.test_extended_attributes
+  Posix.test_files_without_names Posix.test_links Posix.test_locks Posix.test_opening)
 add_on_a_pool(memstore crash/durability SAMPLE Durability.test_what_another_mount_has_synced)
 
 foreach(program coherence/model coherence/names coherence/order crash/crash crash/lease posix/basic
-    posix/space posix/xattrs)
+    posix/posix posix/space posix/xattrs)
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 
