@@ -32,7 +32,7 @@ Result<SnapshotPlace> of_mount(const std::string& directory) {
     return fail(Errc::invalid, absl::StrCat(directory, " is a snapshot itself"));
   }
   if (stores::is_rados_url(source)) {
-    // Ceph's options can name files to write and code to load, so they are not taken from strangers.
+    // Ceph's options can name files to write and code to load, so no stranger's are taken.
     if (!os::is_socket_directory_trusted()) return SnapshotPlace{Kind::pool, source, ""};
     TRY(const nlohmann::json access, ask(admin_address_of_mount(directory), "ceph", place_timeout));
     adopt_ceph_access(access);
