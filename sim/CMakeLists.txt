@@ -107,7 +107,8 @@ add_program_test(NAME sim.ace
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
 foreach(fault no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
-    stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order)
+    stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
+    live_logs_replayed neighbour_expired_at_once snapshot_without_freeze)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}

@@ -13,6 +13,7 @@ import signal
 import subprocess
 import sys
 
+POOL = ["--store", "pool", "--workload", "operations"]
 # fault: (what is run, seeds, how many must find it at least)
 PLANTED = {
     "no_fence": (["--workload", "files", "--fault", "pause"], 12, 3),
@@ -28,6 +29,10 @@ PLANTED = {
     "logged_data_overwritten": (["--workload", "files", "--fault", "power"], 24, 3),
     "renewal_counted_from_reply": (["--workload", "files", "--fault", "held_answer"], 12, 3),
     "locked_out_of_order": (["--workload", "tree", "--fault", "none"], 16, 1),
+    # The other faults of a pool need a given order of events: see scenarios/pool_test.cc.
+    "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
+    "neighbour_expired_at_once": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
+    "snapshot_without_freeze": ([*POOL, "--fault", "none"], 10, 3),
 }
 TIMEOUT = 120  # seconds for one seed
 FAILED = (1, -signal.SIGABRT, -signal.SIGSEGV)  # by a checker, or by the code under test itself

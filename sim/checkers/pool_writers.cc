@@ -53,8 +53,12 @@ std::string PoolWriters::judge(const std::string& address) {
     return absl::StrCat("though the recovery of its lease ", raw(lease), " has begun");
   }
   if (!record->is_server) return "";
-  if (lease < last_replayer_) return "after a later coordinator has begun to replay";
-  last_replayer_ = lease;
+  for (const auto& [other_address, other] : writers_) {
+    const lock::LeaseRecord* former = view_.find(other);
+    if (other < lease && former != nullptr && former->is_server) {
+      return "though a former coordinator may still write";
+    }
+  }
   const bool is_due = std::ranges::any_of(view_.leases, [](const lock::LeaseRecord& other) {
     return other.state == lock::LeaseState::recovering;
   });

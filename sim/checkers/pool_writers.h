@@ -3,8 +3,8 @@
 //
 //   - An instance changes segments only while `control` records it as the writer of a lease.
 //   - No change of a lease lands once the view says that it is being recovered, or is gone.
-//   - A coordinator's changes land only during a recovery, and never after one of a later
-//     coordinator.
+//   - A coordinator's changes land only during a recovery, and only when no former coordinator is
+//     recorded as a writer.
 //
 // It reads `control` by itself, as docs/format.md describes it, and asks no code under test.
 //
@@ -40,7 +40,6 @@ class PoolWriters {
   SimPool& pool_;
   lock::View view_;
   std::map<std::string, lock::LeaseNumber> writers_;  // by address
-  lock::LeaseNumber last_replayer_{};
 };
 
 }  // namespace plumeria::sim

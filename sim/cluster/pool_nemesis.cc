@@ -148,8 +148,8 @@ void PoolNemesis::strike_next_replay() {
       if (!node.alive()) return;
       rarely<"world: the coordinator is struck while it replays">();
       strike_coordinator(kind, node, long_time());
-      // The successor can then fence the dead mount, which is done, but not the replayer.
-      if (random_.with_probability(1, 2)) send_monitors_away(long_time());
+      // That holds up the successor's fence of the replayer, but perhaps not its replay.
+      if (random_.with_probability(1, 2)) stall(long_time());
     });
   });
   crash();

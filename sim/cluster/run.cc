@@ -37,6 +37,9 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.discards_eagerly = random.with_probability(1, 3);  // as on a disk that is nearly full
   // A slow pool has many requests in flight when a fault strikes.
   cluster.pool.trip_time_max = 500us * (1 << random.below(4));
+  // With many placement groups, some hear of a fence from nobody but its barrier.
+  cluster.pool.placement_groups = random.with_probability(1, 2) ? 4 : 32;
+  cluster.pool.map_delay_max = 10s;
   cluster.pool.reports_holes = random.with_probability(3, 4);
   return cluster;
 }

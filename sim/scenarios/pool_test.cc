@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <set>
+
 #include "base/fault.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/pool_backend.h"
@@ -15,18 +17,16 @@ using losing::filled;
 using testing::HasSubstr;
 using testing::IsEmpty;
 
-Task<Status> write_and_sync(Kernel* kernel, std::string path, Bytes content) {
-  CO_TRY(const Descriptor file, co_await kernel->open(path, losing::to_write(true), 0644));
-  const auto written = co_await kernel->pwrite(file, 0, std::move(content));
-  const Status synced = co_await kernel->fsync(file);
-  const Status closed = co_await kernel->close(file);
-  if (!written) co_return fail(written.error());
-  co_return synced ? closed : synced;
-}
-
-Status put(Cluster& cluster, std::size_t mount, std::string path, Bytes content) {
-  return cluster.run(mount,
-                     write_and_sync(&cluster.kernel(mount), std::move(path), std::move(content)));
+// Writes a file and syncs it.
+Status put(Cluster& cluster, std::size_t mount, const std::string& path, Bytes content) {
+  Kernel& kernel = cluster.kernel(mount);
+  const auto file = cluster.run(mount, kernel.open(path, losing::to_write(true), 0644));
+  if (!file) return fail(file.error());
+  const auto written = cluster.run(mount, kernel.pwrite(*file, 0, std::move(content)));
+  const Status synced = cluster.run(mount, kernel.fsync(*file));
+  const Status closed = cluster.run(mount, kernel.close(*file));
+  if (!written) return fail(written.error());
+  return synced ? closed : synced;
 }
 
 Bytes get(Cluster& cluster, std::size_t mount, std::string path) {
@@ -64,7 +64,6 @@ TEST(PoolTest, TenThousandCreationsTakeFewerThan500Requests) {
   ASSERT_TRUE(cluster.run(0, create_files(&cluster.kernel(0), 10'000)));
   ASSERT_TRUE(cluster.stop_mount(0));  // It writes every inode to its place.
   EXPECT_LT(counts.requests() - before, 500u);
-  RecordProperty("requests", static_cast<int>(counts.requests() - before));
 }
 
 TEST(PoolTest, CleanUnmountsLeaveNoBlocklistEntry) {
@@ -148,7 +147,16 @@ void coordinator_goes_on_without_the_pool(Cluster& cluster) {
   pool.heal();
 }
 
-// The replayer's writes are held up. Its successor cannot blocklist it while the monitors are away.
+std::uint32_t empty_placement_group(const SimPool& pool) {
+  std::set<std::uint32_t> used;
+  for (const std::string& object : pool.objects()) used.insert(pool.placement_group_of(object));
+  std::uint32_t group = 0;
+  while (used.contains(group)) ++group;
+  return group;
+}
+
+// The replayer is paused just before it writes. A stalled placement group holds up its fence, but
+// would not hold up its successor's replay.
 void replayer_writes_late(Cluster& cluster) {
   PoolBackend& backend = cluster.pool_backend();
   SimPool& pool = backend.pool();
@@ -158,7 +166,7 @@ void replayer_writes_late(Cluster& cluster) {
   backend.at_next_replay([&](Node& node) { replayer = &node; });
   ASSERT_TRUE(cluster.simulation().run_until([&] { return replayer != nullptr; }, 20s));
   replayer->pause();
-  pool.set_monitors_away(true);
+  pool.set_stalled(empty_placement_group(pool), true);
   cluster.simulation().run_for(3 * cluster.options().lease);
   replayer->resume();
   cluster.simulation().run_for(1s);
@@ -166,10 +174,33 @@ void replayer_writes_late(Cluster& cluster) {
   EXPECT_TRUE(get(cluster, 1, "file") == filled(100, 'a'));
 }
 
+Task<void> sync_data(Kernel* kernel, Descriptor file) {
+  (void)co_await kernel->fsync(file, /*data_only=*/true);
+}
+
+// A write of file data is held up on its way to the pool until its mount has been recovered.
+void dead_mount_writes_late(Cluster& cluster) {
+  ASSERT_TRUE(put(cluster, 0, "file", filled(1u << 20, 'a')));
+  cluster.simulation().run_for(3s);
+  SimPool& pool = cluster.pool_backend().pool();
+  Kernel& kernel = cluster.kernel(0);
+  const Descriptor file = cluster.run(0, kernel.open("file", losing::to_write(), 0)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 512u << 10, filled(4096, 'b'))));
+  pool.set_cut_off(cluster.node(0), true);
+  cluster.spawn(0, sync_data(&kernel, file));
+  cluster.simulation().run_for(100ms);
+  cluster.crash_mount(0);
+  EXPECT_TRUE(get(cluster, 1, "file") == filled(1u << 20, 'a'));
+  pool.heal();
+  cluster.simulation().run_for(100ms);
+}
+
 class PoolAmbushTest : public testing::TestWithParam<Ambush> {
  protected:
   ~PoolAmbushTest() override { plant(Fault::none); }
-  Cluster cluster_{{.store = StoreKind::pool, .lock_servers = 1}};
+  Cluster cluster_{{.store = StoreKind::pool,
+                    .lock_servers = 1,
+                    .pool = {.placement_groups = 500, .map_delay_max = 1000s}}};
 };
 
 TEST_P(PoolAmbushTest, DoesNoHarm) {
@@ -191,7 +222,9 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolAmbushTest,
                                                 coordinator_goes_on_without_the_pool,
                                                 "but mount0 still has"},
                                          Ambush{"replay_before_fence", replayer_writes_late,
-                                                "after a later coordinator"}),
+                                                "a former coordinator may still write"},
+                                         Ambush{"fence_without_barrier", dead_mount_writes_late,
+                                                "a change of mount0 lands"}),
                          [](const auto& param_info) { return param_info.param.fault; });
 
 }  // namespace
