@@ -5,6 +5,7 @@
 // Threads    Every call comes from the runtime's executor.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -28,6 +29,8 @@ class MountSource : public LockSource {
   virtual disk::VirtualDisk& disk() = 0;
   // The store position seen so far, if another process serves the disk; otherwise null.
   virtual lock::SeenPosition* seen_position() { return nullptr; }
+  // `handler` is called, perhaps repeatedly, if the store is removed while it is in use.
+  virtual void on_store_gone(std::function<void(const Error&)> /*handler*/) {}
   // Lets other processes read the store's snapshots over `transport`, until stop().
   virtual void share_snapshots(net::Transport&) {}
   // Deletes a snapshot. This works even if the store is so full that the mount cannot write.

@@ -84,7 +84,8 @@ struct Mount::State : clerk::RevokeHandler {
   bool serving = false;                         // calls go to the file system of `scope`
   bool rejoining = false;  // until the kernel has invalidated what it cached under the lost lease
   bool stopping = false, leaving = false;
-  std::optional<Error> disk_error;   // why the lease was abandoned; until the next one serves
+  std::optional<Error> disk_error;  // why the lease was abandoned; until the next one serves
+  bool is_store_gone = false;
   std::uint64_t snapshot_calls = 0;  // in progress; they use `scope`
   Event snapshot_call_ended{world.executor};
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
@@ -94,6 +95,8 @@ struct Mount::State : clerk::RevokeHandler {
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   void rolled_back();
+  void give_up(std::string why);
+  bool has_given_up() const { return is_store_gone || is_rolled_back(); }
   bool is_rolled_back() const {
     return options.seen_position != nullptr && options.seen_position->is_rolled_back();
   }
@@ -281,17 +284,22 @@ void Mount::State::cannot_write(const Error& error) {
 // to other files of the copy, and open files and working directories would then lead to those.
 void Mount::State::rolled_back() {
   rarely<"mount: the store has gone back in time">();
-  disk_error = Error{Errc::io, lock::rolled_back_text};
   log_error(absl::StrCat(options.label, ": ", lock::rolled_back_text, "; ", rolled_back_advice));
+  give_up(lock::rolled_back_text);
+}
+
+// Fails every call from now on, also those that wait for the lease. Requires: has_given_up().
+void Mount::State::give_up(std::string why) {
+  disk_error = Error{Errc::io, why};
   proxy.refuse_all(*disk_error);
-  if (knows_file_system()) scope->clerk->declare_lost(lock::rolled_back_text);
+  if (knows_file_system()) scope->clerk->declare_lost(std::move(why));
 }
 
 // Asks the lock server to fence the lease and replay its log now, so that other mounts need not
 // wait for it to expire. If the message is lost, the lease expires as usual. Requires: nothing that
 // was cached under the lease is served any more.
 void Mount::State::abandon(lock::LeaseNumber lease, const Error& why) {
-  if (is_rolled_back()) return;
+  if (has_given_up()) return;
   lock::Header header{.lease = lease};
   if (options.seen_position != nullptr) header.position = options.seen_position->get();
   lock::Outbox outbox;
@@ -336,13 +344,13 @@ Task<void> Mount::State::rejoin() {
   co_await end_scope();
   std::string complaint;
   Duration pause = 1s;
-  while (!stopping && !is_rolled_back()) {
+  while (!stopping && !has_given_up()) {
     auto fresh = co_await new_scope(disk_error ? join_on_broken_disk : options.join_timeout);
     CHECK(scope == nullptr);
     if (fresh) {
       scope = std::move(*fresh);
       Status started = co_await scope->file_system->start();
-      if (started && (scope->clerk->status().lost || is_rolled_back()))
+      if (started && (scope->clerk->status().lost || has_given_up()))
         started = fail(Errc::lost, "the new lease");
       if (started) break;
       log_error(absl::StrCat(options.label, ": ", started.error().message()));
@@ -382,7 +390,7 @@ Task<void> Mount::State::invalidate_rest(bool invalidated_all) {
     rarely<"mount: the kernel invalidates late after a lost lease">();
     invalidated_all = co_await kernel.invalidate_all(world.clock.now() + invalidation_timeout);
   }
-  if (loss != losses || stopping || is_rolled_back()) co_return;
+  if (loss != losses || stopping || has_given_up()) co_return;
   proxy.accept_mapped();
   rejoining = false;
 }
@@ -400,7 +408,7 @@ Task<Status> Mount::start() {
   if (!scope) co_return fail(std::move(scope).error());
   state_->scope = std::move(*scope);
   CO_TRY_STATUS(co_await state_->scope->file_system->start());
-  if (state_->scope->clerk->status().lost || state_->is_rolled_back()) {
+  if (state_->scope->clerk->status().lost || state_->has_given_up()) {
     co_return fail(Errc::lost, "the lease ended before the mount was up");
   }
   // Without its root directory the mount could only answer each call with EIO.
@@ -412,6 +420,12 @@ Task<Status> Mount::start() {
   state_->serving = true;
   state_->proxy.serve_from(state_->scope->file_system.get());
   co_return Status();
+}
+
+void Mount::store_is_gone(const std::string& why) {
+  if (std::exchange(state_->is_store_gone, true)) return;
+  log_error(absl::StrCat(state_->options.label, ": ", why, "; every call fails; unmount it"));
+  state_->give_up(why);
 }
 
 Task<Status> Mount::stop() {

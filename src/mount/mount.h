@@ -74,6 +74,9 @@ class Mount {
   // Writes everything back, marks the log empty and ends the lease. Returns an error if something
   // could not be written. Requires: no operation is running.
   Task<Status> stop();
+  // Announces that the store has been removed. No coordinator is left to end the lease, so calls
+  // would wait for ever. They fail with Errc::io instead. May be called more than once.
+  void store_is_gone(const std::string& why);
 
   // Makes a snapshot of the whole store, which includes what every mount has written by then.
   // Errc::exist: the name is taken. Errc::invalid: the name is not allowed. Errc::lost: the lease

@@ -290,7 +290,7 @@ TEST_F(Objects, DeletedPoolDoesNotReadAsHoles) {
   Result<ObjectContent> content;
   ASSERT_TRUE(eventually([&] { return !(content = read({})); }));
   EXPECT_THAT(content.error().message(), testing::HasSubstr("the pool has been deleted"));
-  EXPECT_EQ(error_of(wait(store->probe())), Errc::io);
+  EXPECT_EQ(error_of(wait(store->probe())), Errc::not_a_store);
 }
 
 }  // namespace

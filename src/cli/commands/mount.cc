@@ -218,6 +218,8 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
       mounted.runtime.world(), mounted.source->disk(), mounted.source->transport(),
       mounted.source->lock_server(), mounted.session->kernel_cache(), std::move(options));
   CO_TRY_STATUS(co_await mounted.mount->start());
+  mounted.source->on_store_gone(
+      [&mounted](const Error& error) { mounted.mount->store_is_gone(error.what); });
   mounted.session->start(mounted.mount->operations(), [&mounted] {
     mounted.begins_to_end();
     mounted.ended = true;

@@ -46,11 +46,17 @@ class PoolSource final : public MountSource {
     serve::FinderOptions options;
     options.lease_duration = store_->lease_duration();
     options.on_vacancy = [this](const serve::Vacancy& vacancy) { starter_.start(vacancy); };
+    options.on_store_gone = [this](const Error& error) {
+      if (on_store_gone_) on_store_gone_(error);
+    };
     finder_ = serve::CoordinatorFinder::start(runtime_.world(), store_->disk(), *transport_,
                                               std::move(options));
     co_return Status();
   }
   void ending() override {}
+  void on_store_gone(std::function<void(const Error&)> handler) override {
+    on_store_gone_ = std::move(handler);
+  }
   Task<Status> stop() override {
     (void)co_await store_->within(pool_close_timeout, with_status(finder_->stop()));
     co_await store_->close();
@@ -82,6 +88,7 @@ class PoolSource final : public MountSource {
   Runtime& runtime_;
   const std::string url_, listen_;
   CandidateStarter starter_;
+  std::function<void(const Error&)> on_store_gone_;
   std::optional<PoolStore> store_;
   std::optional<os::AsioTransport> transport_;
   std::unique_ptr<serve::CoordinatorFinder> finder_;

@@ -195,7 +195,9 @@ Task<Result<bool>> ControlObject::update(ControlUpdate update) const {
   if (!removed.keys.empty()) change.steps.emplace_back(std::move(removed));
   const Status done = co_await store_->change(std::string(control_name), std::move(change));
   if (done) co_return true;
-  if (done.error().code == Errc::mismatch || done.error().code == Errc::no_entry) co_return false;
+  const Errc code = done.error().code;
+  if (code == Errc::mismatch || code == Errc::no_entry || code == Errc::not_a_store)
+    co_return false;
   co_return fail(done.error());
 }
 

@@ -18,7 +18,7 @@
 //             Errc::no_space   the pool is full or over its quota
 //             Errc::stale      the object has a clone that is newer than the snapshot context
 //             Errc::access     a capability is missing; the message names it
-//             Errc::io         anything else
+//             Errc::io         anything else, but Errc::not_a_store if the pool has been deleted
 #pragma once
 
 #include <absl/functional/any_invocable.h>

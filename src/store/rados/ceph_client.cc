@@ -190,7 +190,7 @@ Error CephClient::osd_error(int code, const std::string& object) {
     case -ENOENT:
       // Objects that have gone with their pool must not be taken for holes.
       if (!placement()(object)) {
-        return {Errc::io, url_.text() + ": the pool has been deleted"};
+        return {Errc::not_a_store, url_.text() + ": the pool has been deleted"};
       }
       return {Errc::no_entry, place};
     case -EEXIST:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """The process of a provisional coordinator: what it inherits from its starter, and who ends it."""
 import contextlib
+import errno
 import os
 import pathlib
 import shutil
@@ -66,6 +67,19 @@ class Provisional(PoolCase):
         (mount / "f").write_text("goes on")
         os.kill(first, signal.SIGCONT)
         self.wait_collected(first)
+
+    def test_a_mount_that_was_paused_while_its_store_was_destroyed_does_not_hang(self):
+        mount = self.world.mount(self.store, "m")
+        coordinator = self.coordinator_other_than()
+        mount.signal(signal.SIGSTOP)
+        os.kill(coordinator, signal.SIGSTOP)
+        run(PLUMERIA, "destroy", "--yes", self.store)
+        os.kill(coordinator, signal.SIGCONT)
+        mount.signal(signal.SIGCONT)
+        self.assertErrno(errno.EIO, os.listdir, mount.path)
+        self.assertIn("has been removed; every call fails", mount.messages())
+        self.wait_collected(coordinator)
+        mount.kill()
 
     def test_the_coordinator_of_a_lock_command_gets_neither_its_signals_nor_its_output(self):
         holder = harness.Process(self.world, "lock", "lock", "exclusive", "n", "--store",
