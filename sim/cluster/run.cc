@@ -4,6 +4,7 @@
 #include <absl/strings/str_join.h>
 
 #include <algorithm>
+#include <set>
 
 #include "base/rare.h"
 #include "sim/cluster/rollback_run.h"
@@ -101,16 +102,16 @@ class Snapshots {
     if (!cluster_.is_up(mount)) return;
     const std::string name = absl::StrCat("s", ++begun_);
     const bool deletes = begun_ % 4 == 0;
+    if (deletes) to_delete_.insert(name);
     cluster_.spawn(mount, make(&cluster_.mount(mount), name, deletes));
   }
 
   std::string verify() const {
-    const auto all =
-        cluster_.simulation().run(cluster_.inspector(), cluster_.inspection().list_snapshots());
-    for (const disk::Snapshot& snapshot : *all) {
+    for (const disk::Snapshot& snapshot : list()) {
       rarely<"world: a snapshot was made among clients and faults">();
       const SnapshotLook look = look_at_snapshot(cluster_.backend(), snapshot.id);
       if (look.problems.empty() && look.tree.find("error") == std::string::npos) continue;
+      if (was_deleted_meanwhile(snapshot)) continue;
       return absl::StrCat("snapshot ", snapshot.name, ": ", absl::StrJoin(look.problems, "\n"),
                           "\n", look.tree);
     }
@@ -118,6 +119,17 @@ class Snapshots {
   }
 
  private:
+  std::vector<disk::Snapshot> list() const {
+    return cluster_.simulation()
+        .run(cluster_.inspector(), cluster_.inspection().list_snapshots())
+        .value();
+  }
+  // A maker may still be at work, and delete its snapshot while the list is on its way.
+  bool was_deleted_meanwhile(const disk::Snapshot& snapshot) const {
+    return to_delete_.contains(snapshot.name) &&
+           std::ranges::count(list(), snapshot.id, &disk::Snapshot::id) == 0;
+  }
+
   static Task<void> make(mount::Mount* mount, std::string name, bool deletes) {
     const auto made = co_await mount->create_snapshot(name);
     if (made && deletes) (void)co_await mount->delete_snapshot(name);
@@ -126,6 +138,7 @@ class Snapshots {
   Cluster& cluster_;
   RandomStream random_;
   std::uint64_t begun_ = 0;
+  std::set<std::string> to_delete_;
 };
 
 // Runs the clients through the faults; what is left is a healed, quiet cluster.
