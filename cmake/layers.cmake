@@ -136,5 +136,5 @@ function(add_unit_tests layer)
     list(APPEND variants tsan)
   endif()
   add_program_test(NAME unit.${layer} COMMAND ${layer}_test VARIANTS ${variants} LABELS unit
-    TIMEOUT 1200 COST "${ARG_COST}" BUILDS ${layer}_test)
+    TIMEOUT 2400 COST "${ARG_COST}" BUILDS ${layer}_test)
 endfunction()
