@@ -305,10 +305,14 @@ class Setup(harness.Case):
         asked["member"] = self.world.status(member.address)
         manual = manual[manual.index(".TP"):manual.index(".SH OPTIONS")]
         part = None
-        for line in manual.splitlines():
-            if found := re.match(r"\.B (mount|server|member|store|disk)(?:\.(\w+))?$", line):
+        lines = manual.splitlines()
+        for previous, line in zip(lines, lines[1:]):
+            found = re.match(r"\.B (mount|server|member|store|disk)(?:\.(\w+))?$", line)
+            if found and previous == ".TP":
                 part = found[1]
                 self.assertIn(found[2] or part, asked[part][part] if found[2] else asked[part])
+            elif line.startswith((".B coordinator", "A store on a pool")):
+                part = None  # What follows is about a pool; pool/commands_test.py checks it.
             elif part and line.startswith((".B ", ".BR ")):
                 known = json.dumps(asked[part])
                 for name in re.findall(r"[a-z]\w+", re.sub(r"\([^)]*\)| and ", " ", line[3:])):

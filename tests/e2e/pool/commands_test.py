@@ -51,6 +51,11 @@ class Commands(StoreCase):
         status = self.world.status(self.store)
         self.assertEqual([lease["state"] for lease in status["leases"]], ["live"])
         self.assertTrue(status["coordinator"]["provisional"])
+        self.assertLessEqual({"address", "host", "pid", "epoch"}, set(status["coordinator"]))
+        self.assertLessEqual({"lease", "state", "label", "slot"}, set(status["leases"][0]))
+        space = {"total", "available"}
+        self.eventually(lambda: space <= set(self.world.status(self.store)["store"]), TIMEOUT,
+                        "status has the pool's figures")
         self.assertIn(status["coordinator"]["address"], self.exits(0, "status", self.store))
         self.assertEqual(self.world.status(self.point)["coordinator"], status["coordinator"])
         for command in (["fsck"], ["fsck", "--repair"], ["logdump"], ["destroy", "--yes"]):
