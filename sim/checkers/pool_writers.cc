@@ -3,6 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <charconv>
 #include <utility>
 
 #include "base/number.h"
@@ -35,7 +36,9 @@ PoolWriters::Kind PoolWriters::read_control() {
     } else if (key.starts_with(writer_prefix)) {
       const std::string lease = key.substr(writer_prefix.size(), lease_digits);
       const std::string address = key.substr(writer_prefix.size() + lease_digits + 1);
-      writers_[address] = lock::LeaseNumber{std::stoull(lease, nullptr, 16)};
+      std::uint64_t number = 0;
+      std::from_chars(lease.data(), lease.data() + lease.size(), number, 16);
+      writers_[address] = lock::LeaseNumber{number};
     }
   }
   return writers_.size() > writers_before ? Kind::new_writer : Kind::other;
