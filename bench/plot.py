@@ -5,7 +5,7 @@
 
 Each line of the input is a JSON object with fs, workload, metric and value. Where several lines
 give the same figure, their median is drawn. bench/results.jsonl holds the plotted rows of the table
-"All workloads" in docs/benchmarks.md.
+"On a pool, beside CephFS" in docs/benchmarks.md.
 """
 import collections
 import json
@@ -35,7 +35,8 @@ CHARTS = [  # workload, metric, title
 ]
 NOTES = [  # the file system that calls for the note, and its text
     ("plumeria-rados", "Plumeria on a pool and CephFS keep two copies, on the same OSDs."),
-    ("plumeria", "A served Plumeria keeps one copy of the data, MooseFS and CephFS two."),
+    ("plumeria", "A served Plumeria keeps one copy of the data."),
+    ("moosefs", "MooseFS keeps two copies."),
     ("passthrough", "Bare FUSE (libfuse's passthrough) and ext4 are local; "
                     "two bare FUSE mounts are not coherent."),
 ]
