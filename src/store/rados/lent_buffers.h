@@ -36,7 +36,8 @@ class LentBuffers {
     if (bytes.size() < lent_size_min) return copy_to_buffer(bytes.view());
     char* const begin = const_cast<char*>(as_text(bytes.view()).data());  // librados only reads.
     librados::bufferlist buffer = librados::bufferlist::static_from_mem(begin, bytes.size());
-    loans_.push_back({bytes, buffer.front()});
+    const ceph::bufferptr& pointer = buffer.front();
+    loans_.push_back({bytes, pointer});
     return buffer;
   }
   // Releases the buffers that librados no longer refers to.
