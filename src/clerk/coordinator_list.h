@@ -25,7 +25,7 @@ class CoordinatorList final : public net::Transport {
 
   // The peer to give to the clerk. It never changes.
   net::PeerId coordinator() const { return servers_.front(); }
-  // The peer of the borrowed transport that coordinator() stands for now.
+  // The peer of the borrowed transport to which coordinator() currently leads.
   net::PeerId present() const { return present_; }
 
   net::PeerId connect(std::string_view address) override { return transport_.connect(address); }

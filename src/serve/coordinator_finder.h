@@ -46,7 +46,7 @@ class CoordinatorFinder : public net::Transport {
 
   // Valid from the start, and never changes.
   virtual net::PeerId coordinator() const = 0;
-  // The address that coordinator() stands for now; empty if there is none.
+  // The address of the present coordinator; empty if there is none.
   virtual std::string address() const = 0;
   // The view as it was last read. Its coordinator is the one that coordinator() stands for.
   virtual const lock::View& view() const = 0;
