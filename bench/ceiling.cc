@@ -122,7 +122,7 @@ class Ceiling {
 
   void initialize(const fuse_init_in& in) {
     reply(encode_init(in, /*kernel_keeps_locks=*/true, /*asks_for_syncfs=*/false));
-    (void)device_.set_read_ahead(read_ahead_kibibytes);
+    (void)device_.set_read_ahead(2 * fs::io_size_max / 1024);  // as a mount of a directory store
   }
 
   std::uint64_t make(std::uint32_t mode) {
