@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Runs the examples of --help, the manual pages and docs/tutorial.md on throwaway machines."""
+"""Runs the examples of --help, the manual pages and docs/tutorial.md on throwaway machines.
+Those that name a pool are run by pool/commands_test.py."""
 import re
 
 import harness
@@ -20,6 +21,7 @@ plumeria serve /srv/store --listen 192.0.2.1:7411
 BEFORE = {
     "": ["", "", "", "mkdir /mnt/a /mnt/b"],
     "mkfs": [],
+    "destroy": [],
     "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],
     "umount": [MOUNTED],
     "sync": [MOUNTED],
@@ -67,6 +69,7 @@ class Examples(harness.Case):
         for command, before in BEFORE.items():
             examples = examples_of(help_of(command))
             self.assertTrue(examples, command)
+            examples = [example for example in examples if "rados://" not in example]
             steps = before + [""] * (len(examples) - len(before))
             with self.subTest(command=command):
                 machine = Machine(self.world, f"machine {command}")

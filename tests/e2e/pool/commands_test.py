@@ -9,6 +9,7 @@ import ssl
 import subprocess
 
 import harness
+from commands.examples_test import BEFORE, examples_of, help_of
 from commands.helper_test import enter_namespace_with_helpers
 from harness import PLUMERIA, TREE, run
 from harness.ceph import namespace_of
@@ -117,6 +118,22 @@ class Commands(StoreCase):
         self.assertEqual(holder.wait(), 0, holder.messages())
         self.exits(0, *trial)
         self.wait_idle()
+
+    def test_examples_of_the_help(self):
+        """They run with this cluster's pool, and with a mount point of the test."""
+        for command in BEFORE:
+            examples = [line for line in examples_of(help_of(command)) if "rados://" in line]
+            if not examples:
+                continue
+            store = self.world.new_url() if " mkfs " in examples[0] else self.world.mkfs()
+            for example in examples:
+                words = [store if "rados://" in word else self.point if word[0] == "/" else word
+                         for word in example.split("#")[0].split()[1:]]
+                logs = ["--log", self.log] if words[0] in ("mount", "lockd") else []
+                subprocess.run([PLUMERIA, *words, *logs], input="yes\n", text=True, check=True,
+                               stdout=subprocess.DEVNULL, timeout=TIMEOUT)
+                if words[0] == "mount":
+                    run(PLUMERIA, "umount", self.point)
 
     def test_stores_in_one_pool_are_separate_and_destroy_removes_only_one(self):
         other = self.world.mkfs()
