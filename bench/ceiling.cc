@@ -16,9 +16,10 @@
 #include <unordered_map>
 
 #include "base/number.h"
-#include "fuse/device.h"
-#include "fuse/encode.h"
-#include "fuse/request.h"
+#include "fuse/connection/device.h"
+#include "fuse/connection/encode.h"
+#include "fuse/connection/request.h"
+#include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -63,7 +64,7 @@ class Ceiling {
       case FUSE_LOOKUP:
         return look_up(node, in.text());
       case FUSE_GETATTR:
-        return reply(encode_attributes(node.attributes, true));
+        return reply(encode_attributes(node.attributes, for_ever));
       case FUSE_SETATTR:
         return change(node, decode_changes(in.get<fuse_setattr_in>()));
       case FUSE_MKDIR:
@@ -132,7 +133,7 @@ class Ceiling {
     return last_inode_;
   }
   fuse_entry_out entry(std::uint64_t inode) {
-    return encode_entry(nodes_[inode].attributes, {.name = true, .attributes = true});
+    return encode_entry(nodes_[inode].attributes, {for_ever, for_ever});
   }
   static fuse_open_out opened(bool is_direct) {
     return {.open_flags = FOPEN_KEEP_CACHE | (is_direct ? FOPEN_DIRECT_IO : 0u)};
@@ -140,13 +141,13 @@ class Ceiling {
 
   void look_up(const Node& directory, const std::string& name) {
     const auto found = directory.inodes.find(name);
-    reply(found == directory.inodes.end() ? encode_absence(true) : entry(found->second));
+    reply(found == directory.inodes.end() ? encode_absence(for_ever) : entry(found->second));
   }
 
   void change(Node& node, const fs::Changes& changes) {
     if (changes.size) node.resize(*changes.size);
     if (changes.mode) node.attributes.mode = (node.attributes.mode & S_IFMT) | *changes.mode;
-    reply(encode_attributes(node.attributes, true));
+    reply(encode_attributes(node.attributes, for_ever));
   }
 
   void make_directory(Node& parent, Arguments& in) {
@@ -199,9 +200,12 @@ class Ceiling {
       const auto& [inode, name] = *at;
       const fs::DirectoryEntry one{name, fs::InodeNumber{inode}, nodes_[inode].attributes.mode,
                                    inode};
-      const bool fits = plus ? append_entry_plus(out, in.size, one, entry(inode))
-                             : append_entry(out, in.size, one);
-      if (!fits) break;
+      if (out.size() + entry_size(name.size(), plus) > in.size) break;
+      if (plus) {
+        append_entry_plus(out, one, entry(inode));
+      } else {
+        append_entry(out, one);
+      }
     }
     send(out);
   }

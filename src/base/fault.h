@@ -44,7 +44,7 @@ enum class Fault {
   fuse_pages_under_shared_with_writer,
   fuse_parked_request_blocks_revoke,  // requests are not held back during a revoke
   fuse_no_repeat,                     // ranges answered during an invalidation stay cached
-  fuse_lock_waits_for_names,          // a revoke waits until dentries are expired one by one
+  fuse_dentries_not_checked,          // after a revoke, dentries stay until they time out
   fuse_attributes_uncovered,          // attributes are cached though no lock covers them
   fuse_unknown_not_told_again,        // an invalidation that precedes a reply is not repeated
   fuse_append_not_invalidated,        // a relocated append leaves its bytes at the stale offset

@@ -36,7 +36,7 @@ bool plant_named(std::string_view name) {
       {"fuse_pages_under_shared_with_writer", Fault::fuse_pages_under_shared_with_writer},
       {"fuse_parked_request_blocks_revoke", Fault::fuse_parked_request_blocks_revoke},
       {"fuse_no_repeat", Fault::fuse_no_repeat},
-      {"fuse_lock_waits_for_names", Fault::fuse_lock_waits_for_names},
+      {"fuse_dentries_not_checked", Fault::fuse_dentries_not_checked},
       {"fuse_attributes_uncovered", Fault::fuse_attributes_uncovered},
       {"fuse_unknown_not_told_again", Fault::fuse_unknown_not_told_again},
       {"fuse_append_not_invalidated", Fault::fuse_append_not_invalidated},

@@ -3,7 +3,7 @@
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 #include "os/file/host_file.h"
 #include "os/file/host_path.h"
 #include "os/net/asio_transport.h"

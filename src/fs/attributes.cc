@@ -123,27 +123,6 @@ Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode)
   co_return reply;
 }
 
-// Pins what a setattr without a size needs. If the owner or group changes of a file that other
-// mounts may know, that includes owners_lock, whose revoke makes their kernels look it up again.
-Task<Result<InodeAttributes::ChangeHold>> InodeAttributes::hold_for_change(InodeNumber inode,
-                                                                           const Changes& changes) {
-  ChangeHold hold;
-  CO_TRY(hold.change, co_await change_gate_.begin_change());
-  CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-  if ((!changes.uid && !changes.gid) || core_.never_shared.contains(inode)) co_return hold;
-  {
-    CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
-    const InodeView view(block.bytes());
-    const bool stays = changes.uid.value_or(view.uid()) == view.uid() &&
-                       changes.gid.value_or(view.gid()) == view.gid();
-    if (stays) co_return hold;
-  }
-  hold.inode.drop();
-  CO_TRY(hold.owners, co_await core_.clerk.acquire(owners_lock, Mode::exclusive));
-  CO_TRY(hold.inode, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-  co_return hold;
-}
-
 Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
                                                            Caller caller, Access access) {
   CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
@@ -151,7 +130,6 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
   Covered<Attributes> reply;
   ChangeGate::Change change;
-  Pin owners;
   DataHolds::Hold hold;
   if (changes.size) {
     if (access == Access::normal) co_await write_back_.wait_for_cache();
@@ -162,11 +140,9 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
     hold.pin = std::move(held->pin);
     if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
   } else {
-    CO_TRY(ChangeHold held, co_await hold_for_change(inode, changes));
+    CO_TRY(change, co_await change_gate_.begin_change());
+    CO_TRY(hold.pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
     CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
-    change = std::move(held.change);
-    owners = std::move(held.owners);
-    hold.pin = std::move(held.inode);
   }
   auto block = co_await inodes_.load_named(inode);
   if (!block) co_return fail(std::move(block).error());
@@ -174,12 +150,10 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
   if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
   // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
-  // chown(2) that changes nothing, which only the owner may do.
+  // chown(2) that changes nothing. Only the owner may clear them that way.
   const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
   const bool kills_sgid = changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller);
   if (only_kills && caller.uid != 0 && caller.uid != view.uid()) {
-    const bool changes_mode = kills_sgid || without_suid(view.mode()) != view.mode();
-    if (changes.is_chown && changes_mode) co_return fail(Errc::not_permitted);
     changes.kill_suid = false;
   } else if (kills_sgid) {
     changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};

@@ -51,11 +51,6 @@ class InodeAttributes {
   Task<Status> kill_privileges(InodeNumber inode, BlockRef block, const Unprivileged* by);
 
  private:
-  struct ChangeHold {
-    ChangeGate::Change change;
-    Pin owners, inode;
-  };
-  Task<Result<ChangeHold>> hold_for_change(InodeNumber inode, const Changes& changes);
   Task<void> make_sure_of_space(InodeNumber inode);
   Task<Result<Covered<Attributes>>> attributes(InodeNumber inode);  // Requires: its lock is held.
   Task<Status> set_attributes(InodeNumber inode, const Changes& changes,

@@ -47,9 +47,9 @@ inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 constexpr LockName rename_lock{LockClass::rename, 0};
-// Held shared while a kernel caches any dentry. Held exclusively to change the owner of a file that
-// another mount may know.
-constexpr LockName owners_lock{LockClass::inode, raw(all_owners)};
+// Held shared by every mount, and exclusively by one that is the only mount (docs/protocol.md,
+// "Alone"). No file has the inode number 0.
+constexpr LockName presence_lock{LockClass::inode, 0};
 // Held shared by every operation that changes what others may see, exclusively for the moment in
 // which a snapshot is made (docs/protocol.md, "Snapshots").
 constexpr LockName freeze_lock{LockClass::snapshot, 0};
@@ -106,6 +106,7 @@ struct FileState {
   // The generation of the inode that was opened. If the inode has another, it was reclaimed.
   std::uint64_t generation = 0;
   std::uint32_t handles = 0, writers = 0;
+  std::uint32_t mappers = 0;  // those of the writers that can also read, and so be mapped
   std::uint32_t synchronous_writers = 0;  // those of the writers that have O_DSYNC or O_SYNC
   std::weak_ptr<ReadersPin> readers_pin;  // the newest
   Pin open_pin;  // the open lock, taken if the inode's lock is released with handles open

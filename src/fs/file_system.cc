@@ -59,7 +59,7 @@ FileSystem::~FileSystem() = default;
 Task<Status> FileSystem::start() {
   CO_TRY_STATUS(co_await orphans_.start());
   // Granted in single-mount mode, until another mount joins (docs/protocol.md, "Alone").
-  (void)co_await core_.clerk.try_acquire(owners_lock, Mode::exclusive);
+  (void)co_await core_.clerk.try_acquire(presence_lock, Mode::exclusive);
   core_.log.on_pressure([this] { write_back_.wake_trimmer(); });
   core_.cache.on_pressure([this] { write_back_.wake_trimmer(); });
   tasks_.spawn(orphans_.run());
@@ -67,7 +67,7 @@ Task<Status> FileSystem::start() {
   tasks_.spawn(flusher_.log_syncer());
   tasks_.spawn(write_back_.trimmer());
   tasks_.spawn(change_gate_.fetch(preparation_lock));
-  tasks_.spawn(change_gate_.fetch(owners_lock));
+  tasks_.spawn(change_gate_.fetch(presence_lock));
   co_return Status();
 }
 
@@ -130,7 +130,10 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std
 
 void FileSystem::forget(InodeNumber inode) { return links_.forget(inode); }
 
-Task<Result<clerk::Pin>> FileSystem::keep(InodeNumber inode) { return links_.keep(inode); }
+Task<Result<Covered<std::vector<InodeNumber>>>> FileSystem::find_names(
+    InodeNumber directory, std::vector<std::string> names) {
+  return lookup_.find_names(directory, std::move(names));
+}
 
 Task<Result<Covered<Attributes>>> FileSystem::getattr(InodeNumber inode) {
   return attributes_.getattr(inode);
@@ -203,6 +206,11 @@ Task<Status> FileSystem::release(HandleId handle) { return open_files_.release(h
 Task<Result<Bytes>> FileSystem::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                      Access access) {
   return file_io_.read(inode, offset, size, access);
+}
+
+Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t offset,
+                                            std::uint32_t size) {
+  return file_io_.read_direct(inode, offset, size);
 }
 
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,

@@ -81,7 +81,8 @@ class FileSystem : public Operations {
 
   Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) override;
   void forget(InodeNumber inode) override;
-  Task<Result<clerk::Pin>> keep(InodeNumber inode) override;
+  Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
+      InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) override;
   Task<Result<Covered<Attributes>>> getattr_under_revoke(InodeNumber inode) override;
   Task<Result<Covered<Attributes>>> getattr_unless_revoked(InodeNumber inode, Mode mode) override;
@@ -106,6 +107,8 @@ class FileSystem : public Operations {
   Task<Status> release(HandleId handle) override;
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            Access access) override;
+  Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset,
+                                  std::uint32_t size) override;
   Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                  bool append, const Unprivileged* by, bool durable,
                                  Access access) override;
@@ -147,7 +150,7 @@ class FileSystem : public Operations {
   // To be called when a revoke has begun or ended.
   void locks_changed() { change_gate_.locks_changed(); }
   // Whether the file is open for writing on this mount.
-  bool has_writer(InodeNumber inode) const { return open_files_.has_writer(inode); }
+  bool may_be_mapped(InodeNumber inode) const { return open_files_.may_be_mapped(inode); }
   // For a truncation that is answered before it is done: the file's attributes show `size` until
   // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
   // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,

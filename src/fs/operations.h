@@ -1,7 +1,7 @@
 // The file system as its users see it: POSIX operations on inode numbers, for `fuse` and for the
 // simulator's workloads. The calls in the other direction are in fs/upcalls.h.
 //
-// Caching      The caller may cache a reply without a time limit, because locks cover it. Their
+// Caching      The caller may cache a reply for as long as it likes, as locks cover it. Their
 //              pins come with the reply (Covered), and the caller passes the reply to the kernel
 //              before it drops them. A revoke invalidates the cache (mount/kernel_cache.h).
 // Permissions  The kernel checks permission bits (default_permissions). What it cannot know is
@@ -37,10 +37,6 @@ namespace plumeria::fs {
 
 enum class InodeNumber : std::uint64_t {};
 constexpr InodeNumber root_inode{1};
-// An inode number that no file has. Its lock covers what all kernels have cached about the owners
-// of files. A kernel may cache a dentry only under this lock, because a path must lead to the
-// file's present owner (docs/kernel.md, "Owners").
-constexpr InodeNumber all_owners{0};
 enum class HandleId : std::uint64_t {};
 
 constexpr std::size_t name_max = 255;      // bytes
@@ -100,8 +96,6 @@ struct Changes {
   // FATTR_KILL_SUIDGID: clear suid, and sgid if group-executable, and the file's capabilities.
   bool kill_suid = false;
   bool kill_capabilities = false;  // clear only the capabilities; implied by `size`
-  // For `kill_suid` without other changes: it is known to come from chown(2), not ahead of a write.
-  bool is_chown = false;
 };
 
 // A name in a directory. The view is valid for the duration of a call.
@@ -151,9 +145,10 @@ class Operations {
   // The kernel has dropped its last reference to the inode. If it is a directory, pipe, socket or
   // device that was removed here, it is reclaimed now.
   virtual void forget(InodeNumber inode) = 0;
-  // Keeps the inode from being freed while the pin lasts, even if it loses its last link. The pin
-  // blocks nothing else. Requires: the pins of a reply still pin the inode.
-  virtual Task<Result<clerk::Pin>> keep(InodeNumber inode) = 0;
+  // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
+  // only the directory's lock. A directory that has been removed has no names.
+  virtual Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
+      InodeNumber directory, std::vector<std::string> names) = 0;
 
   virtual Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) = 0;
   // A getattr for a request that arrived during a revoke of the inode's lock. It takes no lock (see
@@ -203,9 +198,15 @@ class Operations {
   virtual Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags) = 0;
   virtual Task<Status> release(HandleId handle) = 0;
 
-  // Fewer bytes than asked for mean the end of the file.
+  // Reads for the kernel's pages. It takes the lock exclusively while the file is open for reading
+  // and writing, because such a handle may be mapped. Fewer bytes than asked for mean the end of
+  // the file.
   virtual Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                    Access access) = 0;
+  // The same for bytes that the kernel does not cache. It needs only a shared lock, and waits for a
+  // revoke instead of failing with Errc::again.
+  virtual Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset,
+                                          std::uint32_t size) = 0;
   // `append`: write at the end of the file, as this mount knows it under the lock. `by`: null if
   // the caller may keep set-id bits; otherwise it outlives the call. `durable`: the data survive a
   // crash when this returns, as after fsync(), which the kernel could send only after the reply.

@@ -45,9 +45,9 @@ Task<void> Revokes::prepare_release(LockName name, Mode keep) {
   if (name == preparation_lock && keep == Mode::none && !core_.stopping) {
     tasks_.spawn(change_gate_.fetch(preparation_lock));
   }
-  // Nobody waits for this lock. Without it, dentries are merely looked up again at each use.
-  if (name == owners_lock && keep == Mode::none && !core_.stopping)
-    tasks_.spawn(change_gate_.fetch(owners_lock));
+  // Every mount holds this lock, so that none can take itself for the only one.
+  if (name == presence_lock && keep == Mode::none && !core_.stopping)
+    tasks_.spawn(change_gate_.fetch(presence_lock));
   if (name == freeze_lock) write_back_.end_snapshot();
   if (keep == Mode::none) core_.cache.drop(name);
 }

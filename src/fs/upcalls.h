@@ -24,6 +24,14 @@ class Upcalls {
   // a request means whichever file has the number now.
   virtual std::uint64_t cached_generation(InodeNumber) const { return 0; }
 
+  // Whether a process may hold the inode without a handle: by O_PATH, as its working directory, or
+  // by a bind mount. Such an inode is not freed before Operations::forget(). False also if prune()
+  // could not make the kernel drop it.
+  virtual bool may_hold(InodeNumber) const { return false; }
+  // Another mount has removed the inode's last link. The kernel is to drop its dentries in the
+  // background, so that it forgets the inode as soon as no process holds it.
+  virtual void prune(InodeNumber) {}
+
   // The kernel has checked permissions against the file as it had cached it, but another mount may
   // have changed the file since. These two repeat the check under the lock. They may be slow, so
   // they are called only when the answer matters.
@@ -33,17 +41,14 @@ class Upcalls {
   // Whether the caller is in this group, or has the privilege to act as if it were.
   virtual bool acts_in_group(const Caller&, std::uint32_t /*gid*/) const { return true; }
 
-  // Whether the caller's rename may move `file` away from the dentry. False if the kernel has
-  // cached another file there and would move that one in its cache; the rename then fails with
-  // Errc::stale. `changes_parent`: the old and the new name are in different directories.
-  virtual bool is_rename_source(const Caller&, bool /*changes_parent*/, const Attributes& /*file*/,
-                                Dentry) const {
-    return true;
-  }
+  // Whether a rename may move `file` away from the dentry. False if the kernel has cached another
+  // file there and would move that one in its cache; the rename then fails with Errc::stale.
+  virtual bool is_rename_source(Dentry, InodeNumber /*file*/) const { return true; }
 
   // These two report a committed change to an inode that the request does not name by number,
-  // before the request is answered.
-  virtual void renamed(InodeNumber, Dentry /*from*/, Dentry /*to*/) {}
+  // before the request is answered. `exchanged` is 0 unless the rename was an exchange.
+  virtual void renamed(Dentry /*from*/, Dentry /*to*/, InodeNumber /*moved*/,
+                       InodeNumber /*exchanged*/) {}
   virtual void lost_link(InodeNumber) {}  // The inode has other links left.
 
   // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages

@@ -1,15 +1,22 @@
 # Of fs, mount and clerk only interfaces are used: nothing to link.
 add_layer(fuse
-  SOURCES attribute_requests.cc cached_names.cc data_requests.cc device.cc encode.cc errno.cc
-    kernel_cache.cc kernel_drops.cc kernel_ends.cc kernel_names.cc kernel_sizes.cc lock_requests.cc
-    lookups.cc mount_flags.cc mount_table.cc moved_directories.cc name_requests.cc new_files.cc
-    notifier.cc onlookers.cc page_gate.cc replies.cc second_lookup.cc session.cc sync_requests.cc
-    syncfs_route.cc thread_state.cc untaken_names.cc untaken_reads.cc untaken_replies.cc watchdog.cc
-    writers.cc xattr_requests.cc
-  LINKS base lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::strings
-    absl::str_format Threads::Threads)
+  SOURCES session.cc
+    cache/attribute_cache.cc cache/dentry_cache.cc cache/dentry_table.cc cache/directory_checks.cc
+    cache/directory_moves.cc cache/inode_names.cc cache/kernel_cache.cc cache/kernel_sizes.cc
+    cache/kernel_state.cc cache/known_inodes.cc cache/lease_invalidation.cc cache/new_files.cc
+    cache/open_handles.cc cache/page_cache.cc cache/page_gate.cc cache/pending_writes.cc
+    cache/range.cc cache/reloader.cc cache/rename_races.cc cache/replies_in_flight.cc
+    cache/request_gates.cc
+    connection/connection.cc connection/device.cc connection/encode.cc connection/errno.cc
+    connection/mount_flags.cc connection/mount_table.cc connection/replies.cc
+    connection/self_calls.cc connection/syncfs_route.cc connection/thread_pool.cc
+    connection/thread_state.cc connection/watchdog.cc
+    handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
+    handlers/lock_requests.cc handlers/name_requests.cc handlers/sync_requests.cc
+    handlers/xattr_requests.cc
+  LINKS base lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::inlined_vector
+    absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
-  SOURCES cached_names_test.cc encode_test.cc lookups_test.cc new_files_test.cc notifier_test.cc
-    onlookers_test.cc page_gate_test.cc request_numbers_test.cc second_lookup_test.cc
-    size_belief_test.cc syncfs_route_test.cc untaken_names_test.cc untaken_reads_test.cc
-    untaken_replies_test.cc)
+  SOURCES cache/known_inodes_test.cc cache/new_files_test.cc cache/page_gate_test.cc
+    cache/size_belief_test.cc connection/encode_test.cc connection/syncfs_route_test.cc
+    connection/thread_pool_test.cc)

@@ -1,35 +1,35 @@
 // One mount as the kernel sees it: requests of /dev/fuse become calls of fs::Operations, and their
-// results replies. No policy of its own but the rules of docs/kernel.md.
+// results become replies. docs/kernel.md has the rules.
 //
-// Life        open() mounts (requests queue in the kernel), start() serves, until the file system
-//             is unmounted from outside or abort() ends it; then `ended` is called once. Destroy
-//             it only when no operation runs any more, or with the executor stopped.
-// Replies     One thread reads and answers. A reply is handed to the kernel before the pins that
-//             cover it are dropped; but for Request::reply_may_wait, of which it caches nothing.
-// Threads     The executor's. Ownership: borrows executor and operations.
-// Errors      Errc becomes an errno (fuse/errno.h); what EIO hides goes to the log.
+//   connection/  the device, the protocol's encoding, threads, the mount table
+//   handlers/    one class for each group of requests
+//   cache/       what the kernel caches, and its invalidation
+//
+// Life       open() mounts, and requests queue in the kernel. start() serves them until the file
+//            system is unmounted or abort() ends it; then `ended` is called once. Destroy it only
+//            when no operation runs any more, or with the executor stopped.
+// Threads    The executor's.
+// Ownership  Borrows the executor and the operations.
 #pragma once
 
 #include <memory>
-#include <vector>
 
 #include "base/task.h"
 #include "fs/operations.h"
-#include "fuse/device.h"
-#include "fuse/kernel_cache.h"
-#include "fuse/replies.h"
-#include "fuse/request_numbers.h"
+#include "fuse/cache/kernel_cache.h"
+#include "fuse/connection/connection.h"
 #include "os/loop/real_world.h"
 #include "os/process/huge_heap.h"
 
 namespace plumeria::fuse {
 
+class Dispatcher;
+
 struct SessionOptions {
   MountPoint mount_point;
-  std::size_t notification_threads_kept = 16;
-  NameCache name_cache = NameCache::automatic;
-  // Nobody else works on the same files: the kernel keeps their locks itself, as of a local disk.
-  bool keeps_locks = false;
+  // No other mount can change the files. The kernel then caches without timeouts, and keeps the
+  // file locks itself.
+  bool is_alone = false;
   // Ask the device before the executor goes to sleep. At most one session of an executor.
   bool poll_before_sleeping = false;
   // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
@@ -37,7 +37,7 @@ struct SessionOptions {
 };
 
 struct SessionStatistics {
-  std::uint64_t requests = 0, errors = 0, interrupts = 0;
+  std::uint64_t requests = 0, errors = 0;
   CacheStatistics cache;
 };
 
@@ -50,59 +50,43 @@ class Session {
 
   mount::KernelCache& kernel_cache() { return cache_; }
 
-  void start(fs::Operations& operations, Callback ended);
+  // `lease_margin` is the time between a mount's suspension and the end of its lease. What the
+  // kernel caches times out within it.
+  void start(fs::Operations& operations, Duration lease_margin, Callback ended);
 
   // Asks the kernel to unmount; `lazily` also while files are open. The answer comes when the
-  // kernel is done, which may need our replies.
+  // kernel is done, for which it may need replies.
   Task<Status> unmount(bool lazily);
-  // False once the last mount of it has gone, in whatever namespace, or it was aborted; `ended`
+  // False once the last mount of it has gone, in whatever namespace, or it was aborted. `ended`
   // follows then.
   bool is_connected();
-  // What mappings have changed reaches the file system; abort() would lose it.
-  Task<void> flush_mappings() { return cache_.flush_mappings(); }
+  // Has the kernel write what mappings have changed, which abort() would lose.
+  Task<void> flush_mappings();
   // Makes everything durable, as syncfs(2) does where it reaches the daemon. Requires: start().
   Task<Status> sync();
-  bool receives_syncfs() const { return device_->syncfs_route() != SyncfsRoute::none; }
+  bool receives_syncfs() { return connection_.device().syncfs_route() != SyncfsRoute::none; }
   // Ends the connection at once; whatever the applications wait for fails.
-  Status abort() { return device_->abort(); }
+  Status abort() { return connection_.device().abort(); }
 
-  std::uint32_t connection() const { return device_->connection(); }
-  SessionStatistics statistics() const;
+  std::uint32_t connection() { return connection_.device().connection(); }
+  SessionStatistics statistics();
   // Requests being worked on; after `ended` they only become fewer.
-  std::size_t running() const { return tasks_.running(); }
+  std::size_t running() const;
 
  private:
-  struct Parts;
-
   Session(os::RealExecutor& executor, std::unique_ptr<Device> device, SessionOptions options);
 
-  bool drain();
-  void drain_what_waits();
-  Bytes take_buffer();
-  void handle(ByteView bytes);
-  void handle_names(Request request, Arguments& arguments);
-  void handle_data(Request request, Arguments& arguments);
-  void handle_xattrs(Request request, Arguments& arguments);
-  void handle_locks(Request request, Arguments& arguments);
-  void handle_rest(Request request, Arguments& arguments);
-  void initialize(Request request, Arguments& arguments);
+  void initialize(const Request& request, const fuse_init_in& in);
   void end();
 
-  os::RealExecutor& executor_;
   const SessionOptions options_;
-  std::unique_ptr<Device> device_;
+  Connection connection_;
   KernelCache cache_;
-  Replies replies_;
-  RequestNumbers numbers_;
-  std::unique_ptr<Parts> parts_;
+  std::unique_ptr<Dispatcher> dispatcher_;  // from INIT on
+  fs::Operations* operations_ = nullptr;
+  Duration lease_margin_{};
   Callback ended_;
-  bool setxattr_is_extended_ = false;  // what INIT agreed on
-  bool serving_ = false;
-  int draining_ = 0;
-  std::vector<Bytes> spare_buffers_;
   os::HugeHeap heap_;
-  SessionStatistics statistics_;
-  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

@@ -127,7 +127,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
   clerk_options.seen_position = options.seen_position;
   clerk_options.progress = [this] { return disk.discard_progress(); };
-  clerk_options.presence = fs::owners_lock;
+  clerk_options.presence = fs::presence_lock;
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
@@ -167,7 +167,8 @@ bool Mount::State::is_needed(LockName name) const {
   }
   if (name.lock_class != LockClass::inode) return false;
   const fs::InodeNumber inode{name.number};
-  return inode == fs::all_owners || inode == fs::root_inode || kernel.cached_generation(inode) != 0;
+  return name == fs::presence_lock || inode == fs::root_inode ||
+         kernel.cached_generation(inode) != 0;
 }
 
 Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) const {
@@ -180,15 +181,15 @@ Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) 
   if (keep == Mode::none) {
     what.attributes = true;
     what.names = !block || directory;
-    // Under a shared lock, a file that may be written here has no cached pages: they were
+    // Under a shared lock, a file that may be mapped here has no cached pages: they were
     // invalidated at the downgrade, and reading takes the lock exclusively. Invalidating pages
     // anyway would deadlock: the kernel would wait for a WRITE, which must not be answered before
     // the lock is exclusive.
-    const bool has_pages = what.is_exclusive || !scope->file_system->has_writer(inode);
+    const bool has_pages = what.is_exclusive || !scope->file_system->may_be_mapped(inode);
     what.pages = (!block || !directory) && has_pages;
   } else {
     // Under a shared lock pages may stay only if nobody here can store into them.
-    what.pages = scope->file_system->has_writer(inode);
+    what.pages = scope->file_system->may_be_mapped(inode);
   }
   return what;
 }

@@ -133,8 +133,10 @@ void ReconnectingProxy::forget(InodeNumber inode) {
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>([=](FileSystem& f) { return f.getattr(inode); });
 }
-Task<Result<clerk::Pin>> ReconnectingProxy::keep(InodeNumber inode) {
-  return run<Result<clerk::Pin>>([=](FileSystem& f) { return f.keep(inode); });
+Task<Result<Covered<std::vector<InodeNumber>>>> ReconnectingProxy::find_names(
+    InodeNumber directory, std::vector<std::string> names) {
+  return run<Result<Covered<std::vector<InodeNumber>>>>(
+      [=](FileSystem& f) { return f.find_names(directory, names); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_under_revoke(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>(
@@ -219,6 +221,11 @@ Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t off
   return after_late_writes(
       inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
                                 BlockingRequest{inode, access}));
+}
+Task<Result<Bytes>> ReconnectingProxy::read_direct(InodeNumber inode, std::uint64_t offset,
+                                                   std::uint32_t size) {
+  return after_late_writes(
+      inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read_direct(inode, offset, size); }));
 }
 std::vector<InodeNumber> ReconnectingProxy::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});

@@ -60,7 +60,8 @@ class ReconnectingProxy : public fs::Operations {
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
-  Task<Result<clerk::Pin>> keep(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
+      fs::InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr_under_revoke(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr_unless_revoked(fs::InodeNumber inode,
                                                                    lock::Mode mode) override;
@@ -86,6 +87,8 @@ class ReconnectingProxy : public fs::Operations {
   Task<Status> release(fs::HandleId handle) override;
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
+  Task<Result<Bytes>> read_direct(fs::InodeNumber inode, std::uint64_t offset,
+                                  std::uint32_t size) override;
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;

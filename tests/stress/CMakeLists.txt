@@ -32,7 +32,7 @@ set(fuse_unknown_not_told_again --only late)
 set(fuse_append_not_invalidated --only append)
 set(fuse_write_range_not_invalidated --only halves)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
-    fuse_lock_waits_for_names fuse_attributes_uncovered fuse_unknown_not_told_again
+    fuse_dentries_not_checked fuse_attributes_uncovered fuse_unknown_not_told_again
     fuse_append_not_invalidated fuse_write_range_not_invalidated kernel_invalidation_left_out
     fuse_size_told_once busy_daemon)
   add_program_test(NAME planted.stress.${fault}

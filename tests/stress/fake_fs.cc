@@ -70,7 +70,7 @@ mount::Invalidation FakeFs::what_to_drop(std::uint64_t inode, Mode held, Mode ke
   mount::Invalidation what;
   const Node* node = store_.find(inode);
   const bool directory = node != nullptr && is_directory(*node);
-  const bool writer = writers_.contains(inode);
+  const bool writer = mappers_.contains(inode);
   what.is_exclusive = held == Mode::exclusive;
   what.attributes = keep == Mode::none;
   what.names = directory && keep == Mode::none;
@@ -114,10 +114,6 @@ Task<Result<FakeFs::Named>> FakeFs::pin_named(std::uint64_t parent, std::string 
   }
 }
 
-void FakeFs::cover_owners(Pins& pins) {
-  if (Pin pin = locks_.try_local(raw(fs::all_owners), Mode::shared)) pins.push_back(std::move(pin));
-}
-
 Task<Result<fs::Operations::LookupReply>> FakeFs::lookup(InodeNumber parent, std::string name) {
   std::uint64_t expected = 0;
   for (;;) {
@@ -138,7 +134,6 @@ Task<Result<fs::Operations::LookupReply>> FakeFs::lookup(InodeNumber parent, std
       continue;
     }
     reply.pins.push_back(std::move(of_parent));
-    reply.pins.push_back(co_await locks_.acquire(raw(fs::all_owners), Mode::shared));
     if (child == 0) co_return reply;
     if (before) reply.pins.push_back(std::move(before));
     if (after) reply.pins.push_back(std::move(after));
@@ -147,8 +142,17 @@ Task<Result<fs::Operations::LookupReply>> FakeFs::lookup(InodeNumber parent, std
   }
 }
 
-// Here an inode without links is gone at once.
-Task<Result<Pin>> FakeFs::keep(InodeNumber) { co_return Pin(); }
+Task<Result<Covered<std::vector<InodeNumber>>>> FakeFs::find_names(InodeNumber directory,
+                                                                   std::vector<std::string> names) {
+  Covered<std::vector<InodeNumber>> reply;
+  reply.pins.push_back(co_await locks_.acquire(raw(directory), Mode::shared));
+  const Node* node = store_.find(raw(directory));
+  for (const std::string& name : names) {
+    const bool exists = node != nullptr && node->names.contains(name);
+    reply.value.push_back(InodeNumber{exists ? node->names.at(name) : 0});
+  }
+  co_return reply;
+}
 
 Task<Result<Covered<Attributes>>> FakeFs::getattr(InodeNumber inode) {
   return attributes_under(inode, Mode::shared);
@@ -238,7 +242,6 @@ Task<Result<Covered<Attributes>>> FakeFs::make_named(std::uint64_t parent, std::
   reply.pins = std::move(named->pins);
   Pin of_child = co_await locks_.acquire(inode, Mode::exclusive);
   reply.pins.push_back(std::move(of_child));
-  cover_owners(reply.pins);
   reply.value = store_.find(inode)->attributes;
   co_return reply;
 }
@@ -282,7 +285,6 @@ Task<Result<Covered<Attributes>>> FakeFs::link(InodeNumber inode, InodeNumber pa
   Covered<Attributes> reply;
   reply.value = node->attributes;
   reply.pins = std::move(pins);
-  cover_owners(reply.pins);
   co_return reply;
 }
 
@@ -387,10 +389,10 @@ Task<Result<fs::Operations::CreateReply>> FakeFs::create(InodeNumber parent, std
   reply.entry = std::move(*made);
   const std::uint64_t inode = raw(reply.entry.value.inode);
   reply.handle = fs::HandleId{store_.next_handle++};
-  const bool writable = (flags & O_ACCMODE) != O_RDONLY;
-  Handle handle{inode, writable};
+  const bool mappable = (flags & O_ACCMODE) == O_RDWR;
+  Handle handle{inode, mappable};
   handles_.emplace(raw(reply.handle), handle);
-  if (writable) ++writers_[inode];
+  if (mappable) ++mappers_[inode];
   ++store_.find(inode)->handles;
   co_return reply;
 }
@@ -405,9 +407,9 @@ Task<Result<fs::HandleId>> FakeFs::open(InodeNumber inode, std::uint32_t flags) 
   Node* node = store_.find(raw(inode));
   if (node == nullptr) co_return fail(Errc::stale);
   const fs::HandleId id{store_.next_handle++};
-  Handle handle{raw(inode), writable};
+  Handle handle{raw(inode), (flags & O_ACCMODE) == O_RDWR};
   handles_.emplace(raw(id), handle);
-  if (writable) ++writers_[raw(inode)];
+  if (handle.mappable) ++mappers_[raw(inode)];
   ++node->handles;
   co_return id;
 }
@@ -417,10 +419,16 @@ Task<Status> FakeFs::release(fs::HandleId id) {
   if (found == handles_.end()) co_return fail(Errc::bad_handle);
   const Handle handle = found->second;
   handles_.erase(found);
-  if (handle.writable && --writers_[handle.inode] == 0) writers_.erase(handle.inode);
+  if (handle.mappable && --mappers_[handle.inode] == 0) mappers_.erase(handle.inode);
   --store_.find(handle.inode)->handles;
   store_.forget_if_gone(handle.inode);
   co_return Status();
+}
+
+Task<Result<Bytes>> FakeFs::read_direct(InodeNumber inode, std::uint64_t offset,
+                                        std::uint32_t size) {
+  const Pin pin = co_await locks_.acquire(raw(inode), Mode::shared);
+  co_return co_await read(inode, offset, size, fs::Access::under_revoke);
 }
 
 Task<Result<Bytes>> FakeFs::read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
@@ -431,12 +439,12 @@ Task<Result<Bytes>> FakeFs::read(InodeNumber inode, std::uint64_t offset, std::u
       co_return fail(Errc::again);
     }
     const Mode mode =
-        writers_.contains(raw(inode)) && !planted(Fault::fuse_pages_under_shared_with_writer)
+        mappers_.contains(raw(inode)) && !planted(Fault::fuse_pages_under_shared_with_writer)
             ? Mode::exclusive
             : Mode::shared;
     pin = co_await locks_.acquire(raw(inode), mode);
     // A writer may have come meanwhile.
-    if (mode == Mode::shared && writers_.contains(raw(inode)) &&
+    if (mode == Mode::shared && mappers_.contains(raw(inode)) &&
         !planted(Fault::fuse_pages_under_shared_with_writer)) {
       pin.drop();
       co_return fail(Errc::again);
@@ -505,7 +513,6 @@ Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> FakeFs::readdir(InodeNumb
   if (node == nullptr) co_return fail(Errc::stale);
   if (!is_directory(*node)) co_return fail(Errc::not_directory);
   reply.pins.push_back(std::move(pin));
-  cover_owners(reply.pins);
   std::vector<fs::DirectoryEntry>& entries = reply.value;
   auto add = [&](std::string name, std::uint64_t child, std::uint64_t at) {
     if (at <= cookie) return;

@@ -57,7 +57,8 @@ class FakeFs final : public fs::Operations, private Giver {
 
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber) override {}
-  Task<Result<clerk::Pin>> keep(fs::InodeNumber inode) override;
+  Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
+      fs::InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr_under_revoke(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr_unless_revoked(fs::InodeNumber inode,
@@ -84,6 +85,8 @@ class FakeFs final : public fs::Operations, private Giver {
   Task<Status> release(fs::HandleId handle) override;
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
+  Task<Result<Bytes>> read_direct(fs::InodeNumber inode, std::uint64_t offset,
+                                  std::uint32_t size) override;
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;
@@ -136,7 +139,6 @@ class FakeFs final : public fs::Operations, private Giver {
                                         SharedBytes data, const fs::Unprivileged* by,
                                         fs::Access access);
   Task<Pins> pin_all(std::vector<std::uint64_t> inodes);
-  void cover_owners(Pins& pins);
   // Pins the directory and what `name` is there, exclusively.
   struct Named {
     Pins pins;
@@ -153,12 +155,12 @@ class FakeFs final : public fs::Operations, private Giver {
 
   struct Handle {
     std::uint64_t inode;
-    bool writable;
+    bool mappable;
   };
   Store& store_;
   MountLocks locks_;
   std::map<std::uint64_t, Handle> handles_;
-  std::map<std::uint64_t, std::uint32_t> writers_;
+  std::map<std::uint64_t, std::uint32_t> mappers_;
   std::set<std::uint64_t> cancelled_;
 };
 

@@ -31,14 +31,14 @@ struct FakeMount {
   std::unique_ptr<fake::FakeFs> operations;
 };
 
-void print(const fuse::Session& session) {
+void print(fuse::Session& session) {
   const fuse::SessionStatistics s = session.statistics();
   std::printf(
-      "connection %u: requests %lu, drops %lu in %lu rounds, blocked %lu, answered %lu, own ranges "
-      "%lu, epochs %lu, unknown %lu, unsure reads %lu, longest drop %ld us\n",
-      session.connection(), s.requests, s.cache.drops, s.cache.rounds, s.cache.blocked,
-      s.cache.answered, s.cache.own_ranges, s.cache.epochs, s.cache.unknown_retries,
-      s.cache.unsure_reads,
+      "connection %u: requests %lu, drops %lu in %lu rounds, invalidated dentries %lu, refused "
+      "lookups %lu, failed invalidations %lu, expired waits %lu, longest drop %ld us\n",
+      session.connection(), s.requests, s.cache.page_drops, s.cache.page_rounds,
+      s.cache.invalidated_dentries, s.cache.refused_lookups, s.cache.failed_invalidations,
+      s.cache.expired_waits,
       static_cast<long>(
           std::chrono::duration_cast<std::chrono::microseconds>(s.cache.longest_drop).count()));
 }
@@ -84,7 +84,6 @@ int run(int argc, char** argv) {
     fuse::SessionOptions options;
     options.mount_point.source = "fake";
     options.mount_point.directory = directories[i];
-    if (i == 0) options.name_cache = fuse::NameCache::always;  // Else few names are taken back.
     auto session = fuse::Session::open(executor, options);
     if (!session) {
       std::fprintf(stderr, "%s\n", session.error().message().c_str());
@@ -92,7 +91,7 @@ int run(int argc, char** argv) {
     }
     mounts[i].session = std::move(*session);
     mounts[i].operations = std::make_unique<fake::FakeFs>(store, mounts[i].session->kernel_cache());
-    mounts[i].session->start(*mounts[i].operations, [&left, &executor] {
+    mounts[i].session->start(*mounts[i].operations, 1s, [&left, &executor] {
       if (--left == 0) executor.stop();
     });
   }

@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "cli/admin/contact.h"
 #include "cli/security.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 #include "os/net/local_sockets.h"
 
 namespace plumeria::cli {

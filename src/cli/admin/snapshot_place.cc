@@ -4,7 +4,7 @@
 
 #include "cli/admin/admin.h"
 #include "cli/pool/ceph_access.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 #include "os/net/local_sockets.h"
 
 namespace plumeria::cli {

@@ -25,11 +25,12 @@
 #include "cli/pool/pool_lockd.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
-#include "fuse/mount_flags.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_flags.h"
+#include "fuse/connection/mount_table.h"
+#include "fuse/connection/thread_state.h"
+#include "fuse/connection/watchdog.h"
 #include "fuse/session.h"
-#include "fuse/thread_state.h"
-#include "fuse/watchdog.h"
+#include "lock/lease_clock.h"
 #include "mount/mount.h"
 #include "os/file/host_path.h"
 #include "os/net/asio_transport.h"
@@ -45,19 +46,11 @@ constexpr Duration remount_sync_timeout = 24h;  // A server may be away.
 
 constexpr std::uint64_t cache_size_min = 8u << 20, cache_size_max = 1ull << 50;
 
-const std::map<std::string, fuse::NameCache>& name_caches() {
-  static const std::map<std::string, fuse::NameCache> all = {{"auto", fuse::NameCache::automatic},
-                                                             {"always", fuse::NameCache::always},
-                                                             {"never", fuse::NameCache::never}};
-  return all;
-}
-
 struct MountArguments {
   std::string target, directory;
   std::string snapshot;  // empty: the store itself
   std::vector<std::string> options;
   std::uint64_t cache_size = 256u << 20;
-  std::string name_cache = "auto";
   double timeout_seconds = 30;
   std::string coordinator_listen;
   LaunchOptions launch;
@@ -120,7 +113,12 @@ struct Mounted {
                           {"pid", os::process_id()},
                           {"source", target.text}};
     if (mount) status["mount"] = report(mount->status());
-    if (session) status["syncfs"] = session->receives_syncfs();
+    if (session) {
+      const fuse::CacheStatistics cache = session->statistics().cache;
+      status["syncfs"] = session->receives_syncfs();
+      status["kernel"] = {{"failed_invalidations", cache.failed_invalidations},
+                          {"expired_waits", cache.expired_waits}};
+    }
     if (source) source->report_to(status);
     return status;
   }
@@ -138,7 +136,6 @@ struct Mounted {
   const SnapshotPlace snapshot_place;
   const std::string snapshot;  // its name; empty: the store itself
   const fuse::MountPoint point;
-  fuse::NameCache name_cache{};
   StarterOptions starter;
   os::AsioTransport transport;
   AdminServer admin;
@@ -202,17 +199,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   // A store that is only mounted read-only can be remounted, so it still needs syncfs.
   const bool can_change = mounted.snapshot.empty() && (holds_store || mounted.target.is_shared());
   session.mount_point.wants_syncfs &= can_change;
-  session.name_cache = mounted.name_cache;
   session.reads_far_ahead = mounted.source->disk().traits().is_write_through;
   session.poll_before_sleeping = true;
-  session.keeps_locks = !mounted.target.is_shared() || !mounted.snapshot.empty();
+  session.is_alone = !mounted.target.is_shared() || !mounted.snapshot.empty();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.watchdog.watch(mounted.session->connection());
-  const std::string lacking = fuse::lacking_capabilities();
-  if (!lacking.empty() && mounted.target.is_shared() && mounted.snapshot.empty()) {
-    tell(absl::StrCat("without ", lacking, " writers here may miss that another mount has changed ",
-                      "the size of a file; give the daemon these capabilities"));
-  }
   options.seen_position = mounted.source->seen_position();
   mounted.mount = std::make_unique<mount::Mount>(
       mounted.runtime.world(), mounted.source->disk(), mounted.source->transport(),
@@ -220,7 +211,9 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   CO_TRY_STATUS(co_await mounted.mount->start());
   mounted.source->on_store_gone(
       [&mounted](const Error& error) { mounted.mount->store_is_gone(error.what); });
-  mounted.session->start(mounted.mount->operations(), [&mounted] {
+  const Duration margin =
+      lock::lease_margin({.duration = mounted.mount->status().clerk.join_result.lease_duration});
+  mounted.session->start(mounted.mount->operations(), margin, [&mounted] {
     mounted.begins_to_end();
     mounted.ended = true;
     mounted.changed.notify_all();
@@ -417,7 +410,6 @@ Exit run_mount(const MountArguments& arguments) {
   Runtime runtime;
   Mounted mounted(runtime, *watchdog, std::move(*target), *std::move(place),
                   std::move(wanted.snapshot), std::move(point));
-  mounted.name_cache = name_caches().at(arguments.name_cache);
   mounted.starter = {.listen = arguments.coordinator_listen, .log = launch.log_for_another()};
   runtime.on_signal([&launch, &mounted](int signal) {
     if (!launch.take_signal(signal)) return;
@@ -451,12 +443,6 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->transform(size_between(cache_size_min, cache_size_max, 1))
       ->type_name("SIZE")
       ->default_str("256M");
-  command
-      ->add_option("--name-cache", arguments->name_cache,
-                   "whether the kernel caches dentries; use never if you mount something inside")
-      ->check(CLI::IsMember(name_caches()).description(""))
-      ->type_name("auto|always|never")
-      ->capture_default_str();
   command
       ->add_option("--timeout", arguments->timeout_seconds,
                    "how long to try to reach the server, or the Ceph cluster")

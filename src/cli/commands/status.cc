@@ -12,7 +12,7 @@
 #include "cli/pool/pool_status.h"
 #include "cli/runtime.h"
 #include "cli/store.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 
 namespace plumeria::cli {
 namespace {

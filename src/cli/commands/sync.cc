@@ -6,7 +6,7 @@
 #include "cli/admin/admin.h"
 #include "cli/command.h"
 #include "cli/runtime.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 
 namespace plumeria::cli {
 namespace {

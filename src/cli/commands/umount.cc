@@ -12,7 +12,7 @@
 #include "cli/command.h"
 #include "cli/output/status_report.h"
 #include "cli/runtime.h"
-#include "fuse/mount_table.h"
+#include "fuse/connection/mount_table.h"
 #include "os/net/local_sockets.h"
 
 namespace plumeria::cli {

@@ -294,6 +294,11 @@ std::string to_text(const json& report) {
              ? "sync(2), syncfs(2) and `plumeria sync` make everything durable"
              : "only `plumeria sync` makes everything durable; sync(2) and syncfs(2) do not");
   }
+  if (report.contains("kernel")) {
+    line(text, "kernel",
+         absl::StrCat(number(report["kernel"]["failed_invalidations"]), " failed invalidations, ",
+                      number(report["kernel"]["expired_waits"]), " expired waits"));
+  }
   if (report.contains("connection")) line(text, "connection", report["connection"]);
   if (report.contains("error")) line(text, "ERROR", report["error"]);
   if (report.contains("store")) store_text(text, report["store"]);

@@ -689,7 +689,7 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
 }
 
 void Allocator::release_idle_locks() {
-  if (core_.clerk.held(owners_lock) == Mode::exclusive) return;
+  if (core_.clerk.held(presence_lock) == Mode::exclusive) return;
   const TimePoint now = core_.world.clock.now();
   if (current_) last_used_[*current_] = now;
   std::vector<std::uint64_t> idle;

@@ -20,12 +20,12 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
                                  Access access) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   for (;;) {
-    // With a writer here, pages need the exclusive lock. While that lock is being revoked, reads
-    // can share it.
+    // The pages of a file that may be mapped need the exclusive lock. While that lock is being
+    // revoked, reads can share it.
     const bool is_revoked = access == Access::under_revoke &&
                             core_.clerk.releasing(inode_lock(inode)) &&
                             core_.clerk.held(inode_lock(inode)) == Mode::exclusive;
-    const bool exclusive = open_files_.has_writer(inode) && !is_revoked;
+    const bool exclusive = open_files_.may_be_mapped(inode) && !is_revoked;
     Task<Result<DataHolds::Hold>> holding =
         exclusive && access == Access::normal
             ? holds_.hold_with_readers(inode)
@@ -33,17 +33,29 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
     auto hold = co_await holding;
     if (!hold) co_return fail(std::move(hold).error());
     CO_TRY_STATUS(lost_data_.check_lost(inode));
-    // A writer may have come while we waited for the shared lock.
-    if (!exclusive && open_files_.has_writer(inode) && access == Access::normal) continue;
-    auto bytes = co_await read_data(core_, inode, offset, size);
-    // A truncation that waits for this read may have been answered meanwhile.
-    const FileState* file = core_.find_file(inode);
-    if (bytes && file != nullptr && file->promised_size) {
-      const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
-      if (left < bytes->size()) bytes->resize(left);
-    }
-    co_return bytes;
+    // Such a handle may have been opened during the wait for the shared lock.
+    if (!exclusive && open_files_.may_be_mapped(inode) && access == Access::normal) continue;
+    co_return co_await read_held(inode, offset, size);
   }
+}
+
+Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
+                                        std::uint32_t size) {
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  co_return co_await read_held(inode, offset, size);
+}
+
+Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size) {
+  auto bytes = co_await read_data(core_, inode, offset, size);
+  // A truncation that waits for this read may have been answered meanwhile.
+  const FileState* file = core_.find_file(inode);
+  if (bytes && file != nullptr && file->promised_size) {
+    const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
+    if (left < bytes->size()) bytes->resize(left);
+  }
+  co_return bytes;
 }
 
 Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,

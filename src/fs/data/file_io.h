@@ -40,6 +40,7 @@ class FileIo {
 
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            Access access);
+  Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                  bool append, const Unprivileged* by, bool durable, Access access);
   Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
@@ -51,6 +52,7 @@ class FileIo {
   Task<Status> fsync(InodeNumber inode, bool data_only);
 
  private:
+  Task<Result<Bytes>> read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
                                     SharedBytes data, const Unprivileged* by, bool durable,

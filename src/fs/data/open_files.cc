@@ -23,11 +23,13 @@ HandleId OpenFiles::add_handle(InodeNumber inode, std::uint64_t generation, std:
   handle.inode = inode;
   handle.generation = generation;
   handle.writable = opens_for_writing(flags);
+  handle.mappable = (flags & O_ACCMODE) == O_RDWR;
   handle.writes_synchronously = handle.writable && (flags & O_DSYNC) != 0;
   FileState& file = core_.file(inode);
   file.generation = generation;
   ++file.handles;
   if (handle.writable) ++file.writers;
+  if (handle.mappable) ++file.mappers;
   if (handle.writes_synchronously) ++file.synchronous_writers;
   handles_.emplace(handle.id, handle);
   return handle.id;
@@ -57,6 +59,7 @@ Task<Status> OpenFiles::release(HandleId id) {
   FileState& file = core_.file(handle.inode);
   CHECK(file.handles > 0);
   if (handle.writable) --file.writers;
+  if (handle.mappable) --file.mappers;
   if (handle.writes_synchronously) --file.synchronous_writers;
   if (--file.handles == 0) {
     file.open_pin.drop();
@@ -71,9 +74,14 @@ Task<Status> OpenFiles::release(HandleId id) {
 }
 
 bool OpenFiles::has_writer(InodeNumber inode) const {
-  if (planted(Fault::fuse_pages_under_shared_with_writer)) return false;
   const auto entry = core_.files.find(inode);
   return entry != core_.files.end() && entry->second->writers > 0;
+}
+
+bool OpenFiles::may_be_mapped(InodeNumber inode) const {
+  if (planted(Fault::fuse_pages_under_shared_with_writer)) return false;
+  const auto entry = core_.files.find(inode);
+  return entry != core_.files.end() && entry->second->mappers > 0;
 }
 
 bool OpenFiles::may_reclaim(InodeNumber inode) {
@@ -94,6 +102,7 @@ void OpenFiles::adopt(const std::vector<Handle>& handles, const std::vector<Loss
     FileState& file = core_.file(handle.inode);
     ++file.handles;
     if (handle.writable) ++file.writers;
+    if (handle.mappable) ++file.mappers;
     if (handle.writes_synchronously) ++file.synchronous_writers;
     file.generation = handle.generation;
     handles_.emplace(handle.id, handle);

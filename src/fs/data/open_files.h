@@ -21,6 +21,7 @@ struct Handle {
   InodeNumber inode{};
   std::uint64_t generation = 0;
   bool writable = false;
+  bool mappable = false;              // O_RDWR
   bool writes_synchronously = false;  // O_DSYNC or O_SYNC
 };
 
@@ -36,7 +37,8 @@ class OpenFiles {
   // Opens an inode that the caller has pinned and checked. `flags` are those of open(2).
   HandleId add_handle(InodeNumber inode, std::uint64_t generation, std::uint32_t flags);
 
-  bool has_writer(InodeNumber inode) const;  // whether the file is open for writing here
+  bool has_writer(InodeNumber inode) const;     // whether the file is open for writing here
+  bool may_be_mapped(InodeNumber inode) const;  // whether it is open for reading and writing
   // True if the inode is not open here. Otherwise this mount will reclaim it at the last close.
   bool may_reclaim(InodeNumber inode);
 

@@ -155,7 +155,6 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
     reply.pins.reserve(3);
     reply.pins.push_back(std::move(*directory_pin));
     reply.pins.push_back(std::move(fresh->pin));
-    lookup_.cover_owners(reply.pins);
     co_return reply;
   }
 }
@@ -251,7 +250,6 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     reply.entry.value = attributes_of(existing->child.bytes(), core_.find_file(inode));
     reply.entry.pins.push_back(std::move(existing->directory_pin));
     reply.entry.pins.push_back(std::move(existing->child_pin));
-    lookup_.cover_owners(reply.entry.pins);
     co_return reply;
   }
 }

@@ -67,7 +67,6 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
   if (FileState* file = core_.find_file(inode)) file->may_be_linked = false;
-  lookup_.cover_owners(reply.pins);
   reply.value = attributes_of(target->bytes(), core_.find_file(inode));
   co_return reply;
 }
@@ -185,11 +184,6 @@ void Links::forget(InodeNumber inode) {
   if (core_.removed_directories.erase(inode) > 0) {
     orphans_.look_at(Orphan{OrphanKind::inode, raw(inode)});
   }
-}
-
-Task<Result<Pin>> Links::keep(InodeNumber inode) {
-  core_.never_shared.erase(inode);  // Now the open lock is asked for before it is freed.
-  return core_.clerk.acquire(open_lock(inode), Mode::shared);
 }
 
 }  // namespace plumeria::fs

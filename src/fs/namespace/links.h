@@ -43,7 +43,6 @@ class Links {
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller);
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller);
   void forget(InodeNumber inode);
-  Task<Result<Pin>> keep(InodeNumber inode);
 
   // Errc::not_permitted if the directory's sticky bit forbids the caller to remove the child.
   Status check_sticky(const BlockRef& directory, const BlockRef& child, const Caller& caller) const;

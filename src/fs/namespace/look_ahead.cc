@@ -123,7 +123,9 @@ Task<void> LookAhead::read_around(InodeNumber inode) {
   const std::uint64_t first = raw(inode) / neighbours * neighbours;
   for (std::uint64_t number = first; number < first + neighbours; ++number) {
     const InodeNumber other{number};
-    if (other == inode || other == all_owners || core_.cache.count(inode_lock(other)) > 0) continue;
+    if (other == inode || inode_lock(other) == presence_lock ||
+        core_.cache.count(inode_lock(other)) > 0)
+      continue;
     auto pin = core_.clerk.try_local(inode_lock(other), Mode::shared);
     if (!pin) continue;
     pins.push_back(std::move(*pin));

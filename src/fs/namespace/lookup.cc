@@ -24,8 +24,7 @@ Task<Result<Operations::LookupReply>> NameLookup::lookup(InodeNumber parent, std
     auto child = co_await pin_child(parent, name, Mode::shared);
     if (!child) co_return fail(std::move(child).error());
     Operations::LookupReply reply;
-    reply.pins.reserve(3);
-    cover_owners(reply.pins);
+    reply.pins.reserve(2);
     reply.pins.push_back(std::move(child->directory_pin));
     if (child->was_asked_for && look_ahead_.missed(parent)) {
       tasks_.spawn(look_ahead_.fetch(parent, child->name.found->cookie));
@@ -41,8 +40,21 @@ Task<Result<Operations::LookupReply>> NameLookup::lookup(InodeNumber parent, std
   }
 }
 
-void NameLookup::cover_owners(std::vector<Pin>& pins) {
-  if (auto pin = core_.clerk.try_local(owners_lock, Mode::shared)) pins.push_back(std::move(*pin));
+Task<Result<Covered<std::vector<InodeNumber>>>> NameLookup::find_names(
+    InodeNumber directory, std::vector<std::string> names) {
+  Covered<std::vector<InodeNumber>> reply;
+  reply.value.resize(names.size());
+  CO_TRY(reply.pins.emplace_back(),
+         co_await core_.clerk.acquire(inode_lock(directory), Mode::shared));
+  const auto block = co_await inodes_.load_named(directory);
+  if (!block && block.error().code != Errc::stale) co_return fail(block.error());
+  if (!block || !InodeView(block->bytes()).is_directory()) co_return reply;
+  if (InodeView(block->bytes()).links() == 0) co_return reply;
+  for (std::size_t i = 0; i < names.size(); ++i) {
+    CO_TRY(const NamePath path, co_await find_name(core_, *block, names[i]));
+    if (path.found) reply.value[i] = path.found->inode;
+  }
+  co_return reply;
 }
 
 // Serves file handles (name_to_handle_at(2)), for which the kernel has a number and no name.
@@ -164,10 +176,7 @@ Task<Result<Covered<std::vector<DirectoryEntry>>>> NameLookup::readdir(InodeNumb
     add(std::move(name.name), name.found.inode, std::uint32_t{name.found.type} << 12,
         name.found.cookie);
   }
-  if (plus) {
-    co_await add_attributes(reply.value, reply.pins);
-    cover_owners(reply.pins);
-  }
+  if (plus) co_await add_attributes(reply.value, reply.pins);
   co_return reply;
 }
 

@@ -36,15 +36,14 @@ class NameLookup {
         attributes_(attributes) {}
 
   Task<Result<Operations::LookupReply>> lookup(InodeNumber parent, std::string name);
+  Task<Result<Covered<std::vector<InodeNumber>>>> find_names(InodeNumber directory,
+                                                             std::vector<std::string> names);
   Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
                                                              std::uint64_t cookie, std::size_t max,
                                                              bool plus);
 
   // Pins the directory and, if the name exists, its inode, both in `mode`.
   Task<Result<PinnedChild>> pin_child(InodeNumber parent, const std::string& name, Mode mode);
-  // Adds a pin of owners_lock to the pins of a reply, if this mount holds that lock. Without it the
-  // kernel may not cache the dentry.
-  void cover_owners(std::vector<Pin>& pins);
 
  private:
   Task<Result<Operations::LookupReply>> lookup_by_number(InodeNumber inode, bool parent);

@@ -205,11 +205,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   }
   const Dentry old_name{request.parent, request.name},
       new_name{request.new_parent, request.new_name};
-  const auto is_other = [&](const BlockRef& inode, Dentry dentry) {
-    return !upcalls_.is_rename_source(request.caller, request.parent != request.new_parent,
-                                      attributes_of(inode.bytes(), nullptr), dentry);
-  };
-  if (is_other(*source, old_name) || (exchange && is_other(target, new_name))) {
+  if (!upcalls_.is_rename_source(old_name, source_number) ||
+      (exchange && !upcalls_.is_rename_source(new_name, peek.target->inode))) {
     co_return fail(Errc::stale);
   }
   const bool leaves_whiteout = (request.flags & RENAME_WHITEOUT) != 0;
@@ -286,8 +283,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
   if (target && !exchange) links_.after_link_drop(drop, *position);
-  upcalls_.renamed(source_number, old_name, new_name);
-  if (exchange) upcalls_.renamed(peek.target->inode, new_name, old_name);
+  upcalls_.renamed(old_name, new_name, source_number,
+                   exchange ? peek.target->inode : InodeNumber{});
   co_return true;
 }
 

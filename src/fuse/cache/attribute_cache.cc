@@ -1,0 +1,63 @@
+#include "fuse/cache/attribute_cache.h"
+
+#include <algorithm>
+
+#include "base/fault.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+
+Duration AttributeCache::grant(const Request& request, const fs::Attributes& attributes,
+                               bool may_cache, Effect effect) {
+  const fs::InodeNumber inode = attributes.inode;
+  if (!may_cache && !planted(Fault::fuse_attributes_uncovered)) return {};
+  if (!attributes.is_lasting || kernel_.inodes.is_reused(inode)) return {};
+  cached_.insert(inode);
+  kernel_.in_flight.sent(kernel_.now(), request.thread, effect, inode);
+  return kernel_.options.timeout;
+}
+
+void AttributeCache::changed(fs::InodeNumber inode) {
+  if (kernel_.is_in_flight(Effect::caches_attributes, inode)) kernel_.invalidate_attributes(inode);
+}
+
+void AttributeCache::removal_replied(const Request& request) {
+  for (const fs::InodeNumber inode : std::exchange(lost_links_, {})) {
+    kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::drops_link, inode);
+  }
+}
+
+bool AttributeCache::awaits_link_drop(fs::InodeNumber inode) {
+  return std::ranges::count(lost_links_, inode) > 0 ||
+         kernel_.is_in_flight(Effect::drops_link, inode);
+}
+
+Task<void> AttributeCache::wait_for_creation(fs::InodeNumber inode) {
+  const bool is_taken = co_await kernel_.wait_until_taken(Effect::creates, inode);
+  if (!is_taken) tasks_.spawn(invalidate_late(inode));
+}
+
+// The kernel does not have an inode until the caller has taken the reply that first names it.
+bool AttributeCache::try_to_invalidate(fs::InodeNumber inode) {
+  return kernel_.invalidate_attributes(inode) || !kernel_.inodes.contains(inode) ||
+         kernel_.inodes.is_reused(inode) || planted(Fault::fuse_unknown_not_told_again);
+}
+
+Task<void> AttributeCache::revoke(fs::InodeNumber inode, bool is_done) {
+  if (!cached_.contains(inode)) co_return;
+  cached_.erase(inode);
+  const auto is_invalidated = [this, inode] { return try_to_invalidate(inode); };
+  if (!is_done) is_done = co_await kernel_.connection.poll(reply_timeout, is_invalidated);
+  if (is_done) co_return;
+  kernel_.report_expired_wait(inode, "the kernel to take the inode");
+  tasks_.spawn(invalidate_late(inode));
+}
+
+Task<void> AttributeCache::invalidate_late(fs::InodeNumber inode) {
+  const auto is_invalidated = [this, inode] {
+    return !kernel_.is_in_flight(Effect::creates, inode) && try_to_invalidate(inode);
+  };
+  (void)co_await kernel_.connection.poll(history_timeout, is_invalidated);
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,53 @@
+// Which attributes the kernel may have cached, and their invalidation (docs/kernel.md,
+// "Attributes").
+//
+// Threads    The executor's.
+// Ownership  Borrows the KernelState.
+// Errors     A failed invalidation is reported and not repeated: the timeout ends what is stale.
+#pragma once
+
+#include <vector>
+
+#include "base/number_set.h"
+#include "fuse/cache/kernel_state.h"
+
+namespace plumeria::fuse {
+
+class AttributeCache {
+ public:
+  explicit AttributeCache(KernelState& kernel) : kernel_(kernel) {}
+
+  // The timeout for attributes in a reply that is sent next. `may_cache`: their lock is pinned, and
+  // nothing else forbids it. `effect` is caches_attributes or creates.
+  Duration grant(const Request& request, const fs::Attributes& attributes, bool may_cache,
+                 Effect effect);
+  // The kernel caches an access control list, or that there is none, along with the attributes.
+  void acl_replied(fs::InodeNumber inode) { cached_.insert(inode); }
+
+  // Before the reply to a request of this mount that has changed the attributes. The kernel then
+  // expires its copy, but would still take an older reply that is in flight.
+  void changed(fs::InodeNumber inode);
+  // A removal has left the file with other links. removal_replied() follows.
+  void lost_link(fs::InodeNumber inode) { lost_links_.push_back(inode); }
+  void removal_replied(const Request& request);
+  // Whether the kernel is still going to take one off the number of links. It must not be given the
+  // present number before that.
+  bool awaits_link_drop(fs::InodeNumber inode);
+
+  // A revoke: first waits for the replies that no invalidation could overrule.
+  Task<void> wait_for_creation(fs::InodeNumber inode);
+  // `is_done`: an invalidation of pages has invalidated the attributes already.
+  Task<void> revoke(fs::InodeNumber inode, bool is_done);
+  void forget(fs::InodeNumber inode) { cached_.erase(inode); }
+
+ private:
+  bool try_to_invalidate(fs::InodeNumber inode);
+  Task<void> invalidate_late(fs::InodeNumber inode);
+
+  KernelState& kernel_;
+  NumberSet<fs::InodeNumber> cached_;
+  std::vector<fs::InodeNumber> lost_links_;
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::fuse

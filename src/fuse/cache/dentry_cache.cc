@@ -1,0 +1,182 @@
+#include "fuse/cache/dentry_cache.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "base/fault.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// Only the lookups of file handles (name_to_handle_at(2)) ask for these. They make no dentry.
+bool is_dot(std::string_view name) { return name == "." || name == ".."; }
+
+bool has_one_name(const fs::Attributes& file) { return S_ISDIR(file.mode) || file.links == 1; }
+
+}  // namespace
+
+DentryCache::DentryCache(KernelState& kernel)
+    : kernel_(kernel),
+      table_({.timeout = kernel.options.timeout, .caches_absence = kernel.options.caches_absence}),
+      moves_(kernel, table_),
+      checks_(kernel, table_, moves_) {}
+
+void DentryCache::heard_from(const Request& request) {
+  switch (request.opcode) {
+    case FUSE_GETATTR:
+    case opcode_statx:
+      return races_.getattr(kernel_.now(), request.thread, request.inode);
+    case FUSE_LOOKUP:
+    case FUSE_GETXATTR:
+    case FUSE_READLINK:
+      return;
+    default:
+      return races_.call_ends(request.thread);
+  }
+}
+
+Task<Status> DentryCache::wait_until_passable(const Request& request) {
+  const bool is_passable = !moves_.concerns(request.inode) &&
+                           table_.is_checked(kernel_.now(), request.inode, table_.stamp());
+  if (is_passable || moves_.is_mover(request.thread)) return Task<Status>::ready();
+  return wait_for_moves_and_check(request);
+}
+
+Task<Status> DentryCache::wait_for_moves_and_check(Request request) {
+  const bool follows_lookup = races_.has_just_looked_up_in(request.thread, request.inode);
+  co_await moves_.wait(request.inode);
+  co_return co_await checks_.wait(request, follows_lookup);
+}
+
+bool DentryCache::notices_move(const Request& request, const fs::Attributes& attributes) {
+  if (!moves_.is_misplaced(attributes) || moves_.is_mover(request.thread)) return false;
+  moves_.start(attributes.inode, attributes.parent);
+  return true;
+}
+
+bool DentryCache::lets_paths_pass(const fs::Attributes& attributes) const {
+  const fs::InodeNumber inode = attributes.inode;
+  return !S_ISDIR(attributes.mode) ||
+         (table_.is_checked(kernel_.now(), inode, table_.stamp()) && !moves_.concerns(inode) &&
+          !races_.expects_getattr(kernel_.now(), inode) && !moves_.is_misplaced(attributes));
+}
+
+bool DentryCache::has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const {
+  if (kernel_.is_alone() || !has_one_name(file)) return false;
+  return std::ranges::any_of(kernel_.names.names_of(file.inode), [&](const Name& name) {
+    return !name.is(dentry) && table_.cached_at(kernel_.now(), name.dentry()) == file.inode;
+  });
+}
+
+RenameRaces::Decision DentryCache::judge(const Request& request, fs::Dentry dentry,
+                                         const fs::Attributes& file) {
+  if (kernel_.is_alone() || is_dot(dentry.name) || !has_one_name(file)) return {};
+  if (moves_.is_mover(request.thread)) return {};
+  // The caller may hold locks that keep the kernel from moving the directory. Its second try then
+  // waits for the move.
+  const bool has_moved = notices_move(request, file);
+  const RenameRaces::Decision decision = races_.decide(kernel_.now(), request.thread, dentry,
+                                                       file.inode, has_cached_alias(dentry, file));
+  const bool is_refused = decision.verdict == RenameRaces::Verdict::refuse;
+  if (is_refused) ++kernel_.statistics.refused_lookups;
+  if (is_refused || has_moved) kernel_.invalidate_attributes(dentry.parent);
+  return decision;
+}
+
+bool DentryCache::may_list(fs::Dentry dentry, const fs::Attributes& file) const {
+  return !is_dot(dentry.name) && !moves_.is_misplaced(file) && !has_cached_alias(dentry, file);
+}
+
+void DentryCache::place(fs::InodeNumber inode, fs::Dentry dentry) {
+  const bool is_directory = kernel_.inodes.is_directory(inode);
+  if (kernel_.inodes.contains(inode) && (is_directory || !kernel_.is_alone())) {
+    kernel_.names.add(inode, is_directory, dentry);
+  } else {
+    kernel_.names.remove(dentry);
+  }
+}
+
+Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const fs::Attributes* file,
+                              bool is_covered) {
+  if (is_dot(dentry.name) || dentry.name.empty()) return {};
+  const TimePoint now = kernel_.now();
+  const fs::InodeNumber inode = file == nullptr ? no_inode : file->inode;
+  const bool is_lookup = request.opcode == FUSE_LOOKUP;
+  if (is_lookup && !kernel_.is_alone()) races_.looked_up(now, request.thread, dentry, inode);
+  place(inode, dentry);
+  return table_.replied(now, dentry, inode,
+                        is_covered && !races_.is_second_try(now, request.thread),
+                        /*is_new=*/!is_lookup && request.opcode != FUSE_READDIRPLUS);
+}
+
+void DentryCache::removed(fs::Dentry dentry) {
+  table_.removed(kernel_.now(), dentry);
+  kernel_.names.remove(dentry);
+}
+
+bool DentryCache::may_rename(fs::Dentry dentry, fs::InodeNumber file) const {
+  return kernel_.is_alone() || table_.cached_at(kernel_.now(), dentry).value_or(file) == file;
+}
+
+// The second try gets dentries without a timeout, and is not refused.
+void DentryCache::rename_refused(const Request& request, fs::Dentry target) {
+  for (const fs::InodeNumber directory : {request.inode, target.parent}) {
+    table_.set_contended(kernel_.now(), directory);
+  }
+  races_.rename_refused(kernel_.now(), request.thread, target);
+  kernel_.invalidate_attributes(target.parent);
+}
+
+// If the kernel has another file under a name, it moves that one. The next use of the new name
+// puts that right, but a directory also has to find its true parent.
+void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
+                          fs::InodeNumber exchanged) {
+  const fs::InodeNumber source = kernel_.names.inode_at(from);
+  const fs::InodeNumber target = exchanged == no_inode ? no_inode : kernel_.names.inode_at(to);
+  table_.renamed(kernel_.now(), from, to, moved, exchanged);
+  kernel_.names.remove(to);
+  place(target, from);
+  place(source, to);
+  if (kernel_.is_alone() || (source == moved && target == exchanged)) return;
+  for (const fs::InodeNumber inode : {source, moved, target, exchanged}) {
+    if (!kernel_.inodes.is_directory(inode)) continue;
+    kernel_.invalidate_attributes(inode);
+    moves_.start(inode);
+  }
+}
+
+void DentryCache::revoked(fs::InodeNumber directory) {
+  if (kernel_.is_alone() || planted(Fault::fuse_dentries_not_checked)) return;
+  table_.revoked(kernel_.now(), directory);
+}
+
+Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
+  moves_.start(directory);
+  return moves_.wait(directory);
+}
+
+void DentryCache::prune(fs::InodeNumber inode) {
+  to_prune_.insert(inode);
+  if (pruning_.running() == 0) pruning_.spawn(prune_queued());
+}
+
+// One thread does it for all, so that the removal of a large tree does not start thousands.
+Task<void> DentryCache::prune_queued() {
+  while (!to_prune_.empty() && !kernel_.connection.has_ended()) {
+    const fs::InodeNumber inode = to_prune_.extract(to_prune_.begin()).value();
+    std::vector<Name> names = kernel_.names.names_of(inode);
+    if (names.empty()) continue;
+    const int error =
+        co_await ThreadPool::finish(invalidate_dentries(kernel_.connection, std::move(names)));
+    if (error != 0) kernel_.report_failure(inode, "drop a removed file", error);
+  }
+}
+
+void DentryCache::forget(fs::InodeNumber inode) {
+  table_.forgotten(inode);
+  kernel_.names.forget(inode);
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,108 @@
+#include "fuse/cache/directory_checks.h"
+
+#include <algorithm>
+#include <cerrno>
+
+#include "base/number.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+
+std::shared_ptr<BlockingCall> invalidate_dentries(Connection& connection, std::vector<Name> names) {
+  return connection.threads().start([&device = connection.device(), all = std::move(names)] {
+    int first_error = 0;
+    for (const Name& name : all) {
+      const int error = device.invalidate_dentry(raw(name.parent), name.text);
+      if (first_error == 0 && error != ENOENT && error != ENOTDIR) first_error = error;
+    }
+    return first_error;
+  });
+}
+
+Task<Status> DirectoryChecks::wait(Request request, bool follows_lookup) {
+  const fs::InodeNumber directory = request.inode;
+  const DentryTable::Stamp arrival = table_.stamp();
+  while (!table_.is_checked(kernel_.now(), directory, arrival) && !kernel_.connection.has_ended()) {
+    std::shared_ptr<Check>& running = checks_[directory];
+    const bool is_new = running == nullptr;
+    if (is_new) running = std::make_shared<Check>(kernel_.connection.executor());
+    const std::shared_ptr<Check> check = running;
+    if (check->has_timed_out) break;
+    check->waiters.add(kernel_.now(), request.unique, request.thread, follows_lookup);
+    if (is_new) tasks_.spawn(run(directory, check));
+    while (!check->is_over) {
+      if (check->has_timed_out || !check->waiters.contains(request.unique)) co_return Status();
+      co_await check->changed.next();
+    }
+    CO_TRY_STATUS(check->status);
+  }
+  co_return Status();
+}
+
+Task<void> DirectoryChecks::run(fs::InodeNumber directory, std::shared_ptr<Check> check) {
+  check->status = co_await compare_and_invalidate(directory, check.get());
+  check->is_over = true;
+  checks_.erase(directory);
+  check->changed.notify_all();
+}
+
+Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, Check* check) {
+  const std::vector<std::string> names = table_.begin_check(kernel_.now(), directory);
+  CO_TRY(auto found, co_await kernel_.operations.find_names(directory, names));
+  const DentryTable::Stamp stamp = table_.stamp();
+  std::vector<std::string> stale = table_.compare(directory, names, found.value);
+  found.pins.clear();
+  // To invalidate the old name of a renamed directory would detach the mounts inside it.
+  std::vector<Name> dentries;
+  std::vector<fs::InodeNumber> followed;
+  for (const std::string& name : stale) {
+    const Name& dentry = dentries.emplace_back(fs::Dentry{directory, name});
+    const fs::InodeNumber inode = kernel_.names.inode_at(dentry.dentry());
+    if (!kernel_.is_alone() && kernel_.inodes.is_directory(inode)) followed.push_back(inode);
+  }
+  for (const fs::InodeNumber inode : followed) moves_.start(inode);
+  const auto has_followed = [&] {
+    return std::ranges::none_of(followed, [this](auto inode) { return moves_.concerns(inode); });
+  };
+  (void)co_await kernel_.connection.poll(follow_timeout, has_followed);
+  // A move may have replaced a stale dentry with a true one.
+  std::erase_if(dentries, [this](const Name& name) { return !table_.is_stale(name.dentry()); });
+  if (!dentries.empty()) co_await invalidate(directory, std::move(dentries), check);
+  for (const std::string& name : table_.end_check(directory, std::move(stale), stamp)) {
+    kernel_.names.remove({directory, name});
+  }
+  co_return Status();
+}
+
+// The invalidation begins only when no request may hold the directory. Behind a thread that waits
+// for one slow LOOKUP, all other LOOKUPs in the directory would wait too.
+Task<void> DirectoryChecks::invalidate(fs::InodeNumber directory, std::vector<Name> stale,
+                                       Check* check) {
+  Connection& connection = kernel_.connection;
+  const TimePoint began = kernel_.now();
+  const TimePoint timed_out =
+      std::clamp(table_.cached_until(directory), began, began + cache_timeout_max) + stuck_timeout;
+  kernel_.statistics.invalidated_dentries += stale.size();
+  std::shared_ptr<BlockingCall> call;
+  while (!connection.has_ended() && (call == nullptr || !call->is_done())) {
+    const bool is_held = connection.replies().may_lock(directory);
+    if (call == nullptr && !is_held) {
+      call = invalidate_dentries(connection, std::move(stale));
+    } else if (kernel_.now() >= timed_out && !check->has_timed_out) {
+      kernel_.report_expired_wait(directory, "dentries to be invalidated");
+      check->has_timed_out = true;
+      check->changed.notify_all();
+    } else if (call != nullptr && !check->waiters.empty() && !check->has_timed_out) {
+      const Duration asleep = call->asleep_for(kernel_.now());
+      if (!is_held && check->waiters.release_holder(kernel_.now(), asleep)) {
+        check->changed.notify_all();
+      }
+    }
+    co_await connection.pause(began, call == nullptr ? nullptr : &call->ended());
+  }
+  if (connection.has_ended() || call->error() == 0) co_return;
+  kernel_.report_failure(directory, "invalidate dentries", call->error());
+  co_await sleep_until(connection.executor(), timed_out);
+}
+
+}  // namespace plumeria::fuse

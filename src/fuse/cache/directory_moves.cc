@@ -1,0 +1,120 @@
+#include "fuse/cache/directory_moves.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "base/number.h"
+#include "fuse/connection/errno.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::size_t entries_at_once = 1024;
+
+}  // namespace
+
+void DirectoryMoves::start(fs::InodeNumber directory, fs::InodeNumber parent) {
+  if (directory == fs::root_inode || !kernel_.inodes.is_directory(directory)) return;
+  const auto [move, is_new] = moves_.try_emplace(directory);
+  if (parent != no_inode) move->second.parent = parent;
+  move->second.is_outdated = true;
+  if (is_new) tasks_.spawn(follow(directory));
+}
+
+bool DirectoryMoves::concerns(fs::InodeNumber directory) const {
+  return std::ranges::any_of(moves_, [directory](const auto& move) {
+    return move.first == directory || move.second.parent == directory;
+  });
+}
+
+Task<void> DirectoryMoves::wait(fs::InodeNumber directory) {
+  const auto is_over = [this, directory] { return !concerns(directory); };
+  const bool has_ended = co_await kernel_.connection.poll(follow_timeout, is_over, &ended_);
+  if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
+}
+
+bool DirectoryMoves::is_misplaced(const fs::Attributes& directory) const {
+  if (!S_ISDIR(directory.mode) || directory.links == 0 || kernel_.is_alone()) return false;
+  const std::optional<Name> place = kernel_.names.last_name(directory.inode);
+  return place && place->parent != directory.parent;
+}
+
+bool DirectoryMoves::is_mover(std::uint32_t thread) const {
+  return thread != 0 && std::ranges::any_of(moves_, [thread](const auto& move) {
+           return move.second.call != nullptr && move.second.call->thread() == thread;
+         });
+}
+
+Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
+  Connection& connection = kernel_.connection;
+  Move& move = moves_.at(directory);
+  std::optional<TimePoint> first_refusal;
+  int error = 0;
+  while (!connection.has_ended() && (std::exchange(move.is_outdated, false) || error == ESTALE)) {
+    const Result<std::vector<PathStep>> path = co_await path_to(directory);
+    error = path ? 0 : errno_of(path.error().code);
+    if (path && !path->empty()) {
+      move.parent = fs::InodeNumber{path->back().parent};
+      move.call = connection.threads().start(
+          [&device = connection.device(), steps = *path] { return walk_path(device, steps); });
+      error = co_await ThreadPool::finish(move.call);
+      // Also after a failure, so that not every GETATTR tries again.
+      if (kernel_.inodes.is_directory(directory)) {
+        kernel_.names.add(directory, /*is_directory=*/true, {move.parent, path->back().name});
+      }
+    }
+    if (error != ESTALE) continue;
+    if (!first_refusal) first_refusal = kernel_.now();
+    if (kernel_.now() - *first_refusal > cache_timeout_max) break;
+    co_await connection.pause(*first_refusal);
+  }
+  if (error != 0) kernel_.report_failure(directory, "follow a rename", error);
+  moves_.erase(directory);
+  ended_.notify_all();
+}
+
+// No lock is kept from one step to the next, so the steps may not fit together.
+Task<Result<std::vector<PathStep>>> DirectoryMoves::path_to(fs::InodeNumber directory) {
+  std::vector<PathStep> path;
+  for (fs::InodeNumber inode = directory; inode != fs::root_inode;) {
+    auto found = co_await kernel_.operations.getattr(inode);
+    const bool is_removed = found ? found->value.links == 0 : found.error().code == Errc::stale;
+    if (is_removed && path.empty()) co_return path;
+    if (!found) co_return fail(std::move(found).error());
+    if (is_removed || std::ranges::count(path, raw(inode), &PathStep::inode) > 0) {
+      co_return fail(Errc::stale);
+    }
+    const fs::InodeNumber parent = found->value.parent;
+    found->pins.clear();
+    CO_TRY(std::string name, co_await name_in_parent(inode, parent));
+    const bool is_stale = table_.cached_at(kernel_.now(), {parent, name}).value_or(inode) != inode;
+    path.push_back({raw(parent), raw(inode), std::move(name), is_stale});
+    inode = parent;
+  }
+  std::ranges::reverse(path);
+  co_return path;
+}
+
+Task<Result<std::string>> DirectoryMoves::name_in_parent(fs::InodeNumber directory,
+                                                         fs::InodeNumber parent) {
+  const std::optional<Name> known = kernel_.names.last_name(directory);
+  if (known && known->parent == parent) {
+    const std::vector<std::string> names(1, known->text);
+    CO_TRY(const auto found, co_await kernel_.operations.find_names(parent, names));
+    if (found.value.front() == directory) co_return known->text;
+  }
+  for (std::uint64_t cookie = 0;;) {
+    CO_TRY(const auto listing,
+           co_await kernel_.operations.readdir(parent, cookie, entries_at_once, false));
+    if (listing.value.empty()) co_return fail(Errc::stale);
+    for (const fs::DirectoryEntry& entry : listing.value) {
+      if (entry.inode == directory && entry.name != "..") co_return entry.name;
+    }
+    cookie = listing.value.back().cookie;
+  }
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,59 @@
+// Makes the kernel move a directory that another mount has renamed, by looking up its new path
+// (docs/kernel.md, "Renamed directories"). getcwd(2) and ".." send no request, so the kernel has to
+// know before they are used.
+//
+// The kernel refuses the move with ESTALE while the old parent is locked, or while any rename
+// between directories runs. So it is repeated, for cache_timeout_max at most.
+//
+// Threads    The executor's. The lookups run on threads of the pool.
+// Ownership  Borrows everything that it is made with.
+// Errors     A move that fails is reported. The kernel then makes it when an application looks the
+//            new name up.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "fuse/cache/dentry_table.h"
+#include "fuse/cache/kernel_state.h"
+#include "fuse/connection/self_calls.h"
+
+namespace plumeria::fuse {
+
+class DirectoryMoves {
+ public:
+  DirectoryMoves(KernelState& kernel, const DentryTable& table)
+      : kernel_(kernel), table_(table), ended_(kernel.connection.executor()) {}
+
+  // Starts to follow the directory. `parent`: where it is now, if that is known.
+  void start(fs::InodeNumber directory, fs::InodeNumber parent = no_inode);
+  // Whether this directory, or one that is now in it, is being followed.
+  bool concerns(fs::InodeNumber directory) const;
+  // Waits until that is over, for follow_timeout at most. Requires: nothing is pinned.
+  Task<void> wait(fs::InodeNumber directory);
+  // Whether the kernel has the directory in another parent than these attributes say.
+  bool is_misplaced(const fs::Attributes& directory) const;
+  // Whether a request of this thread is part of a move.
+  bool is_mover(std::uint32_t thread) const;
+
+ private:
+  struct Move {
+    fs::InodeNumber parent{};
+    std::shared_ptr<BlockingCall> call;
+    bool is_outdated = false;  // The directory may have been renamed again.
+  };
+
+  Task<void> follow(fs::InodeNumber directory);
+  // Empty if the directory has been removed. Errc::stale: it was renamed meanwhile.
+  Task<Result<std::vector<PathStep>>> path_to(fs::InodeNumber directory);
+  Task<Result<std::string>> name_in_parent(fs::InodeNumber directory, fs::InodeNumber parent);
+
+  KernelState& kernel_;
+  const DentryTable& table_;
+  std::map<fs::InodeNumber, Move> moves_;
+  Event ended_;
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::fuse

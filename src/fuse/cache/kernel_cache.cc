@@ -1,0 +1,139 @@
+#include "fuse/cache/kernel_cache.h"
+
+#include <algorithm>
+
+#include "base/fault.h"
+#include "fuse/connection/thread_state.h"
+
+namespace plumeria::fuse {
+
+void CacheParts::heard_from(const Request& request) {
+  kernel.in_flight.heard_from(request.thread);
+  sizes.heard_from(request);
+  dentries.heard_from(request);
+}
+
+bool CacheParts::must_be_ignored(const fs::Attributes& file) {
+  const bool may_cut_writes =
+      kernel.handles.may_be_mapped(file.inode) && !sizes.is_exact(file.inode, file.size);
+  return may_cut_writes || pages.is_settling(file.inode) || attributes.awaits_link_drop(file.inode);
+}
+
+// The root is counted when it is found as a parent, but the kernel keeps it regardless.
+void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
+  if (!kernel.inodes.remove(inode, count) || inode == fs::root_inode) return;
+  dentries.forget(inode);
+  attributes.forget(inode);
+  lease.forget(inode);
+  sizes.forget(inode);
+  gates.forget(inode);
+  kernel.operations.forget(inode);
+}
+
+Task<void> CacheParts::flush_mappings() {
+  for (const fs::InodeNumber inode : kernel.inodes.all()) {
+    if (pages.may_have_dirty_pages(inode)) co_await pages.flush(inode, Range());
+  }
+}
+
+void CacheParts::pack() {
+  kernel.inodes.pack();
+  gates.pack();
+  sizes.pack();
+}
+
+CacheParts& KernelCache::begin(Connection& connection, fs::Operations& operations,
+                               CacheOptions options) {
+  CHECK(parts_ == nullptr);
+  parts_ = std::make_unique<CacheParts>(connection, operations, options);
+  for (const fs::InodeNumber inode : std::exchange(held_before_begin_, {})) hold(inode);
+  return *parts_;
+}
+
+void KernelCache::hold(fs::InodeNumber inode) {
+  if (parts_ != nullptr) return parts_->pages.hold(inode);
+  held_before_begin_.insert(inode);
+}
+
+void KernelCache::release(fs::InodeNumber inode) {
+  if (parts_ != nullptr) return parts_->pages.release(inode);
+  held_before_begin_.erase(held_before_begin_.find(inode));
+}
+
+Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
+  if (!is_serving() || planted(Fault::kernel_invalidation_left_out)) co_return;
+  // The operation whose pin was the last is yet to send its reply.
+  co_await yield_to(parts_->kernel.connection.executor());
+  co_await parts_->attributes.wait_for_creation(inode);
+  const bool has_invalidated = co_await parts_->pages.drop(inode, what);
+  if (what.names) parts_->dentries.revoked(inode);
+  if (what.attributes) co_await parts_->attributes.revoke(inode, has_invalidated);
+}
+
+bool KernelCache::keeps_write(fs::InodeNumber inode) const {
+  const PageGate* gate = is_serving() ? parts_->gates.find(inode) : nullptr;
+  return gate != nullptr && gate->keeps_write();
+}
+
+Task<bool> KernelCache::invalidate_all(TimePoint deadline) {
+  if (!is_serving()) return Task<bool>::ready(true);
+  parts_->dentries.revoke_all();
+  return parts_->lease.run(deadline, &held_up_);
+}
+
+void KernelCache::attributes_changed(fs::InodeNumber inode) {
+  if (is_serving()) parts_->kernel.invalidate_attributes(inode);
+}
+
+Task<void> KernelCache::follow_rename(fs::InodeNumber directory) {
+  if (is_serving()) co_await parts_->dentries.follow_rename(directory);
+}
+
+std::uint64_t KernelCache::cached_generation(fs::InodeNumber inode) const {
+  return parts_ == nullptr ? 0 : parts_->kernel.inodes.generation(inode);
+}
+
+bool KernelCache::may_hold(fs::InodeNumber inode) const {
+  if (!is_serving()) return false;
+  const KernelState& kernel = parts_->kernel;
+  return kernel.inodes.contains(inode) && kernel.names.is_complete(inode);
+}
+
+void KernelCache::prune(fs::InodeNumber inode) {
+  if (is_serving()) parts_->dentries.prune(inode);
+}
+
+// The kernel's own checks have to do for a caller that cannot be seen. They are enough for root, and
+// if no other mount can change a file.
+bool KernelCache::trusts_kernel_about(const fs::Caller& caller) const {
+  return caller.uid == 0 || caller.thread == 0 || parts_->kernel.is_alone();
+}
+
+bool KernelCache::acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const {
+  return trusts_kernel_about(caller) || uid == caller.uid || overrides_owner(caller.thread, uid);
+}
+
+bool KernelCache::acts_in_group(const fs::Caller& caller, std::uint32_t gid) const {
+  return trusts_kernel_about(caller) || gid == caller.gid ||
+         std::ranges::count(groups_of(caller.thread), gid) > 0 ||
+         overrides_group(caller.thread, gid);
+}
+
+bool KernelCache::is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const {
+  return parts_->dentries.may_rename(dentry, file);
+}
+
+void KernelCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
+                          fs::InodeNumber exchanged) {
+  parts_->dentries.renamed(from, to, moved, exchanged);
+  parts_->attributes.changed(moved);
+  if (exchanged != no_inode) parts_->attributes.changed(exchanged);
+}
+
+void KernelCache::lost_link(fs::InodeNumber inode) { parts_->attributes.lost_link(inode); }
+
+void KernelCache::lost_data(fs::InodeNumber inode) {
+  if (is_serving()) parts_->pages.discard_soon(inode);
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,93 @@
+// What the kernel of one mount has cached: the parts of this directory, put together. docs/kernel.md
+// explains them.
+//
+//   decide, without I/O     act
+//   DentryTable             DentryCache, DirectoryChecks, DirectoryMoves
+//   CheckWaiters
+//   RenameRaces
+//   RepliesInFlight         AttributeCache
+//   PageGate                RequestGates, PageCache, LeaseInvalidation
+//   OpenHandles
+//   SizeBelief              KernelSizes, Reloader
+//
+// Threads    The executor's.
+// Ownership  Borrows the connection and the operations, which outlive it.
+#pragma once
+
+#include <memory>
+#include <set>
+
+#include "fuse/cache/attribute_cache.h"
+#include "fuse/cache/dentry_cache.h"
+#include "fuse/cache/kernel_sizes.h"
+#include "fuse/cache/kernel_state.h"
+#include "fuse/cache/lease_invalidation.h"
+#include "fuse/cache/page_cache.h"
+#include "fuse/cache/request_gates.h"
+#include "mount/kernel_cache.h"
+
+namespace plumeria::fuse {
+
+// Exists from INIT on.
+struct CacheParts {
+  CacheParts(Connection& connection, fs::Operations& operations, CacheOptions options)
+      : kernel(connection, operations, options) {}
+
+  // For every request, when it arrives.
+  void heard_from(const Request& request);
+  // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It keeps
+  // no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
+  bool must_be_ignored(const fs::Attributes& file);
+  // FORGET, or a reply that named the inode and was not taken.
+  void forget(fs::InodeNumber inode, std::uint64_t count);
+  // Has the kernel write what mappings have changed.
+  Task<void> flush_mappings();
+  // Packs what is known of idle inodes. To be called between requests.
+  void pack();
+
+  KernelState kernel;
+  RequestGates gates{kernel};
+  KernelSizes sizes{kernel, gates};
+  PageCache pages{kernel, gates, sizes};
+  LeaseInvalidation lease{kernel, gates, sizes, pages};
+  AttributeCache attributes{kernel};
+  DentryCache dentries{kernel};
+};
+
+// Takes the calls of the mount and of the file system to the parts. Until begin(), the kernel has
+// nothing cached and they do nothing.
+class KernelCache final : public mount::KernelCache {
+ public:
+  CacheParts& begin(Connection& connection, fs::Operations& operations, CacheOptions options);
+  CacheParts* parts() const { return parts_.get(); }
+
+  void hold(fs::InodeNumber inode) override;
+  Task<void> drop(fs::InodeNumber inode, mount::Invalidation what) override;
+  void release(fs::InodeNumber inode) override;
+  bool keeps_write(fs::InodeNumber inode) const override;
+  Task<bool> invalidate_all(TimePoint deadline) override;
+  void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
+  void attributes_changed(fs::InodeNumber inode) override;
+  Task<void> follow_rename(fs::InodeNumber directory) override;
+
+  std::uint64_t cached_generation(fs::InodeNumber inode) const override;
+  bool may_hold(fs::InodeNumber inode) const override;
+  void prune(fs::InodeNumber inode) override;
+  bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
+  bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;
+  bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;
+  void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
+               fs::InodeNumber exchanged) override;
+  void lost_link(fs::InodeNumber inode) override;
+  void lost_data(fs::InodeNumber inode) override;
+
+ private:
+  bool is_serving() const { return parts_ != nullptr && !parts_->kernel.connection.has_ended(); }
+  bool trusts_kernel_about(const fs::Caller& caller) const;
+
+  std::unique_ptr<CacheParts> parts_;
+  std::multiset<fs::InodeNumber> held_before_begin_;
+  HeldUp held_up_;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,91 @@
+// The sizes that the kernel believes regular files to have, and how it is made to believe the true
+// ones (docs/kernel.md, "Sizes"). SizeBelief keeps the bounds; this class acts on them.
+//
+// Threads    The executor's.
+// Ownership  Borrows everything that it is made with.
+#pragma once
+
+#include <optional>
+
+#include "base/number_set.h"
+#include "base/packed_map.h"
+#include "fuse/cache/kernel_state.h"
+#include "fuse/cache/reloader.h"
+#include "fuse/cache/request_gates.h"
+#include "fuse/cache/size_belief.h"
+
+namespace plumeria::fuse {
+
+class KernelSizes {
+ public:
+  KernelSizes(KernelState& kernel, RequestGates& gates);
+
+  // Replies, before they are sent.
+  //
+  // One names the file. The kernel may ignore the size, unless the inode `is_new` to it.
+  void entry_replied(const fs::Attributes& attributes, bool is_new);
+  void size_replied(fs::InodeNumber inode, std::uint64_t size);
+  // When the caller takes this one, the kernel sets the size, or makes it at least `end`.
+  void will_be(const Request& request, std::uint64_t size);
+  void will_be_at_least(const Request& request, std::uint64_t end);
+
+  // Requests, when they arrive.
+  void heard_from(const Request& request);
+  // No caller can be in the middle of changing the size, for example because the kernel has let the
+  // next one in.
+  void is_settled(fs::InodeNumber inode);
+
+  bool may_be_more(fs::InodeNumber inode, std::uint64_t size) const;
+  bool may_be_less(fs::InodeNumber inode, std::uint64_t size) const;
+  bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
+    return !may_be_more(inode, size) && !may_be_less(inode, size);
+  }
+  bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
+
+  // One attempt to make the kernel believe the size of these attributes, and take their mode and
+  // owner. `insists`: pages are cut off although a write(2) may be copying into them. Requires: the
+  // lock stays held, in a mode that allows RequestGates::may_cut_pages().
+  Task<void> try_to_make_exact(fs::Attributes attributes, bool insists);
+  Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
+  // Before a reply that changes the size: no reload may be taken after it.
+  Task<void> wait_for_reload(fs::InodeNumber inode);
+
+  // During a drop: waits until no caller is about to set the size and no pages are still to be cut
+  // off. Otherwise that would hit what is read under the next lock.
+  Task<void> wait_until_still(fs::InodeNumber inode);
+  // Another mount may change the size from now on.
+  void revoked(fs::InodeNumber inode);
+  // Whether that has happened since the kernel was last known to have the true size.
+  bool may_be_outdated(fs::InodeNumber inode) const { return outdated_.contains(inode); }
+  void is_up_to_date(fs::InodeNumber inode) { outdated_.erase(inode); }
+
+  Reloader& reloader() { return reloader_; }
+  void forget(fs::InodeNumber inode);
+  void pack() { sizes_.pack(); }
+
+ private:
+  struct PackedSize {
+    fs::InodeNumber inode{};
+    std::uint64_t size = 0;
+
+    static std::optional<PackedSize> of(fs::InodeNumber inode, const SizeBelief& belief) {
+      const std::optional<std::uint64_t> size = belief.settled();
+      return size ? std::optional(PackedSize{inode, *size}) : std::nullopt;
+    }
+    fs::InodeNumber key() const { return inode; }
+    SizeBelief value() const { return SizeBelief(size); }
+  };
+
+  const SizeBelief* belief_about(fs::InodeNumber inode) const;  // null: nothing to correct
+  Task<void> wait_for_setter(fs::InodeNumber inode);
+  Task<void> extend(fs::InodeNumber inode, std::uint64_t size);
+  Task<void> reload(fs::InodeNumber inode, ReloadBy by);
+
+  KernelState& kernel_;
+  RequestGates& gates_;
+  Reloader reloader_;
+  PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
+  NumberSet<fs::InodeNumber> outdated_;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,57 @@
+#include "fuse/cache/kernel_state.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_cat.h>
+
+#include <cerrno>
+#include <cstring>
+
+#include "base/number.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+
+KernelState::KernelState(Connection& its_connection, fs::Operations& its_operations,
+                         CacheOptions its_options)
+    : connection(its_connection),
+      operations(its_operations),
+      options(its_options),
+      handles({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}) {}
+
+bool KernelState::is_alone() const { return options.timeout == for_ever; }
+
+bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
+  if (connection.has_ended()) return true;
+  const int error = connection.device().invalidate_attributes(raw(inode));
+  if (error != 0 && error != ENOENT) report_failure(inode, "invalidate the attributes", error);
+  return error != ENOENT;
+}
+
+Task<bool> KernelState::wait_until_taken(Effect effect, fs::InodeNumber inode) {
+  const auto is_taken = [this, effect, inode] { return !is_in_flight(effect, inode); };
+  const bool has_ended = co_await connection.poll(reply_timeout, is_taken);
+  if (!has_ended) report_expired_wait(inode, "a caller to take its reply");
+  co_return has_ended;
+}
+
+void KernelState::warn(fs::InodeNumber inode, const std::string& text) {
+  log_.warn(now(),
+            [&] { return absl::StrCat(absl::Utf8SafeCEscape(names.path_of(inode)), ": ", text); });
+}
+
+void KernelState::report_failure(fs::InodeNumber inode, std::string_view what, int error) {
+  if (!connection.device().is_connected()) return;
+  ++statistics.failed_invalidations;
+  warn(inode, absl::StrCat("cannot ", std::string(what), " in the kernel: ", std::strerror(error)));
+}
+
+void KernelState::report_expired_wait(fs::InodeNumber inode, std::string_view what) {
+  ++statistics.expired_waits;
+  warn(inode, absl::StrCat("gave up waiting for ", std::string(what)));
+}
+
+void KernelState::report_slow(fs::InodeNumber inode, std::string_view what) {
+  warn(inode, absl::StrCat("still waiting for ", std::string(what)));
+}
+
+}  // namespace plumeria::fuse

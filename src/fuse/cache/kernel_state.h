@@ -1,0 +1,76 @@
+// What the daemon knows of its kernel, and the means to reach it. Every part of fuse/cache that
+// acts borrows this one object.
+//
+// Threads  The executor's.
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+
+#include "fs/operations.h"
+#include "fuse/cache/inode_names.h"
+#include "fuse/cache/known_inodes.h"
+#include "fuse/cache/open_handles.h"
+#include "fuse/cache/replies_in_flight.h"
+#include "fuse/connection/connection.h"
+
+namespace plumeria::fuse {
+
+struct CacheOptions {
+  // Of dentries and attributes. It is for_ever if no other mount can change the files.
+  Duration timeout{};
+  bool direct_may_map = false;  // The kernel is Linux 6.6 or later.
+  bool caches_absence = true;   // It can invalidate negative dentries.
+};
+
+struct CacheStatistics {
+  std::uint64_t failed_invalidations = 0;  // The kernel has refused them.
+  std::uint64_t expired_waits = 0;         // Bounded waits that have run out.
+  std::uint64_t page_drops = 0, page_rounds = 0;
+  std::uint64_t invalidated_dentries = 0;
+  std::uint64_t refused_lookups = 0;
+  Duration longest_drop{};
+};
+
+class KernelState {
+ public:
+  KernelState(Connection& its_connection, fs::Operations& its_operations, CacheOptions its_options);
+
+  bool is_alone() const;
+  TimePoint now() const { return connection.now(); }
+
+  // Invalidates the attributes at once. A reply to GETATTR or LOOKUP that the kernel has not taken
+  // yet is then passed on to its caller, but not cached. Returns false if the kernel does not have
+  // the inode. It would wait for an inode that is evicted with dirty pages, so the file must be
+  // open, be held by an unanswered request, or have no pages.
+  bool invalidate_attributes(fs::InodeNumber inode);
+  // Whether there is such a reply in flight.
+  bool is_in_flight(Effect effect, fs::InodeNumber inode, Range pages = Range()) {
+    return in_flight.any(now(), effect, inode, pages);
+  }
+  // Waits until there is none. Returns false, and reports it, if reply_timeout passes first.
+  Task<bool> wait_until_taken(Effect effect, fs::InodeNumber inode);
+
+  // These count the event, and log it with the file's path. `what` completes "cannot …".
+  void report_failure(fs::InodeNumber inode, std::string_view what, int error);
+  // `what` completes "gave up waiting for …".
+  void report_expired_wait(fs::InodeNumber inode, std::string_view what);
+  // Only logs. `what` completes "still waiting for …".
+  void report_slow(fs::InodeNumber inode, std::string_view what);
+
+  Connection& connection;
+  fs::Operations& operations;
+  const CacheOptions options;
+  KnownInodes inodes;
+  InodeNames names;  // of directories only, if the mount is alone
+  OpenHandles handles;
+  RepliesInFlight in_flight{state_of};
+  CacheStatistics statistics;
+
+ private:
+  void warn(fs::InodeNumber inode, const std::string& text);
+
+  ThrottledLog log_;
+};
+
+}  // namespace plumeria::fuse

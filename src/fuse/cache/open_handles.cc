@@ -1,0 +1,68 @@
+#include "fuse/cache/open_handles.h"
+
+#include <fcntl.h>
+
+#include "base/check.h"
+#include "fuse/connection/wire.h"
+
+namespace plumeria::fuse {
+namespace {
+
+bool is_writable(std::uint32_t flags) { return (flags & O_ACCMODE) != O_RDONLY; }
+bool is_mappable(std::uint32_t flags) { return (flags & O_ACCMODE) == O_RDWR; }
+
+}  // namespace
+
+// Through the page cache an append would be one WRITE for each page, and another mount's record
+// could come between them. That weighs more than a shared mapping of such a handle.
+bool OpenHandles::is_direct(std::uint32_t flags) const {
+  if (!is_mappable(flags)) return is_writable(flags);
+  if (options_.is_alone) return options_.direct_may_map && (flags & O_APPEND) != 0;
+  return options_.direct_may_map || (flags & O_APPEND) != 0;
+}
+
+std::uint32_t OpenHandles::reply_flags(std::uint32_t flags) const {
+  // FLUSH drops file locks, and lets close(2) report that a mapping's pages could not be written.
+  // The kernel itself keeps the file locks of a mount that is alone.
+  const bool flushes = is_mappable(flags) || !options_.is_alone;
+  return FOPEN_KEEP_CACHE | (is_direct(flags) ? FOPEN_DIRECT_IO : 0) |
+         (flushes ? 0 : FOPEN_NOFLUSH);
+}
+
+OpenHandles::Counts OpenHandles::counts(fs::InodeNumber inode) const {
+  const auto file = files_.find(inode);
+  return file == files_.end() ? Counts() : file->second;
+}
+
+void OpenHandles::count(Counts& counts, std::uint32_t flags, int step) const {
+  if (is_writable(flags)) counts.writers += step;
+  if (is_mappable(flags)) counts.mappable += step;
+  if (is_writable(flags) && !is_direct(flags)) counts.cached_writers += step;
+  if (is_mappable(flags) && is_direct(flags)) counts.had_direct_map = true;
+}
+
+void OpenHandles::open_failed(fs::InodeNumber inode) {
+  const auto file = files_.find(inode);
+  CHECK(file != files_.end());
+  if (--file->second.handles == 0) files_.erase(file);
+}
+
+void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32_t flags) {
+  CHECK(is_open(inode));
+  count(files_[inode], flags, 1);
+  flags_[handle] = flags;
+}
+
+void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
+  const auto flags = flags_.extract(handle);
+  CHECK(!flags.empty());
+  count(files_.at(inode), flags.mapped(), -1);
+  if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
+  open_failed(inode);
+}
+
+void OpenHandles::has_pages(fs::InodeNumber inode) {
+  if (may_be_mapped(inode)) with_mapped_pages_.insert(inode);
+}
+
+}  // namespace plumeria::fuse

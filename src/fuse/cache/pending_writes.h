@@ -1,0 +1,33 @@
+// The bytes of WRITEs and holes that the file has, or is about to have, while the kernel's pages
+// may still lack them. If a mapping has made such a page dirty, writing it back would undo the
+// change. So these bytes are laid over what is written back. Does no I/O.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "base/bytes.h"
+#include "fs/operations.h"
+#include "fuse/cache/range.h"
+
+namespace plumeria::fuse {
+
+class PendingWrites {
+ public:
+  // Replaces what the request has added before. Empty `bytes` stand for zeros.
+  void add(std::uint64_t unique, fs::InodeNumber inode, Range range, SharedBytes bytes);
+  void remove(std::uint64_t unique);
+  // `pages`, which are written back at `offset`, with the pending bytes in them.
+  SharedBytes lay_over(fs::InodeNumber inode, std::uint64_t offset, SharedBytes pages) const;
+
+ private:
+  struct Write {
+    std::uint64_t unique = 0;
+    fs::InodeNumber inode{};
+    Range range;
+    SharedBytes bytes;
+  };
+  std::vector<Write> writes_;  // oldest first
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,119 @@
+#include "fuse/cache/rename_races.h"
+
+#include <algorithm>
+
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+// A rename has two names. Thread 0 stands for many callers.
+constexpr std::size_t lookups_kept = 2, lookups_kept_of_unseen = 16;
+// The kernel swallows the first error if it was revalidating a dentry, and asks again.
+constexpr std::uint32_t refusals_max = 2;
+
+}  // namespace
+
+const RenameRaces::Lookup* RenameRaces::other_name(TimePoint now, std::uint32_t thread,
+                                                   fs::Dentry dentry, fs::InodeNumber inode) const {
+  const auto found = lookups_.find(thread);
+  if (found == lookups_.end()) return nullptr;
+  for (const Lookup& lookup : found->second) {
+    const bool counts =
+        thread == 0 ? now - lookup.when < cache_timeout_max : !lookup.is_interrupted;
+    if (counts && lookup.inode == inode && !lookup.name.is(dentry)) return &lookup;
+  }
+  return nullptr;
+}
+
+RenameRaces::Refusal* RenameRaces::refusal_of(std::uint32_t thread, fs::Dentry dentry) {
+  const auto found = std::ranges::find_if(refusals_, [&](const Refusal& refusal) {
+    return refusal.thread == thread && (thread != 0 || refusal.name.is(dentry));
+  });
+  return found == refusals_.end() ? nullptr : &*found;
+}
+
+RenameRaces::Decision RenameRaces::decide(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
+                                          fs::InodeNumber inode, bool has_cached_alias) {
+  const Lookup* source = other_name(now, thread, dentry, inode);
+  if (source == nullptr && !has_cached_alias) return {};
+  std::erase_if(refusals_, [now](const Refusal& refusal) { return refusal.ends <= now; });
+  Refusal* earlier = refusal_of(thread, dentry);
+  if (earlier != nullptr && earlier->is_retried) {
+    if (source == nullptr || thread == 0) return {};
+    // No path has led into this directory since the source was looked up, or there would have been
+    // a GETATTR. So both LOOKUPs belong to one call.
+    if (earlier->name.parent == dentry.parent) return {Verdict::reply_with_source, source->name};
+  } else if (earlier != nullptr && earlier->name.is(dentry)) {
+    return {earlier->count++ < refusals_max ? Verdict::refuse : Verdict::reply};
+  }
+  if (earlier == nullptr) earlier = &refusals_.emplace_back();
+  *earlier = {thread, Name(dentry), now + cache_timeout_max};
+  return {Verdict::refuse};
+}
+
+void RenameRaces::looked_up(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
+                            fs::InodeNumber inode) {
+  Refusal* refusal = refusal_of(thread, dentry);
+  if (refusal != nullptr && refusal->is_retried &&
+      (inode == no_inode || refusal->name.is(dentry))) {
+    refusal->is_settled = true;
+  }
+  if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
+    next_sweep_ = now + cache_timeout_max;
+    absl::erase_if(lookups_, [now](const auto& entry) {
+      return entry.second.empty() || now - entry.second.back().when > history_timeout;
+    });
+  }
+  std::vector<Lookup>& lookups = lookups_[thread];
+  std::erase_if(lookups, [&](const Lookup& lookup) {
+    return lookup.name.is(dentry) || (thread != 0 && lookup.is_interrupted);
+  });
+  if (lookups.size() == (thread == 0 ? lookups_kept_of_unseen : lookups_kept)) {
+    lookups.erase(lookups.begin());
+  }
+  lookups.push_back({Name(dentry), inode, now});
+}
+
+void RenameRaces::getattr(TimePoint now, std::uint32_t thread, fs::InodeNumber inode) {
+  if (const auto found = lookups_.find(thread); found != lookups_.end()) {
+    for (Lookup& lookup : found->second) lookup.is_interrupted = true;
+  }
+  for (auto at = refusals_.begin(); at != refusals_.end();) {
+    const bool is_its = at->thread == thread && at->name.parent == inode;
+    const bool is_over = at->ends <= now || (is_its && at->is_settled && thread != 0);
+    at->is_retried = at->is_retried || is_its;
+    at = is_over ? refusals_.erase(at) : std::next(at);
+  }
+}
+
+void RenameRaces::call_ends(std::uint32_t thread) {
+  if (thread == 0) return;
+  if (const auto found = lookups_.find(thread); found != lookups_.end()) found->second.clear();
+  std::erase_if(refusals_, [thread](const Refusal& refusal) { return refusal.thread == thread; });
+}
+
+void RenameRaces::rename_refused(TimePoint now, std::uint32_t thread, fs::Dentry target) {
+  refusals_.push_back({thread, Name(target), now + cache_timeout_max, 1, /*is_retried=*/true});
+}
+
+bool RenameRaces::is_second_try(TimePoint now, std::uint32_t thread) const {
+  return thread != 0 && std::ranges::any_of(refusals_, [&](const Refusal& refusal) {
+           return refusal.thread == thread && now < refusal.ends;
+         });
+}
+
+bool RenameRaces::expects_getattr(TimePoint now, fs::InodeNumber directory) const {
+  return std::ranges::any_of(refusals_, [&](const Refusal& refusal) {
+    return refusal.name.parent == directory && now < refusal.ends;
+  });
+}
+
+bool RenameRaces::has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber directory) const {
+  const auto found = thread == 0 ? lookups_.end() : lookups_.find(thread);
+  return found != lookups_.end() && std::ranges::any_of(found->second, [&](const Lookup& lookup) {
+           return lookup.name.parent == directory;
+         });
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,124 @@
+#include "fuse/connection/connection.h"
+
+#include <sys/epoll.h>
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::size_t pool_threads_kept = 16;
+constexpr std::size_t buffer_size = fs::io_size_max + FUSE_MIN_READ_BUFFER;
+constexpr std::size_t spare_buffers_max = 2;
+constexpr int nested_drains_max = 8;
+// A batch ends after either of these, so that the executor's other work gets its turn.
+constexpr std::size_t batch_requests_max = 64;
+constexpr Duration batch_time_max = 250us;
+
+}  // namespace
+
+Connection::Connection(os::RealExecutor& executor, std::unique_ptr<Device> device)
+    : executor_(executor),
+      device_(std::move(device)),
+      threads_(executor, pool_threads_kept),
+      replies_(executor, *device_, threads_) {}
+
+void Connection::serve(Listener listener, bool polls) {
+  CHECK(!is_served_ && !has_ended_);
+  listener_ = std::move(listener);
+  is_served_ = true;
+  polls_ = polls;
+  const Status watched = executor_.watch(device_->fd(), EPOLLIN, [this] { drain(); });
+  CHECK(watched.has_value());
+  if (polls) executor_.set_idle_poll([this] { return drain(); });
+}
+
+void Connection::close() {
+  if (!is_served_) return;
+  const Status aborted = device_->abort();
+  if (!aborted) log_warning(aborted.error().message());
+  end();
+}
+
+void Connection::end() {
+  is_served_ = false;
+  has_ended_ = true;
+  executor_.unwatch(device_->fd());
+  if (polls_) executor_.set_idle_poll({});
+  listener_.on_end();
+}
+
+// A request may start something that drains the device in turn, so each drain has its own buffer.
+bool Connection::drain() {
+  if (!is_served_ || nested_drains_ == nested_drains_max) return false;
+  ++nested_drains_;
+  if (spare_buffers_.empty()) spare_buffers_.emplace_back(buffer_size);
+  Bytes buffer = std::move(spare_buffers_.back());
+  spare_buffers_.pop_back();
+  std::optional<TimePoint> batch_end;
+  for (std::size_t i = 0; i < batch_requests_max && is_served_; ++i) {
+    const Result<std::size_t> length = device_->read(buffer);
+    if (!length) {
+      if (length.error().code != Errc::shut_down) log_error(length.error().message());
+      end();
+      break;
+    }
+    if (*length == 0) break;
+    handle(ByteView(buffer).first(*length));
+    const TimePoint handled = now();
+    if (!batch_end) batch_end = handled + batch_time_max;
+    if (handled > *batch_end) break;
+  }
+  --nested_drains_;
+  if (spare_buffers_.size() < spare_buffers_max) spare_buffers_.push_back(std::move(buffer));
+  listener_.on_pause();
+  return batch_end.has_value();
+}
+
+// A caller that is answered may be back at once, and with many of them the device is never empty.
+// So this ends after as many requests as can have been there. No lease is renewed meanwhile.
+void Connection::drain_waiting() {
+  for (const std::uint64_t before = requests_; requests_ - before < batch_requests_max;) {
+    if (!drain()) return;
+  }
+  const std::uint64_t left = device_->unanswered().value_or(batch_requests_max);
+  for (const std::uint64_t before = requests_; requests_ - before < left;) {
+    if (!drain()) return;
+  }
+}
+
+void Connection::handle(ByteView bytes) {
+  Arguments arguments(bytes);
+  const auto header = arguments.get<fuse_in_header>();
+  CHECK(arguments.ok() && header.len == bytes.size());  // The kernel keeps to its own protocol.
+  Request request;
+  request.unique = header.unique;
+  request.opcode = header.opcode;
+  request.inode = fs::InodeNumber{header.nodeid};
+  request.caller.uid = header.uid;
+  request.caller.gid = header.gid;
+  request.thread = request.caller.thread = header.pid;
+  if (header.opcode == FUSE_RENAME || header.opcode == FUSE_RENAME2) {
+    request.new_parent = fs::InodeNumber{Arguments(arguments).get<fuse_rename_in>().newdir};
+  }
+  if (header.opcode != FUSE_FORGET && header.opcode != FUSE_BATCH_FORGET &&
+      header.opcode != FUSE_INTERRUPT) {
+    ++requests_;
+    replies_.expect(request);
+  }
+  listener_.on_request(std::move(request), arguments);
+  CHECK(arguments.ok());
+}
+
+Task<void> Connection::pause(TimePoint since, Event* event) {
+  const TimePoint end = now() + std::clamp((now() - since) / 16, poll_interval, reader_timeout);
+  if (event == nullptr) co_return co_await sleep_until(executor_, end);
+  const TimerId timer = executor_.at(end, [event] { event->notify_all(); });
+  co_await event->next();
+  executor_.cancel(timer);
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,80 @@
+// One FUSE connection while it is served: reads requests and hands them on, and offers what all
+// who answer them need, namely replies, threads for blocking calls, and polling.
+//
+// Life       Requests queue in the kernel until serve(). The connection ends when the file system
+//            is unmounted or aborted; every wait of this class returns then.
+// Threads    The executor's.
+// Ownership  Owns the device. Borrows the executor.
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <memory>
+#include <vector>
+
+#include "base/async.h"
+#include "fuse/connection/device.h"
+#include "fuse/connection/replies.h"
+#include "fuse/connection/request.h"
+#include "fuse/connection/thread_pool.h"
+#include "os/loop/real_world.h"
+
+namespace plumeria::fuse {
+
+class Connection {
+ public:
+  struct Listener {
+    absl::AnyInvocable<void(Request, Arguments&)> on_request;
+    Callback on_pause;  // after each batch of requests
+    Callback on_end;
+  };
+
+  Connection(os::RealExecutor& executor, std::unique_ptr<Device> device);
+
+  // `polls`: the executor asks the device before it sleeps, which one connection at most may do.
+  void serve(Listener listener, bool polls);
+  // Aborts the connection if it is being served, so that no thread of the pool stays blocked.
+  void close();
+  bool has_ended() const { return has_ended_; }
+
+  // Handles a batch of requests. Returns whether there was any.
+  bool drain();
+  // Handles every request that is waiting in the device now.
+  void drain_waiting();
+
+  // One pause of a polling loop that has seen no progress `since` then. The longer ago that is, the
+  // longer is the pause. It ends early when `event` is notified.
+  Task<void> pause(TimePoint since, Event* event = nullptr);
+  // Waits until `is_done()`. Returns false if `timeout` passes first.
+  template <class IsDone>
+  Task<bool> poll(Duration timeout, IsDone is_done, Event* event = nullptr) {
+    for (const TimePoint began = now(); !has_ended_ && !is_done();) {
+      if (now() - began >= timeout) co_return false;
+      co_await pause(began, event);
+    }
+    co_return true;
+  }
+
+  TimePoint now() const { return executor_.now(); }
+  os::RealExecutor& executor() { return executor_; }
+  Device& device() { return *device_; }
+  ThreadPool& threads() { return threads_; }
+  Replies& replies() { return replies_; }
+  std::uint64_t requests() const { return requests_; }
+
+ private:
+  void handle(ByteView bytes);
+  void end();
+
+  os::RealExecutor& executor_;
+  std::unique_ptr<Device> device_;
+  ThreadPool threads_;
+  Replies replies_;
+  Listener listener_;
+  bool is_served_ = false, polls_ = false, has_ended_ = false;
+  int nested_drains_ = 0;
+  std::vector<Bytes> spare_buffers_;
+  std::uint64_t requests_ = 0;  // without FORGETs and INTERRUPTs, which overtake the others
+};
+
+}  // namespace plumeria::fuse

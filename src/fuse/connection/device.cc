@@ -1,0 +1,268 @@
+#include "fuse/connection/device.h"
+
+#include <absl/strings/str_cat.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <array>
+#include <fstream>
+#include <vector>
+
+#include "base/check.h"
+#include "fs/operations.h"
+#include "fuse/connection/mount_table.h"
+#include "fuse/connection/wire.h"
+
+namespace plumeria::fuse {
+
+namespace {
+
+constexpr char control_directory[] = "/sys/fs/fuse/connections";
+
+Error system_error(std::string what, int error) {
+  const Errc code = error == EPERM || error == EACCES ? Errc::not_permitted
+                    : error == ENOENT                 ? Errc::no_entry
+                    : error == EBUSY                  ? Errc::busy
+                                                      : Errc::io;
+  return Error{code, absl::StrCat(what, ": ", strerror(error))};
+}
+
+void* unreadable_page() {
+  static void* const page =
+      ::mmap(nullptr, page_size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  CHECK(page != MAP_FAILED);
+  return page;
+}
+
+iovec bytes_at(const void* first, std::size_t size) { return {const_cast<void*>(first), size}; }
+
+}  // namespace
+
+Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
+  char resolved[PATH_MAX];
+  if (::realpath(where.directory.c_str(), resolved) == nullptr) {
+    return fail(system_error(absl::StrCat("mount point ", where.directory), errno));
+  }
+  struct stat status {};
+  if (::stat(resolved, &status) != 0) {
+    return fail(system_error(absl::StrCat("mount point ", where.directory), errno));
+  }
+  if (!S_ISDIR(status.st_mode)) {
+    return fail(Errc::not_directory, absl::StrCat("mount point ", where.directory));
+  }
+  const std::string parent_name(resolved, std::string_view(resolved).rfind('/') + 1);
+  const int parent = ::open(parent_name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+  if (parent < 0) return fail(system_error(absl::StrCat("cannot open ", parent_name), errno));
+  const int fd = ::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK);
+  if (fd < 0) {
+    const int error = errno;
+    ::close(parent);
+    return fail(system_error("cannot open /dev/fuse", error));
+  }
+
+  const std::string options =
+      absl::StrCat("fd=", fd, ",rootmode=40000,user_id=", ::getuid(), ",group_id=", ::getgid(),
+                   ",default_permissions,allow_other,max_read=", 1u << 20);
+  SyncfsRoute route = where.wants_syncfs ? probe_syncfs_route() : SyncfsRoute::none;
+  os::FileDescriptor mount_namespace(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
+  if (route == SyncfsRoute::block_device &&
+      !mount_on_loop_device(where.source, resolved, where.flags, options)) {
+    route = SyncfsRoute::none;
+  }
+  if (route != SyncfsRoute::block_device &&
+      ::mount(where.source.c_str(), resolved, "fuse.plumeria", where.flags, options.c_str()) != 0) {
+    const int error = errno;
+    ::close(fd);
+    ::close(parent);
+    if (error == EPERM) {
+      return fail(Errc::not_permitted,
+                  absl::StrCat("mounting at ", where.directory, " (only root may mount)"));
+    }
+    return fail(system_error(absl::StrCat("cannot mount at ", where.directory), error));
+  }
+  // Not by stat(2) of the mount point: that would ask us, who do not answer yet.
+  const std::optional<MountEntry> mounted = find_mount(resolved);
+  std::unique_ptr<Device> device(
+      new Device(fd, parent, resolved, mounted ? mounted->connection : 0));
+  device->syncfs_route_ = route;
+  device->mount_namespace_ = std::move(mount_namespace);
+  return device;
+}
+
+// Others may have unmounted it, and mounted something else there, which may have got our number.
+Device::~Device() {
+  ::close(fd_);  // First, because unmounting may wait for replies that nobody would send.
+  const std::optional<MountEntry> there = find_mount(directory_);
+  if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
+    fuse::unmount(directory_, /*lazily=*/true);
+  }
+  ::close(parent_);
+}
+
+Result<std::size_t> Device::read(MutableByteView buffer) {
+  for (;;) {
+    const ssize_t length = ::read(fd_, buffer.data(), buffer.size());
+    if (length > 0) return static_cast<std::size_t>(length);
+    if (length == 0) return fail(Errc::shut_down, directory_);
+    switch (errno) {
+      case EAGAIN:
+        return 0;
+      case EINTR:
+      case ENOENT:
+        continue;  // ENOENT: the request was interrupted before we saw it.
+      case ENODEV:
+      case ECONNABORTED:
+        has_ended_ = true;
+        return fail(Errc::shut_down, directory_);
+      default:
+        return fail(system_error(absl::StrCat("reading requests of ", directory_), errno));
+    }
+  }
+}
+
+bool Device::is_connected() const {
+  pollfd state{fd_, POLLIN, 0};
+  return ::poll(&state, 1, 0) <= 0 || (state.revents & POLLERR) == 0;
+}
+
+int Device::reply(std::span<const iovec> parts) const {
+  for (;;) {
+    if (::writev(fd_, parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
+    if (errno != EINTR) return errno;
+  }
+}
+
+// A notification is a reply to no request, with its code where the error would be.
+int Device::notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced) const {
+  fuse_out_header header{.len = sizeof header, .error = code};
+  if (announced > 0) parts.push_back({unreadable_page(), announced});
+  for (const iovec& part : parts) header.len += part.iov_len;
+  parts.insert(parts.begin(), bytes_at(&header, sizeof header));
+  const int error = reply(parts);
+  return announced > 0 && error == EFAULT ? 0 : error;
+}
+
+int Device::invalidate_attributes(std::uint64_t inode) const {
+  const fuse_notify_inval_inode_out body{.ino = inode, .off = -1};
+  return notify(FUSE_NOTIFY_INVAL_INODE, {bytes_at(&body, sizeof body)});
+}
+
+int Device::invalidate_pages(std::uint64_t inode, std::uint64_t begin, std::uint64_t end) const {
+  const fuse_notify_inval_inode_out body{
+      .ino = inode,
+      .off = static_cast<std::int64_t>(begin),
+      .len = end > fs::file_size_max ? 0 : static_cast<std::int64_t>(end - begin)};
+  return notify(FUSE_NOTIFY_INVAL_INODE, {bytes_at(&body, sizeof body)});
+}
+
+int Device::invalidate_dentry(std::uint64_t directory, std::string_view name) const {
+  const fuse_notify_inval_entry_out body{.parent = directory,
+                                         .namelen = static_cast<std::uint32_t>(name.size())};
+  return notify(FUSE_NOTIFY_INVAL_ENTRY, {bytes_at(&body, sizeof body),
+                                          bytes_at(name.data(), name.size()), bytes_at("", 1)});
+}
+
+// A STORE of the last byte, which the kernel fails to read after it has raised the size.
+int Device::extend(std::uint64_t inode, std::uint64_t size) const {
+  CHECK(size > 0);
+  const fuse_notify_store_out body{.nodeid = inode, .offset = size - 1, .size = 1};
+  return notify(FUSE_NOTIFY_STORE, {bytes_at(&body, sizeof body)}, body.size);
+}
+
+int Device::store(std::uint64_t inode, std::span<const ByteView> buffers) const {
+  fuse_notify_store_out body{.nodeid = inode};
+  std::vector<iovec> parts;
+  parts.reserve(2 + buffers.size());
+  parts.push_back(bytes_at(&body, sizeof body));
+  for (const ByteView buffer : buffers) {
+    parts.push_back(bytes_at(buffer.data(), buffer.size()));
+    body.size += buffer.size();
+  }
+  return notify(FUSE_NOTIFY_STORE, std::move(parts));
+}
+
+// Something else may be mounted over it. Asks no file system for attributes.
+bool Device::is_ours(int directory, const std::string& name) const {
+  constexpr int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+  struct statx status {};
+  return ::statx(directory, name.c_str(), flags, STATX_TYPE, &status) == 0 &&
+         ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection_;
+}
+
+os::FileDescriptor Device::open_if_root(int directory, const std::string& name) const {
+  os::FileDescriptor root(::openat(directory, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  return root && is_ours(root.get(), "") ? std::move(root) : os::FileDescriptor();
+}
+
+os::FileDescriptor Device::open_root() const {
+  const std::string name = directory_.substr(directory_.rfind('/') + 1);
+  os::FileDescriptor root = open_if_root(parent_, name.empty() ? "." : name);
+  if (root) return root;
+  for (const MountEntry& elsewhere : mounts_of(connection_)) {
+    if (!root && elsewhere.is_whole) root = open_if_root(AT_FDCWD, elsewhere.directory);
+  }
+  return root;
+}
+
+// Documentation/ABI/testing/sysfs-class-bdi of Linux.
+Status Device::set_read_ahead(std::uint32_t kibibytes) const {
+  const char* const suffix = syncfs_route_ == SyncfsRoute::block_device ? "-fuseblk" : "";
+  const std::string path = absl::StrCat("/sys/class/bdi/", connection_ >> 20, ":",
+                                        connection_ & 0xfffff, suffix, "/read_ahead_kb");
+  const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
+  const int error = fd < 0 || ::dprintf(fd, "%u", kibibytes) < 0 ? errno : 0;
+  if (fd >= 0) ::close(fd);
+  if (error != 0) return fail(system_error(absl::StrCat("cannot write ", path), error));
+  return {};
+}
+
+// Documentation/filesystems/fuse.rst of Linux, "Control filesystem".
+std::optional<std::uint64_t> Device::unanswered() const {
+  std::ifstream file(absl::StrCat(control_directory, "/", connection_, "/waiting"));
+  std::uint64_t count = 0;
+  return file >> count ? std::optional(count) : std::nullopt;
+}
+
+Status Device::abort() {
+  TRY(const int handle, open_abort(connection_));
+  const Status aborted = abort_connection(handle);
+  ::close(handle);
+  return aborted;
+}
+
+Result<int> open_abort(std::uint32_t connection) {
+  const std::string path = absl::StrCat(control_directory, "/", connection, "/abort");
+  int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
+  if (fd < 0) {
+    ::mount("fusectl", control_directory, "fusectl", 0, nullptr);
+    fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
+  }
+  if (fd < 0) return fail(system_error(absl::StrCat("cannot open ", path), errno));
+  return fd;
+}
+
+Status abort_connection(int handle) {
+  if (::write(handle, "1", 1) != 1) return fail(system_error("cannot abort a connection", errno));
+  return {};
+}
+
+Status Device::unmount(bool lazily) const {
+  for (const MountEntry& one : mounts_of(connection_)) {
+    if (!is_ours(AT_FDCWD, one.directory)) continue;  // covered, or gone by propagation
+    if (const int error = fuse::unmount(one.directory, lazily); error != 0) {
+      return fail(system_error(absl::StrCat("cannot unmount ", one.directory), error));
+    }
+  }
+  return {};
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,39 @@
+// Values of `fs` in the structures of the kernel's protocol.
+#pragma once
+
+#include <string_view>
+
+#include "base/bytes.h"
+#include "fs/operations.h"
+#include "fuse/connection/wire.h"
+
+namespace plumeria::fuse {
+
+// What we take of what the kernel offers.
+fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs);
+
+fuse_attr encode(const fs::Attributes& attributes);
+
+// How long the kernel may use the parts of a reply without asking again.
+struct Timeouts {
+  Duration name{}, attributes{};
+};
+fuse_entry_out encode_entry(const fs::Attributes& attributes, Timeouts timeouts);
+fuse_attr_out encode_attributes(const fs::Attributes& attributes, Duration timeout);
+StatxOut encode_statx(const fs::Attributes& attributes, Duration timeout);
+// The name does not exist.
+fuse_entry_out encode_absence(Duration timeout);
+
+// The bytes that an entry with a name of this length takes in the reply to READDIR or READDIRPLUS.
+std::size_t entry_size(std::size_t name_length, bool is_plus);
+void append_entry(Bytes& to, const fs::DirectoryEntry& entry);
+void append_entry_plus(Bytes& to, const fs::DirectoryEntry& entry, const fuse_entry_out& out);
+
+// What the kernel asks for in SETATTR.
+fs::Changes decode_changes(const fuse_setattr_in& in);
+
+// File locks: the kernel's last byte of "to the end" is the largest signed number.
+clerk::FileLock decode_lock(std::uint64_t inode, const fuse_lk_in& in);
+fuse_lk_out encode_lock(const clerk::FileLock& lock);
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,79 @@
+#include "fuse/connection/mount_flags.h"
+
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
+#include <sys/mount.h>
+
+#include <cerrno>
+#include <cstring>
+#include <optional>
+#include <vector>
+
+#include "fuse/connection/mount_table.h"
+
+namespace plumeria::fuse {
+namespace {
+
+struct Flag {
+  std::string_view name;
+  unsigned long set, clear;
+};
+constexpr unsigned long atime_flags = MS_NOATIME | MS_RELATIME | MS_STRICTATIME;
+constexpr Flag flags_by_name[] = {
+    {"ro", MS_RDONLY, 0},
+    {"rw", 0, MS_RDONLY},
+    {"nosuid", MS_NOSUID, 0},
+    {"suid", 0, MS_NOSUID},
+    {"nodev", MS_NODEV, 0},
+    {"dev", 0, MS_NODEV},
+    {"noexec", MS_NOEXEC, 0},
+    {"exec", 0, MS_NOEXEC},
+    {"sync", MS_SYNCHRONOUS, 0},
+    {"async", 0, MS_SYNCHRONOUS},
+    {"noatime", MS_NOATIME, atime_flags},
+    {"atime", 0, MS_NOATIME},
+    {"relatime", MS_RELATIME, atime_flags},
+    {"norelatime", 0, MS_RELATIME},
+    {"strictatime", MS_STRICTATIME, atime_flags},
+    {"nostrictatime", 0, MS_STRICTATIME},
+    {"nodiratime", MS_NODIRATIME, 0},
+    {"diratime", 0, MS_NODIRATIME},
+};
+
+}  // namespace
+
+bool apply_flag(std::string_view option, unsigned long& flags) {
+  for (const Flag& flag : flags_by_name) {
+    if (flag.name != option) continue;
+    flags = (flags & ~flag.clear) | flag.set;
+    return true;
+  }
+  return false;
+}
+
+bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
+
+Status remount(const std::string& directory, std::string_view options, bool is_unchangeable) {
+  const auto present = find_mount(directory);
+  if (!present) {
+    return fail(Errc::no_entry,
+                absl::StrCat(directory, ": no Plumeria file system is mounted here"));
+  }
+  unsigned long flags = 0;
+  const std::string all = present->options + "," + std::string(options);
+  for (const std::string& option : std::vector<std::string>(absl::StrSplit(all, ','))) {
+    apply_flag(option, flags);
+  }
+  if (!is_read_only(flags) && is_unchangeable) {
+    return fail(
+        Errc::read_only,
+        absl::StrCat(directory, ": a snapshot, or a store that was read-only, stays as it is"));
+  }
+  if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};
+  const int error = errno;
+  return fail(error == EBUSY ? Errc::busy : Errc::io,
+              absl::StrCat(directory, ": ", std::strerror(error),
+                           error == EBUSY ? " (files of it are open for writing)" : ""));
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,179 @@
+#include "fuse/connection/mount_table.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
+#include <absl/strings/str_split.h>
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/vfs.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+#include <vector>
+
+#include "fuse/connection/wire.h"
+#include "os/net/local_sockets.h"
+
+namespace plumeria::fuse {
+namespace {
+
+struct MountLine {
+  bool is_ours = false;
+  MountEntry entry;
+};
+
+// Blanks and backslashes are written as octal numbers.
+std::string unescaped(const std::string& field) {
+  std::string text;
+  return absl::CUnescape(field, &text, nullptr) ? text : std::string();
+}
+
+// In the order of mounting.
+std::vector<MountLine> mount_table() {
+  std::ifstream table("/proc/self/mountinfo");
+  std::vector<MountLine> all;
+  for (std::string line; std::getline(table, line);) {
+    // Number, parent, device, root, mount point, options, …, "-", type, source, ….
+    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
+    unsigned major = 0, minor = 0;
+    if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
+      continue;
+    const bool is_synchronous = absl::StrContains(fields.back(), ",sync,");
+    all.push_back({absl::StrContains(line, " - fuse.plumeria ") ||
+                       absl::StrContains(line, " - fuseblk.plumeria "),
+                   {.directory = unescaped(fields[4]),
+                    .connection = (major << 20) | minor,
+                    .is_whole = fields[3] == "/",
+                    .options = fields[5] + (is_synchronous ? ",sync" : ""),
+                    .source = unescaped(fields[fields.size() - 2])}});
+  }
+  return all;
+}
+
+}  // namespace
+
+std::optional<MountEntry> find_mount(const std::string& path) {
+  std::optional<MountEntry> found;
+  for (MountLine& line : mount_table()) {
+    if (line.entry.directory != path) continue;
+    found.reset();
+    if (line.is_ours) found = std::move(line.entry);
+  }
+  return found;
+}
+
+std::vector<MountEntry> mounts_of(std::uint32_t connection) {
+  std::vector<MountEntry> found;
+  for (MountLine& line : mount_table()) {
+    if (line.is_ours && line.entry.connection == connection) {
+      found.insert(found.begin(), std::move(line.entry));
+    }
+  }
+  return found;
+}
+
+std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount) {
+  if (!mount.source.starts_with('/')) return {};  // The server shows it.
+  std::vector<MountEntry> found;
+  for (const MountLine& line : mount_table()) {
+    if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) {
+      found.push_back(line.entry);
+    }
+  }
+  return found;
+}
+
+std::string mount_point_above(std::string path) {
+  while (!path.empty()) {
+    if (is_mounted(path)) return path;
+    path.resize(path.rfind('/') == std::string::npos ? 0 : path.rfind('/'));
+  }
+  return path;
+}
+
+bool is_dead_mount(const std::string& path) {
+  // Another process asks, because whoever asks a daemon that hangs waits for ever.
+  constexpr int answers = 0, dead = 1;
+  const pid_t child = ::fork();
+  if (child < 0) return false;
+  if (child == 0) {
+    // Unlike attributes, this is never answered from the kernel's cache.
+    struct statfs what {};
+    ::_exit(::statfs(path.c_str(), &what) != 0 && errno == ENOTCONN ? dead : answers);
+  }
+  for (int look = 0; look < 100; ++look) {
+    int status = 0;
+    if (::waitpid(child, &status, WNOHANG) == child) {
+      return WIFEXITED(status) && WEXITSTATUS(status) == dead;
+    }
+    ::usleep(20'000);
+  }
+  ::kill(child, SIGKILL);
+  // It keeps the mount busy until it has ended, which it cannot if the daemon has its request.
+  for (int look = 0; look < 100 && ::waitpid(child, nullptr, WNOHANG) == 0; ++look)
+    ::usleep(20'000);
+  return false;
+}
+
+int unmount(const std::string& path, bool lazily) {
+  return ::umount2(path.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) == 0 ? 0 : errno;
+}
+
+int unmount_within(const std::string& path, bool lazily, Duration timeout) {
+  const auto mounts_there = [&path] {
+    int count = 0;
+    for (const MountLine& line : mount_table()) count += line.entry.directory == path ? 1 : 0;
+    return count;
+  };
+  const int before = mounts_there();
+  const pid_t child = ::fork();
+  if (child < 0) return unmount(path, lazily);
+  if (child == 0) {
+    ::syscall(SYS_close_range, 0u, ~0u, 0u);  // A reader of our output must not wait for it.
+    ::_exit(unmount(path, lazily));
+  }
+  const os::FileDescriptor process(static_cast<int>(::syscall(SYS_pidfd_open, child, 0)));
+  for (; process && !os::wait_for_end(process, timeout); timeout = 100ms) {
+    if (mounts_there() < before) return 0;
+  }
+  int status = 0;
+  if (::waitpid(child, &status, 0) == child && WIFEXITED(status)) return WEXITSTATUS(status);
+  return mounts_there() < before ? 0 : EBUSY;  // SIGCHLD is ignored, or the child was killed.
+}
+
+Result<MountEntry> mount_containing(const std::string& path) {
+  struct statx status {};
+  if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_TYPE, &status) != 0) {
+    if (errno == ENOENT) return fail(Errc::no_entry, path);
+    return fail(Errc::io, absl::StrCat(path, ": ", std::strerror(errno)));
+  }
+  std::vector<MountEntry> mounts = mounts_of((status.stx_dev_major << 20) | status.stx_dev_minor);
+  if (mounts.empty()) return fail(Errc::invalid, path + " is not in a Plumeria file system");
+  return std::move(mounts.back());
+}
+
+Status sync_through_mount(const std::string& path) {
+  // The ioctl of a pipe or a device would not reach the file system.
+  std::error_code ignored;
+  std::filesystem::path opened = path;
+  if (std::filesystem::is_other(opened, ignored)) {
+    opened = std::filesystem::canonical(opened, ignored).parent_path();
+  }
+  const os::FileDescriptor file(::open(opened.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  if (file && ::ioctl(file.get(), ioctl_sync) == 0) return {};
+  const char* const why = errno == ENOTTY ? "its daemon is of an earlier version; mount it again"
+                                          : std::strerror(errno);
+  return fail(Errc::io, absl::StrCat("cannot sync ", path, ": ", why));
+}
+
+}  // namespace plumeria::fuse

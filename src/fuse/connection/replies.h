@@ -1,0 +1,80 @@
+// Sends replies to the kernel, and knows which requests are still waiting for one.
+//
+// Threads    The executor's.
+// Ownership  Borrows everything that it is made with.
+// Errors     An Errc becomes an errno (fuse/connection/errno.h). The reason for an EIO goes to the
+//            log, one line a second at most.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <optional>
+#include <string>
+
+#include "fuse/connection/device.h"
+#include "fuse/connection/request.h"
+#include "fuse/connection/thread_pool.h"
+
+namespace plumeria::fuse {
+
+// Logs warnings, and only counts those that come within a second of the last line.
+class ThrottledLog {
+ public:
+  template <class MakeLine>
+  void warn(TimePoint now, MakeLine make_line) {
+    if (is_due(now)) write(make_line());
+  }
+
+ private:
+  bool is_due(TimePoint now);
+  void write(const std::string& line);
+
+  std::optional<TimePoint> last_;
+  std::uint64_t suppressed_ = 0;
+};
+
+class Replies {
+ public:
+  Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads)
+      : executor_(executor), device_(device), threads_(threads) {}
+
+  // To be called for each request that is going to be answered.
+  void expect(const Request& request);
+  // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
+  // the directory locked in the kernel.
+  bool may_lock(fs::InodeNumber directory) const;
+
+  // Returns 0, or the errno with which the kernel has refused the reply. ENOENT: nobody waits for
+  // it, and the kernel will never release a handle or forget an inode that it names.
+  int send(const Request& request, const void* body, std::size_t size);
+  template <class Body>
+  int with(const Request& request, const Body& body) {
+    return send(request, &body, sizeof body);
+  }
+  void done(const Request& request) { send(request, nullptr, 0); }
+  void failed(const Request& request, int error);
+  void failed(const Request& request, const Error& error);
+  void status(const Request& request, const Status& status);
+  // For a direct READ whose reply may block until other requests are answered (docs/kernel.md,
+  // "Direct handles"): another thread sends it.
+  void send_from_pool(const Request& request, Result<Bytes> bytes);
+
+  std::uint64_t errors() const { return errors_; }
+
+ private:
+  struct Unanswered {
+    std::uint32_t opcode = 0;
+    fs::InodeNumber inode{}, new_parent{};
+  };
+  int transmit(const Request& request, int error, ByteView body);
+  int errno_for(const Request& request, const Error& error);
+
+  os::RealExecutor& executor_;
+  const Device& device_;
+  ThreadPool& threads_;
+  absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
+  std::uint64_t errors_ = 0;
+  ThrottledLog log_;
+};
+
+}  // namespace plumeria::fuse

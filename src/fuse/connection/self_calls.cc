@@ -1,0 +1,70 @@
+#include "fuse/connection/self_calls.h"
+
+#include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+namespace plumeria::fuse {
+namespace {
+
+os::FileDescriptor open_path(const os::FileDescriptor& directory, const std::string& name) {
+  return os::FileDescriptor(
+      ::openat(directory.get(), name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+}
+
+// What the kernel has, without a request.
+int cached_status(const os::FileDescriptor& file, struct statx& status) {
+  constexpr int flags = AT_EMPTY_PATH | AT_STATX_DONT_SYNC;
+  return ::statx(file.get(), "", flags, STATX_SIZE | STATX_INO, &status) == 0 ? 0 : errno;
+}
+
+int reload_once(const os::FileDescriptor& root, const std::string& path, ReloadBy by,
+                std::atomic<std::int64_t>& size) {
+  const os::FileDescriptor file = open_path(root, path);
+  if (!file) return errno;
+  // chown(2) without an owner and a group changes nothing, and inotify does not report it.
+  if (by == ReloadBy::setattr &&
+      ::fchownat(file.get(), "", uid_t(-1), gid_t(-1), AT_EMPTY_PATH) != 0) {
+    return errno;
+  }
+  struct statx status {};
+  const int error = cached_status(file, status);
+  if (error == 0) size = static_cast<std::int64_t>(status.stx_size);
+  return error;
+}
+
+}  // namespace
+
+int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
+                      std::atomic<std::int64_t>& size) {
+  const os::FileDescriptor root = device.open_root();
+  if (!root) return ENXIO;
+  const std::string path = absl::StrCat(directory, "/", ::gettid());
+  const int error = reload_once(root, path, by, size);
+  open_path(root, path);
+  return error;
+}
+
+int walk_path(const Device& device, const std::vector<PathStep>& path) {
+  os::FileDescriptor directory = device.open_root();
+  if (!directory) return ENXIO;
+  for (const PathStep& step : path) {
+    if (step.is_stale) device.invalidate_dentry(step.parent, step.name);
+    os::FileDescriptor next = open_path(directory, step.name);
+    if (!next) return errno == ENOENT || errno == ELOOP || errno == EIO ? ESTALE : errno;
+    struct statx status {};
+    if (const int error = cached_status(next, status); error != 0) return error;
+    // The name was looked up before the mount on top of it was entered.
+    const bool is_covered = (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    if (is_covered && &step == &path.back()) return 0;
+    const bool is_ours = (status.stx_dev_major << 20 | status.stx_dev_minor) == device.connection();
+    if (!is_ours || status.stx_ino != step.inode) return is_covered ? EXDEV : ESTALE;
+    directory = std::move(next);
+  }
+  return 0;
+}
+
+}  // namespace plumeria::fuse

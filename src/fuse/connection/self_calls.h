@@ -1,0 +1,39 @@
+// System calls that the daemon makes on its own mount, to have the kernel do what no notification
+// asks for: take a smaller size, or move a directory.
+//
+// Each sends requests to the daemon and sleeps until they are answered. So they run on a thread of
+// the ThreadPool, never on the executor's. They need no capability, only the permission to search
+// the directories on their way. Each returns an errno, or 0.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "fuse/connection/device.h"
+
+namespace plumeria::fuse {
+
+enum class ReloadBy : std::uint8_t {
+  lookup,   // The kernel takes the attributes of a LOOKUP, and keeps no writer out meanwhile.
+  setattr,  // It takes those of an empty SETATTR, for which it waits until nobody writes.
+};
+
+// Looks a name up in `directory`, which is in the root. The daemon answers with the file that it
+// wants the kernel to reload. Stores the size that the kernel has afterwards, and then looks the
+// name up once more, so that the daemon can make the kernel drop the dentry.
+int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
+                      std::atomic<std::int64_t>& size);
+
+struct PathStep {
+  std::uint64_t parent = 0, inode = 0;
+  std::string name;
+  bool is_stale = false;  // The kernel may have cached something else under this name.
+};
+
+// Looks a directory up from the root on, which makes the kernel move it there. ESTALE: the kernel
+// cannot move it at present, or the path has changed.
+int walk_path(const Device& device, const std::vector<PathStep>& path);
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,33 @@
+// How a mount gets the kernel to pass sync(2) and syncfs(2) on to its daemon (docs/kernel.md,
+// "sync and syncfs").
+//
+// Threads  Any; all calls block.
+// Errors   None is reported: a mount works without these requests, and `plumeria status` says so.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "fuse/connection/wire.h"
+
+namespace plumeria::fuse {
+
+enum class SyncfsRoute : std::uint8_t {
+  none,
+  block_device,  // The kernel sends FUSE_SYNCFS to every mount of type fuseblk.
+  init_flag,     // It sends FUSE_SYNCFS to a plain mount whose reply to INIT asks for it.
+};
+
+// The best route that a kernel offers which sends this INIT request.
+SyncfsRoute syncfs_route_of(const fuse_init_in& init);
+// The same for the running kernel. It makes a FUSE file system that is never attached anywhere,
+// and reads its INIT request.
+SyncfsRoute probe_syncfs_route();
+
+// mount(2) with the type fuseblk.plumeria, on a new loop device that the kernel detaches when the
+// file system is gone. The mount table shows `source`, not the device. `directory` is absolute.
+// False: nothing was mounted, and no loop device is left.
+bool mount_on_loop_device(const std::string& source, const std::string& directory,
+                          unsigned long flags, const std::string& options);
+
+}  // namespace plumeria::fuse

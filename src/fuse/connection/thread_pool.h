@@ -1,0 +1,92 @@
+// Threads for system calls that may sleep in the kernel until the daemon has answered a request.
+//
+// Replies wait for such calls, and the calls wait for replies. With a fixed number of threads that
+// is a deadlock as soon as all of them sleep (docs/kernel.md, "Threads"). So the pool has no limit,
+// and no call depends on the end of another one.
+//
+// Threads    Up to `threads_kept` are started as soon as there are calls for them, and stay. While
+//            calls are queued and no thread takes any, one more is started every millisecond; those
+//            end after a second without work. Everything but the calls themselves happens on the
+//            executor's thread.
+// Ownership  Borrows the executor. The destructor waits for running calls, and a blocked thread
+//            cannot be killed: abort the connection first (fuse/connection/device.h).
+#pragma once
+
+#include <absl/functional/any_invocable.h>
+
+#include <atomic>
+#include <condition_variable>
+#include <deque>
+#include <memory>
+#include <mutex>
+#include <thread>
+#include <vector>
+
+#include "base/alarm.h"
+#include "base/async.h"
+#include "os/loop/real_world.h"
+
+namespace plumeria::fuse {
+
+class BlockingCall {
+ public:
+  using Work = absl::AnyInvocable<int()>;  // returns an errno, or 0
+  BlockingCall(Executor& executor, Work work) : work_(std::move(work)), ended_(executor) {}
+
+  bool is_done() const { return is_done_; }
+  int error() const { return error_; }              // Requires: is_done().
+  std::uint32_t thread() const { return thread_; }  // 0: none has taken it yet
+  Event& ended() { return ended_; }
+  // Looks at its thread, and returns for how long all looks have found it asleep without having
+  // run in between. A call for which the system refuses a thread counts as asleep.
+  Duration asleep_for(TimePoint now);
+
+ private:
+  friend class ThreadPool;
+
+  Work work_;
+  int error_ = 0;
+  std::atomic<std::uint32_t> thread_ = 0;
+  // The rest belongs to the executor's thread.
+  Event ended_;
+  bool is_done_ = false, is_starved_ = false;
+  std::optional<TimePoint> asleep_since_;
+  std::optional<Duration> cpu_time_;
+};
+
+class ThreadPool {
+ public:
+  ThreadPool(os::RealExecutor& executor, std::size_t threads_kept);
+  ~ThreadPool();
+  ThreadPool(const ThreadPool&) = delete;
+  ThreadPool& operator=(const ThreadPool&) = delete;
+
+  std::shared_ptr<BlockingCall> start(BlockingCall::Work work);
+  // Returns the call's error() when it is done.
+  static Task<int> finish(std::shared_ptr<BlockingCall> call);
+
+ private:
+  struct Worker {
+    std::thread thread;
+    bool has_ended = false;  // guarded by `mutex_`
+  };
+  void look_at_queue();
+  void add_worker();  // Requires: `mutex_` is held.
+  void serve(Worker& worker);
+
+  os::RealExecutor& executor_;
+  const std::size_t threads_kept_;
+  bool has_lacked_thread_ = false;
+  Alarm next_look_;
+  std::vector<std::unique_ptr<Worker>> workers_;
+
+  std::mutex mutex_;  // guards all that follows
+  std::condition_variable wake_;
+  std::deque<std::shared_ptr<BlockingCall>> queue_;
+  TimePoint queue_moved_;  // when a call was last taken, or came to an empty queue
+  std::size_t threads_ = 0;
+  std::size_t idle_ = 0;  // threads without a call, also those that are still starting
+  bool stopping_ = false;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,41 @@
+// What proc(5) and capget(2) tell about a thread of the daemon or of an application.
+//
+// Threads  Any. No call waits for the thread that it looks at.
+// Errors   A thread may have ended, or be hidden from the daemon. Each function says what it
+//          returns then.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "base/result.h"
+#include "base/time.h"
+
+namespace plumeria::fuse {
+
+struct ThreadState {
+  enum class Activity : std::uint8_t {
+    runnable,
+    blocked,  // state D: it waits inside the kernel, for a page or a lock for example
+    idle,     // any other sleep, or it has ended
+  };
+  Activity activity = Activity::idle;
+  // The CPU time that it has used, as of the last clock tick. Nothing if the kernel keeps no
+  // scheduler statistics.
+  std::optional<Duration> cpu_time;
+};
+// Nothing if the thread exists but is hidden.
+std::optional<ThreadState> state_of(std::uint32_t thread);
+
+// Errc::not_supported unless /proc numbers threads as this process does.
+Status check_proc();
+
+// The supplementary groups of a thread; none if it cannot be seen.
+std::vector<std::uint32_t> groups_of(std::uint32_t thread);
+// Whether it has CAP_CHOWN, or else CAP_FOWNER (for a group CAP_FSETID), in a user namespace that
+// maps this id (user_namespaces(7)). Requires: `thread` is not 0.
+bool overrides_owner(std::uint32_t thread, std::uint32_t uid);
+bool overrides_group(std::uint32_t thread, std::uint32_t gid);
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,65 @@
+// The FUSE protocol as the kernel speaks it on /dev/fuse: <linux/fuse.h>, and what newer kernels
+// added to it after the header that this system ships.
+//
+// It is spoken without libfuse. Version 3.14, which Debian 12 has, lacks what a mount depends on
+// (clearing set-user-id bits in the daemon, mappings of direct handles), and what would be left of
+// it is a copy of these structures.
+#pragma once
+
+#include <linux/fuse.h>
+#include <linux/ioctl.h>
+#include <unistd.h>
+
+#include <cstdint>
+
+namespace plumeria::fuse {
+
+static_assert(FUSE_KERNEL_VERSION == 7);
+
+constexpr std::uint32_t minor_we_speak = 38;  // Structures are those of protocol 7.38.
+constexpr std::uint32_t minor_least = 31;     // Linux 5.4
+
+// Bit 36 of INIT's flags, since 7.39: mappings of files that are read and written directly.
+constexpr std::uint32_t direct_io_allow_mmap_2 = 1u << (36 - 32);
+
+// Linux 6.18, which speaks 7.45, sends FUSE_SYNCFS to every mount of type fuseblk.
+constexpr std::uint32_t minor_with_fuseblk_syncfs = 45;
+// FUSE_HAS_SYNCFS, bit 44 of INIT's flags since 7.47: a privileged daemon may ask for FUSE_SYNCFS.
+constexpr std::uint32_t minor_with_syncfs_flag = 47;
+constexpr std::uint32_t has_syncfs_2 = 1u << (44 - 32);
+
+// Plumeria's own ioctl(2), on any file or directory of a mount: what `plumeria sync` does.
+constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
+
+// Flags of WRITE and OPEN that tell to clear set-user-id and set-group-id bits.
+constexpr std::uint32_t write_kill_suidgid = 1u << 2;
+constexpr std::uint32_t open_kill_suidgid = 1u << 0;
+
+// Since 7.39: a GETATTR whose caller also wants the birth time.
+constexpr std::uint32_t opcode_statx = 52;
+struct StatxTime {
+  std::int64_t seconds;
+  std::uint32_t nanoseconds;
+  std::int32_t reserved;
+};
+struct StatxOut {
+  std::uint64_t attr_valid;  // as in fuse_attr_out
+  std::uint32_t attr_valid_nsec;
+  std::uint32_t flags;
+  std::uint64_t spare[2];
+  // From here on as struct statx of <linux/stat.h>.
+  std::uint32_t mask, blksize;
+  std::uint64_t attributes;
+  std::uint32_t nlink, uid, gid;
+  std::uint16_t mode, spare_mode;
+  std::uint64_t ino, size, blocks, attributes_mask;
+  StatxTime atime, btime, ctime, mtime;
+  std::uint32_t rdev_major, rdev_minor, dev_major, dev_minor;
+  std::uint64_t spare_end[14];
+};
+static_assert(sizeof(StatxOut) == 32 + 256);
+
+// The size of a page of the kernel's page cache, in bytes. A power of two.
+inline const std::uint64_t page_size = ::sysconf(_SC_PAGESIZE);
+
+}  // namespace plumeria::fuse

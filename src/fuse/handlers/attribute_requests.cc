@@ -1,0 +1,176 @@
+#include "fuse/handlers/attribute_requests.h"
+
+#include "fuse/connection/thread_state.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::uint32_t size_attempts_min = 3;
+
+}  // namespace
+
+Task<AttributeRequests::Found> AttributeRequests::get(Turn& turn, lock::Mode mode) {
+  return turn.run([this, inode = turn.inode(), mode](fs::Access access) {
+    return access == fs::Access::under_revoke ? operations_.getattr_under_revoke(inode)
+                                              : operations_.getattr_unless_revoked(inode, mode);
+  });
+}
+
+// Between two attempts nothing is pinned, because the caller that is in the way may need the lock.
+Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn) {
+  const fs::InodeNumber inode = turn.inode();
+  KernelSizes& sizes = cache_.sizes;
+  // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages.
+  const bool is_read = turn.request().kind == DataKind::read;
+  lock::Mode mode = lock::Mode::shared;
+  std::optional<TimePoint> first_attempt;
+  for (std::uint32_t attempts = 0;;) {
+    Found found = co_await get(turn, mode);
+    if (!found) co_return found;
+    const fs::Attributes attributes = found->value;
+    const auto is_settling = [&] { return !is_read && cache_.pages.is_settling(inode); };
+    if (mode == lock::Mode::shared && sizes.may_be_more(inode, attributes.size) &&
+        !cache_.gates.may_cut_pages(inode)) {
+      mode = lock::Mode::exclusive;
+      if (!is_read) turn.wait_for_next_lock();
+      continue;
+    }
+    bool is_last = false;
+    if (!is_settling() && (!sizes.is_exact(inode, attributes.size) ||
+                           kernel_.inodes.has_other_permissions(attributes))) {
+      if (!first_attempt) first_attempt = kernel_.now();
+      is_last = ++attempts >= size_attempts_min && kernel_.now() - *first_attempt >= stuck_timeout;
+      co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last);
+    }
+    const bool is_exact = sizes.is_exact(inode, attributes.size);
+    if (!is_settling() && (is_exact || is_last)) {
+      if (!is_exact) kernel_.report_expired_wait(inode, "the kernel to take the file's size");
+      co_return found;
+    }
+    found->pins.clear();
+    if (is_settling()) {
+      co_await cache_.pages.wait_until_settled(inode);
+    } else {
+      co_await kernel_.connection.pause(*first_attempt);
+    }
+  }
+}
+
+Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
+  if (!cache_.sizes.may_be_outdated(inode)) co_return;
+  const Found found = co_await operations_.getattr_under_revoke(inode);
+  if (found) co_await cache_.sizes.make_at_least(inode, found->value.size);
+}
+
+Task<void> AttributeRequests::getattr(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  for (bool is_repeated = false;; is_repeated = true) {
+    const Status passable = co_await cache_.dentries.wait_until_passable(request);
+    if (!passable) co_return replies_.failed(request, passable.error());
+    Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
+    const Found found = co_await get_with_exact_size(turn);
+    if (!found) co_return replies_.failed(request, found.error());
+    const fs::Attributes& attributes = found->value;
+    if (!is_repeated && cache_.dentries.notices_move(request, attributes)) continue;
+
+    const bool is_covered = covers(found->pins, inode);
+    const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
+    if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
+    if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
+    kernel_.inodes.set_permissions(attributes);
+    cache_.sizes.size_replied(inode, attributes.size);
+    if (inode == fs::root_inode) cache_.sizes.reloader().remember_root(attributes);
+    const Duration timeout = cache_.attributes.grant(
+        request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
+        Effect::caches_attributes);
+    if (request.opcode == opcode_statx) {
+      replies_.with(request, encode_statx(attributes, timeout));
+    } else {
+      replies_.with(request, encode_attributes(attributes, timeout));
+    }
+    co_return;
+  }
+}
+
+void AttributeRequests::direct_write_failed(const Request& request, const fuse_write_in& in) {
+  const TimePoint now = kernel_.now();
+  std::erase_if(failed_writes_,
+                [now](const auto& entry) { return now - entry.second.when > history_timeout; });
+  failed_writes_[request.thread] = {in.fh, now};
+}
+
+// The other parts of an asynchronous write may still arrive.
+void AttributeRequests::heard_from(const Request& request) {
+  if (request.thread != 0 && request.opcode != FUSE_WRITE && request.opcode != FUSE_SETATTR) {
+    failed_writes_.erase(request.thread);
+  }
+}
+
+// The kernel sends the same request as for ftruncate(2). It is harmful only if another mount may
+// have made the file longer than the kernel knows.
+bool AttributeRequests::undoes_failed_write(const Request& request, const fuse_setattr_in& in) {
+  const auto failed = failed_writes_.extract(request.thread);
+  return failed && (in.valid & FATTR_FH) != 0 && in.fh == failed.mapped().handle &&
+         kernel_.now() - failed.mapped().when <= history_timeout &&
+         cache_.sizes.may_be_believed(request.inode, in.size);
+}
+
+Task<AttributeRequests::Found> AttributeRequests::truncate(Turn& turn, Request request,
+                                                           fs::Changes changes, bool undoes_write) {
+  cache_.pages.new_files().forget(request.inode);
+  const auto call = [&](fs::Access access) {
+    if (undoes_write && cache_.sizes.may_be_outdated(request.inode)) {
+      return access == fs::Access::under_revoke
+                 ? operations_.getattr_under_revoke(request.inode)
+                 : operations_.getattr_unless_revoked(request.inode, lock::Mode::exclusive);
+    }
+    return operations_.setattr(request.inode, changes, request.caller, access);
+  };
+  co_return co_await turn.run(call);
+}
+
+Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
+  const fs::InodeNumber inode = request.inode;
+  const fs::Changes changes = decode_changes(in);
+  if (changes.kill_suid && request.caller.uid != 0)
+    request.caller.groups = groups_of(request.thread);
+  cache_.sizes.is_settled(inode);
+  const bool undoes_write = undoes_failed_write(request, in);
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, {in.size, Range::no_end}});
+  // What a mapping has stored is older than the time that is set, and would change it later.
+  if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
+    co_await cache_.pages.flush(inode, Range());
+  }
+  Task<Found> call = changes.size
+                         ? truncate(turn, request, changes, undoes_write)
+                         : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
+  const Found done = co_await call;
+  if (!done) co_return replies_.failed(request, done.error());
+  if (cache_.sizes.may_be_outdated(inode)) {
+    co_await cache_.sizes.make_at_least(inode, done->value.size);
+  }
+  if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
+  kernel_.inodes.set_permissions(done->value);
+  cache_.sizes.will_be(request, done->value.size);
+  // The kernel takes these attributes even if they are invalidated before the caller runs again. So
+  // they get no timeout.
+  replies_.with(request, encode_attributes(done->value, {}));
+}
+
+Task<void> AttributeRequests::statfs(Request request) {
+  const auto found = co_await operations_.statfs();
+  if (!found) co_return replies_.failed(request, found.error());
+  fuse_statfs_out out{};
+  out.st.blocks = found->blocks_total;
+  out.st.bfree = found->blocks_free;
+  out.st.bavail = found->blocks_free;
+  out.st.files = found->inodes_total;
+  out.st.ffree = found->inodes_free;
+  out.st.bsize = static_cast<std::uint32_t>(found->block_size);
+  out.st.frsize = static_cast<std::uint32_t>(found->block_size);
+  out.st.namelen = fs::name_max;
+  replies_.with(request, out);
+}
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,45 @@
+// GETATTR, STATX, SETATTR and STATFS. A reply tells the kernel only a size that it is sure to
+// believe (docs/kernel.md, "Sizes").
+#pragma once
+
+#include <map>
+
+#include "fuse/handlers/handler.h"
+
+namespace plumeria::fuse {
+
+class AttributeRequests : public Handler {
+ public:
+  using Handler::Handler;
+  using Found = Result<fs::Covered<fs::Attributes>>;
+
+  Task<void> getattr(Request request);
+  Task<void> setattr(Request request, fuse_setattr_in in);
+  Task<void> statfs(Request request);
+
+  // The attributes of the turn's file, under a lock of at least `mode`.
+  Task<Found> get(Turn& turn, lock::Mode mode);
+  // The same, after the kernel was made to believe their size. That can fail for as long as another
+  // caller is changing the file; KernelSizes::is_exact() tells.
+  Task<Found> get_with_exact_size(Turn& turn);
+  // After an operation for which the kernel zeroes pages from the end that it knows: lets it know
+  // what other mounts have added.
+  Task<void> catch_up(fs::InodeNumber inode);
+  // A direct WRITE has failed. The kernel may undo it by a truncation to the end that it knows.
+  void direct_write_failed(const Request& request, const fuse_write_in& in);
+  // For every request, when it arrives.
+  void heard_from(const Request& request);
+
+ private:
+  struct FailedWrite {
+    std::uint64_t handle = 0;
+    TimePoint when{};
+  };
+
+  bool undoes_failed_write(const Request& request, const fuse_setattr_in& in);
+  Task<Found> truncate(Turn& turn, Request request, fs::Changes changes, bool undoes_write);
+
+  std::map<std::uint32_t, FailedWrite> failed_writes_;  // by thread
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,45 @@
+// Takes each request apart and starts the handler that answers it, as a task of its own.
+//
+// Threads    The executor's.
+// Ownership  Borrows the CacheParts. Owns the handlers and their tasks.
+#pragma once
+
+#include "fuse/handlers/attribute_requests.h"
+#include "fuse/handlers/data_requests.h"
+#include "fuse/handlers/lock_requests.h"
+#include "fuse/handlers/name_requests.h"
+#include "fuse/handlers/sync_requests.h"
+#include "fuse/handlers/xattr_requests.h"
+
+namespace plumeria::fuse {
+
+class Dispatcher : public Handler {
+ public:
+  // `init` is the reply to INIT.
+  Dispatcher(CacheParts& cache, const fuse_init_out& init);
+
+  void dispatch(Request request, Arguments& arguments);
+  Task<Status> sync() { return syncs_.sync(); }
+  // The connection has ended, and every request that waits for the kernel or a file lock goes on.
+  void stop();
+  std::size_t running() const { return tasks_.running(); }
+
+ private:
+  // Each returns false if the request is not of its group.
+  bool dispatch_names(Request& request, Arguments& arguments);
+  bool dispatch_data(Request& request, Arguments& arguments);
+  bool dispatch_xattrs(Request& request, Arguments& arguments);
+  bool dispatch_unanswered(const Request& request, Arguments& arguments);
+  void dispatch_rest(Request& request, Arguments& arguments);
+
+  const bool is_setxattr_extended_;
+  LockRequests locks_{operations_, replies_};
+  AttributeRequests attributes_{cache_};
+  DataRequests data_{cache_, attributes_, locks_};
+  NameRequests names_{cache_};
+  XattrRequests xattrs_{cache_};
+  SyncRequests syncs_{cache_};
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::fuse

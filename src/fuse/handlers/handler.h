@@ -1,0 +1,42 @@
+// What every class of this directory works with. Each turns requests of the kernel into calls of
+// fs::Operations, and their results into replies.
+//
+// A reply that the kernel may cache is sent in the same step of the executor in which its operation
+// has ended, before the pins that cover it are dropped.
+//
+// Threads    The executor's.
+// Ownership  Borrows the CacheParts.
+#pragma once
+
+#include <algorithm>
+#include <vector>
+
+#include "base/number.h"
+#include "fuse/cache/kernel_cache.h"
+#include "fuse/connection/encode.h"
+
+namespace plumeria::fuse {
+
+// Whether the inode's lock is among the pins, so that what it covers may be cached.
+inline bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
+  const lock::LockName name{lock::LockClass::inode, raw(inode)};
+  return std::ranges::any_of(
+      pins, [&](const clerk::Pin& pin) { return pin.holds() && pin.name() == name; });
+}
+
+class Handler {
+ public:
+  explicit Handler(CacheParts& cache)
+      : cache_(cache),
+        kernel_(cache.kernel),
+        operations_(cache.kernel.operations),
+        replies_(cache.kernel.connection.replies()) {}
+
+ protected:
+  CacheParts& cache_;
+  KernelState& kernel_;
+  fs::Operations& operations_;
+  Replies& replies_;
+};
+
+}  // namespace plumeria::fuse

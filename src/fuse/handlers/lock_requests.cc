@@ -1,0 +1,63 @@
+#include "fuse/handlers/lock_requests.h"
+
+#include "base/number.h"
+
+namespace plumeria::fuse {
+
+Task<void> LockRequests::test(Request request, fuse_lk_in in) {
+  auto found = co_await operations_.test_file_lock(decode_lock(raw(request.inode), in));
+  if (!found) {
+    replies_.failed(request, found.error());
+    co_return;
+  }
+  replies_.with(request, encode_lock(*found));
+}
+
+Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
+  const clerk::FileLock lock = decode_lock(raw(request.inode), in);
+  // From the first fcntl lock on, closing a descriptor of this file drops its owner's locks.
+  const bool has_owner = !lock.is_flock && lock.mode != lock::Mode::none;
+  if (has_owner) owners_[request.inode][lock.owner] = in.fh;
+  if (wait) waiting_.insert(request.unique);
+  auto done = co_await operations_.set_file_lock(lock, wait, request.unique);
+  if (wait) waiting_.erase(request.unique);
+  // Another descriptor that was closed while this one waited has not dropped this lock.
+  if (done && has_owner) owners_[request.inode][lock.owner] = in.fh;
+  replies_.status(request, done);
+}
+
+void LockRequests::interrupt(std::uint64_t unique) {
+  if (waiting_.contains(unique)) operations_.cancel_file_lock(unique);
+}
+
+void LockRequests::interrupt_all() {
+  const std::vector<std::uint64_t> all(waiting_.begin(), waiting_.end());
+  for (const std::uint64_t unique : all) interrupt(unique);
+}
+
+bool LockRequests::had_any(fs::InodeNumber inode, std::uint64_t owner) {
+  const auto owners = owners_.find(inode);
+  return owners != owners_.end() && owners->second.erase(owner) > 0;
+}
+
+Task<void> LockRequests::flush(Request request, fuse_flush_in in) {
+  auto done = co_await operations_.drop_file_locks(request.inode, false, in.lock_owner);
+  replies_.status(request, done);
+}
+
+Task<void> LockRequests::released(fs::InodeNumber inode, std::uint64_t handle) {
+  const auto found = owners_.find(inode);
+  if (found == owners_.end()) co_return;
+  std::vector<std::uint64_t> gone;
+  std::erase_if(found->second, [&](const auto& entry) {
+    if (entry.second != handle) return false;
+    gone.push_back(entry.first);
+    return true;
+  });
+  if (found->second.empty()) owners_.erase(found);
+  for (const std::uint64_t owner : gone) {
+    (void)co_await operations_.drop_file_locks(inode, false, owner);
+  }
+}
+
+}  // namespace plumeria::fuse

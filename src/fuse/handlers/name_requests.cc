@@ -1,0 +1,217 @@
+#include "fuse/handlers/name_requests.h"
+
+#include <absl/container/flat_hash_set.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <cerrno>
+
+#include "fuse/connection/thread_state.h"
+#include "fuse/timeouts.h"
+
+namespace plumeria::fuse {
+namespace {
+
+absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& pins) {
+  absl::flat_hash_set<fs::InodeNumber> covered(pins.size());
+  for (const clerk::Pin& pin : pins) {
+    if (pin.holds() && pin.name().lock_class == lock::LockClass::inode) {
+      covered.insert(fs::InodeNumber{pin.name().number});
+    }
+  }
+  return covered;
+}
+
+}  // namespace
+
+fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view name,
+                                       const fs::Attributes& attributes, Covered covered) {
+  const bool is_found = request.opcode == FUSE_LOOKUP || request.opcode == FUSE_READDIRPLUS;
+  if (!is_found) cache_.attributes.changed(request.inode);
+  cache_.sizes.entry_replied(attributes, /*is_new=*/kernel_.inodes.add(attributes));
+  Timeouts timeouts;
+  timeouts.attributes = cache_.attributes.grant(
+      request, attributes, covered.attributes && cache_.dentries.lets_paths_pass(attributes),
+      is_found ? Effect::caches_attributes : Effect::creates);
+  timeouts.name =
+      cache_.dentries.replied(request, {request.inode, name}, &attributes, covered.name);
+  return encode_entry(attributes, timeouts);
+}
+
+void NameRequests::reply_entry(const Request& request, std::string_view name,
+                               const fs::Attributes& attributes, Covered covered) {
+  const fuse_entry_out entry = add_entry(request, name, attributes, covered);
+  if (replies_.with(request, entry) != 0) cache_.forget(attributes.inode, 1);
+}
+
+Task<void> NameRequests::lookup(Request request, std::string name) {
+  const fs::Dentry dentry{request.inode, name};
+  auto found = co_await operations_.lookup(request.inode, name);
+  bool is_own_name = true;
+  while (found && found->attributes) {
+    const RenameRaces::Decision decision =
+        cache_.dentries.judge(request, dentry, *found->attributes);
+    if (decision.verdict == RenameRaces::Verdict::reply) break;
+    if (decision.verdict == RenameRaces::Verdict::refuse)
+      co_return replies_.failed(request, ESTALE);
+    // If the file is back at the source, this name is worth another look.
+    found->pins.clear();
+    is_own_name = !is_own_name;
+    const Name next = is_own_name ? Name(dentry) : decision.source;
+    found = co_await operations_.lookup(next.parent, next.text);
+  }
+  if (!found) co_return replies_.failed(request, found.error());
+  const bool is_covered = is_own_name && covers(found->pins, request.inode);
+  if (!found->attributes) {
+    const Duration timeout = cache_.dentries.replied(request, dentry, nullptr, is_covered);
+    replies_.with(request, encode_absence(timeout));
+    co_return;
+  }
+  const fs::Attributes& attributes = *found->attributes;
+  const bool is_ignored = cache_.must_be_ignored(attributes);
+  if (is_ignored) kernel_.invalidate_attributes(attributes.inode);
+  reply_entry(request, name, attributes,
+              {is_covered, !is_ignored && covers(found->pins, attributes.inode)});
+}
+
+Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
+  const bool is_plus = request.opcode == FUSE_READDIRPLUS;
+  const std::size_t limit = std::min<std::size_t>(in.size, fs::io_size_max);
+  const auto listing = co_await operations_.readdir(request.inode, in.offset,
+                                                    limit / entry_size(1, is_plus), is_plus);
+  if (!listing) co_return replies_.failed(request, listing.error());
+  const auto covered = covered_by(listing->pins);
+  Bytes out;
+  out.reserve(limit);
+  std::vector<fs::InodeNumber> named;
+  for (const fs::DirectoryEntry& entry : listing->value) {
+    if (out.size() + entry_size(entry.name.size(), is_plus) > limit) break;
+    if (!is_plus) {
+      append_entry(out, entry);
+      continue;
+    }
+    fuse_entry_out head{};  // Without an inode, the kernel only passes the name on.
+    if (entry.attributes && !cache_.must_be_ignored(*entry.attributes) &&
+        cache_.dentries.may_list({request.inode, entry.name}, *entry.attributes)) {
+      head = add_entry(request, entry.name, *entry.attributes,
+                       {covered.contains(request.inode), covered.contains(entry.inode)});
+      named.push_back(entry.inode);
+    }
+    append_entry_plus(out, entry, head);
+  }
+  if (replies_.send(request, out.data(), out.size()) == 0) co_return;
+  for (const fs::InodeNumber inode : named) cache_.forget(inode, 1);
+}
+
+Task<void> NameRequests::readlink(Request request) {
+  const auto target = co_await operations_.readlink(request.inode);
+  if (!target) co_return replies_.failed(request, target.error());
+  replies_.send(request, target->data(), target->size());
+}
+
+// The kernel takes the attributes of these replies even if they are invalidated before the caller
+// runs again. Those of a new inode are cached all the same, because opening it needs them.
+void NameRequests::reply_made(const Request& request, std::string_view name, const Made& made) {
+  if (!made) return replies_.failed(request, made.error());
+  const bool is_new = request.opcode != FUSE_LINK;
+  reply_entry(request, name, made->value,
+              {covers(made->pins, request.inode), is_new && covers(made->pins, made->value.inode)});
+}
+
+Task<void> NameRequests::make(Request request, std::string name, std::uint32_t mode,
+                              std::uint32_t rdev) {
+  Task<Made> call = S_ISDIR(mode)
+                        ? operations_.mkdir(request.inode, name, mode, request.caller)
+                        : operations_.mknod(request.inode, name, mode, rdev, request.caller);
+  const Made made = co_await call;
+  reply_made(request, name, made);
+}
+
+Task<void> NameRequests::symlink(Request request, std::string name, std::string target) {
+  const Made made =
+      co_await operations_.symlink(request.inode, name, std::move(target), request.caller);
+  reply_made(request, name, made);
+}
+
+Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::string name) {
+  const Made made = co_await operations_.link(inode, request.inode, name);
+  reply_made(request, name, made);
+}
+
+// It goes by the name, so that it works for callers of thread 0 too.
+bool NameRequests::is_second_create(const Request& request, const std::string& name) {
+  if (refused_creates_.empty()) return false;
+  std::erase_if(refused_creates_, [now = kernel_.now()](const auto& refused) {
+    return now - refused.second > history_timeout;
+  });
+  return refused_creates_.contains({request.inode, name});
+}
+
+// Another mount may have made the file after the kernel had looked. Without O_EXCL the call is then
+// refused with ESTALE, so that the kernel looks again and opens the file with all its checks. But it
+// does so only once, and the second time the file system must open whatever it finds.
+Task<void> NameRequests::create(Request request, std::string name, fuse_create_in in) {
+  const bool is_exclusive = (in.flags & O_EXCL) != 0;
+  const bool must_open = !is_exclusive && is_second_create(request, name);
+  if (must_open) request.caller.groups = groups_of(request.thread);
+  // For a file without a name, O_EXCL means that it cannot be linked.
+  const std::uint32_t flags = must_open || name.empty() ? in.flags : in.flags | O_EXCL;
+  const auto made =
+      co_await operations_.create(request.inode, name, in.mode, flags, request.caller);
+  if (!made && made.error().code == Errc::exist && !is_exclusive) {
+    refused_creates_[{request.inode, name}] = kernel_.now();
+    co_return replies_.failed(request, ESTALE);
+  }
+  if (!made) co_return replies_.failed(request, made.error());
+  const fs::InodeNumber inode = made->entry.value.inode;
+  const std::vector<clerk::Pin>& pins = made->entry.pins;
+  struct {
+    fuse_entry_out entry;
+    fuse_open_out open;
+  } out{};
+  out.entry = add_entry(request, name, made->entry.value,
+                        {covers(pins, request.inode), !must_open && covers(pins, inode)});
+  out.open = {.fh = raw(made->handle), .open_flags = kernel_.handles.reply_flags(in.flags)};
+  // This cannot wait for an invalidation, as it has pins. Without the flag the kernel makes one.
+  if (cache_.lease.has_old_pages(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};
+  kernel_.handles.opening(inode);
+  cache_.pages.opened(inode, made->handle, in.flags);
+  if (replies_.with(request, out) == 0) {
+    const bool only_fills = !must_open && (in.flags & (O_ACCMODE | O_DIRECT)) == O_WRONLY;
+    if (only_fills) cache_.pages.new_files().made(inode);
+    co_return;
+  }
+  kernel_.handles.closed(inode, made->handle);
+  cache_.forget(inode, 1);
+  (void)co_await operations_.release(made->handle);
+}
+
+Task<void> NameRequests::remove(Request request, std::string name) {
+  Task<Status> call = request.opcode == FUSE_RMDIR
+                          ? operations_.rmdir(request.inode, name, request.caller)
+                          : operations_.unlink(request.inode, name, request.caller);
+  const Status done = co_await call;
+  cache_.attributes.removal_replied(request);
+  if (done) {
+    cache_.dentries.removed({request.inode, name});
+    cache_.attributes.changed(request.inode);
+  }
+  replies_.status(request, done);
+}
+
+// The file system reports what it has moved by fs::Upcalls::renamed().
+Task<void> NameRequests::rename(Request request, std::string name, std::string new_name,
+                                std::uint32_t flags) {
+  const Status done = co_await operations_.rename(request.inode, name, request.new_parent, new_name,
+                                                  flags, request.caller);
+  cache_.attributes.removal_replied(request);
+  if (done) {
+    cache_.attributes.changed(request.inode);
+    if (request.new_parent != request.inode) cache_.attributes.changed(request.new_parent);
+  } else if (done.error().code == Errc::stale) {
+    cache_.dentries.rename_refused(request, {request.new_parent, new_name});
+  }
+  replies_.status(request, done);
+}
+
+}  // namespace plumeria::fuse

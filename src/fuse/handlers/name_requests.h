@@ -1,0 +1,46 @@
+// The requests that find, list, make and remove names (docs/kernel.md, "Dentries"). Each inode that
+// a reply names counts as a lookup until the kernel forgets it.
+#pragma once
+
+#include <map>
+#include <string>
+#include <utility>
+
+#include "fuse/handlers/handler.h"
+
+namespace plumeria::fuse {
+
+class NameRequests : public Handler {
+ public:
+  using Handler::Handler;
+
+  Task<void> lookup(Request request, std::string name);
+  Task<void> readdir(Request request, fuse_read_in in);
+  Task<void> readlink(Request request);
+  Task<void> make(Request request, std::string name, std::uint32_t mode, std::uint32_t rdev);
+  Task<void> symlink(Request request, std::string name, std::string target);
+  Task<void> link(Request request, fs::InodeNumber inode, std::string name);
+  Task<void> create(Request request, std::string name, fuse_create_in in);
+  Task<void> remove(Request request, std::string name);
+  Task<void> rename(Request request, std::string name, std::string new_name, std::uint32_t flags);
+
+ private:
+  using Made = Result<fs::Covered<fs::Attributes>>;
+  // Which parts of an entry the kernel may cache.
+  struct Covered {
+    bool name = false, attributes = false;
+  };
+
+  // Records an entry that the next reply gives to the kernel, and encodes it.
+  fuse_entry_out add_entry(const Request& request, std::string_view name,
+                           const fs::Attributes& attributes, Covered covered);
+  void reply_entry(const Request& request, std::string_view name, const fs::Attributes& attributes,
+                   Covered covered);
+  void reply_made(const Request& request, std::string_view name, const Made& made);
+  bool is_second_create(const Request& request, const std::string& name);
+
+  // The names whose CREATE was refused with ESTALE, and when.
+  std::map<std::pair<fs::InodeNumber, std::string>, TimePoint> refused_creates_;
+};
+
+}  // namespace plumeria::fuse

@@ -1,0 +1,34 @@
+#include "fuse/handlers/sync_requests.h"
+
+#include <cerrno>
+#include <utility>
+
+namespace plumeria::fuse {
+
+Task<void> SyncRequests::syncfs(Request request) {
+  const Status synced = co_await operations_.sync_everything();
+  if (!synced) unreported_ = synced;
+  replies_.status(request, synced);
+}
+
+Task<Status> SyncRequests::sync() {
+  co_await cache_.flush_mappings();
+  const Status synced = co_await operations_.sync_everything();
+  const Status earlier = std::exchange(unreported_, Status());
+  co_return earlier ? synced : earlier;
+}
+
+Task<void> SyncRequests::ioctl(Request request, std::uint32_t command) {
+  if (command != ioctl_sync) {
+    replies_.failed(request, ENOSYS);  // The kernel makes ENOTTY of it.
+    co_return;
+  }
+  const Status synced = co_await sync();
+  if (synced) {
+    replies_.with(request, fuse_ioctl_out{});
+  } else {
+    replies_.failed(request, synced.error());
+  }
+}
+
+}  // namespace plumeria::fuse

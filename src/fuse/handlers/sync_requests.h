@@ -1,0 +1,29 @@
+// The requests to make everything durable that this mount has accepted: FUSE_SYNCFS, and the two
+// ways of `plumeria sync`.
+//
+// Errors  The file system reports lost changes to one sync only. FUSE_SYNCFS also comes from
+//         sync(2), which discards the error, so it is kept for the next `plumeria sync` as well.
+#pragma once
+
+#include <cstdint>
+
+#include "fuse/handlers/handler.h"
+
+namespace plumeria::fuse {
+
+class SyncRequests : public Handler {
+ public:
+  using Handler::Handler;
+
+  // The kernel has written the dirty pages of mappings before it sends this.
+  Task<void> syncfs(Request request);
+  // Has the kernel write those pages first.
+  Task<Status> sync();
+  // ioctl_sync is sync(); there is no other command.
+  Task<void> ioctl(Request request, std::uint32_t command);
+
+ private:
+  Status unreported_;
+};
+
+}  // namespace plumeria::fuse

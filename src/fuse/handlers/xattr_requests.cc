@@ -1,0 +1,96 @@
+#include "fuse/handlers/xattr_requests.h"
+
+#include <errno.h>
+
+#include "fuse/connection/wire.h"
+
+namespace plumeria::fuse {
+namespace {
+
+constexpr std::string_view acl_prefix = "system.posix_acl_";
+constexpr std::string_view for_root_alone = "trusted.";
+
+}  // namespace
+
+void XattrRequests::reply_bytes(const Request& request, std::uint32_t size, ByteView bytes) {
+  if (size == 0) {
+    fuse_getxattr_out out{};
+    out.size = static_cast<std::uint32_t>(bytes.size());
+    replies_.with(request, out);
+  } else if (bytes.size() > size) {
+    replies_.failed(request, ERANGE);
+  } else {
+    replies_.send(request, bytes.data(), bytes.size());
+  }
+}
+
+void XattrRequests::reply_value(const Request& request, std::uint32_t size,
+                                const std::optional<Bytes>& value) {
+  if (value) {
+    reply_bytes(request, size, *value);
+  } else {
+    replies_.failed(request, ENODATA);
+  }
+}
+
+Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string name) {
+  return name.starts_with(acl_prefix) ? get_acl(request, size, std::move(name))
+                                      : get_other(request, size, std::move(name));
+}
+
+// A list, or that there is none, is cached by the kernel, and invalidated with the attributes.
+Task<void> XattrRequests::get_acl(Request request, std::uint32_t size, std::string name) {
+  auto found = co_await operations_.getxattr(request.inode, std::move(name));
+  if (!found) {
+    replies_.failed(request, found.error());
+    co_return;
+  }
+  cache_.attributes.acl_replied(request.inode);
+  reply_value(request, size, found->value);
+}
+
+// A write(2) may be waiting for this one, to learn whether there is security.capability.
+Task<void> XattrRequests::get_other(Request request, std::uint32_t size, std::string name) {
+  Turn turn(cache_.gates, request.inode, {request.unique, DataKind::attributes, {0, 0}});
+  const auto call = [&](fs::Access access) {
+    return operations_.getxattr_unless_revoked(request.inode, name, access);
+  };
+  const auto found = co_await turn.run(call);
+  if (!found) {
+    replies_.failed(request, found.error());
+  } else {
+    reply_value(request, size, *found);
+  }
+}
+
+Task<void> XattrRequests::list(Request request, std::uint32_t size) {
+  auto names = co_await operations_.listxattr(request.inode);
+  if (!names) {
+    replies_.failed(request, names.error());
+    co_return;
+  }
+  std::string all;
+  for (const std::string& name : *names) {
+    if (name.starts_with(for_root_alone) && request.caller.uid != 0) continue;
+    all.append(name).push_back('\0');
+  }
+  reply_bytes(request, size, as_bytes(all));
+}
+
+Task<void> XattrRequests::change(Request request, Task<Status> operation) {
+  const Status done = co_await operation;
+  cache_.attributes.changed(request.inode);
+  replies_.status(request, done);
+}
+
+Task<void> XattrRequests::set(Request request, fuse_setxattr_in in, std::string name, Bytes value) {
+  const bool kill_sgid = (in.setxattr_flags & FUSE_SETXATTR_ACL_KILL_SGID) != 0;
+  return change(request, operations_.setxattr(request.inode, std::move(name), std::move(value),
+                                              in.flags, kill_sgid, request.caller));
+}
+
+Task<void> XattrRequests::remove(Request request, std::string name) {
+  return change(request, operations_.removexattr(request.inode, std::move(name), request.caller));
+}
+
+}  // namespace plumeria::fuse

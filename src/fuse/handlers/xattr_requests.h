@@ -1,0 +1,29 @@
+// The requests for extended attributes. Of these the kernel caches only access control lists.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "fuse/handlers/handler.h"
+
+namespace plumeria::fuse {
+
+class XattrRequests : public Handler {
+ public:
+  using Handler::Handler;
+
+  // `size`: the bytes that the caller's buffer holds; 0: it asks for the length.
+  Task<void> get(Request request, std::uint32_t size, std::string name);
+  Task<void> list(Request request, std::uint32_t size);
+  Task<void> set(Request request, fuse_setxattr_in in, std::string name, Bytes value);
+  Task<void> remove(Request request, std::string name);
+
+ private:
+  Task<void> get_acl(Request request, std::uint32_t size, std::string name);
+  Task<void> get_other(Request request, std::uint32_t size, std::string name);
+  Task<void> change(Request request, Task<Status> operation);
+  void reply_value(const Request& request, std::uint32_t size, const std::optional<Bytes>& value);
+  void reply_bytes(const Request& request, std::uint32_t size, ByteView bytes);
+};
+
+}  // namespace plumeria::fuse

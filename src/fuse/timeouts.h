@@ -1,0 +1,31 @@
+// The time constants of the kernel layer. docs/kernel.md gives the window that each one leaves.
+#pragma once
+
+#include "base/time.h"
+
+namespace plumeria::fuse {
+
+// The timeout of what the kernel caches if no other mount can change the files.
+constexpr Duration for_ever = Duration::max();
+// How long a past request is remembered where its sequel may be slow to come: the second try of a
+// call, or the loss of a change that is not yet durable.
+constexpr Duration history_timeout = 5s;
+// The longest that the kernel uses a dentry or attributes of a shared store without asking again.
+constexpr Duration cache_timeout_max = 1s;
+// How long a revoke waits for a thread to take its reply.
+constexpr Duration reply_timeout = 200ms;
+// How long a call waits for the kernel to follow a directory that another mount has renamed.
+constexpr Duration follow_timeout = 100ms;
+// A thread of the daemon that sleeps in the kernel for this long is waiting for a caller.
+constexpr Duration stuck_timeout = 20ms;
+// How long a revoke lets a reader use a page that it has just been given.
+constexpr Duration reader_timeout = 10ms;
+// After this time a caller that /proc does not show is assumed to have taken its reply.
+constexpr Duration unseen_caller_timeout = 2ms;
+// The shortest pause between two looks at a thread. It grows up to reader_timeout.
+constexpr Duration poll_interval = 100us;
+
+static_assert(poll_interval < unseen_caller_timeout && unseen_caller_timeout < reader_timeout);
+static_assert(stuck_timeout < follow_timeout && reply_timeout < cache_timeout_max);
+
+}  // namespace plumeria::fuse
