@@ -23,6 +23,7 @@ bool plant_named(std::string_view name) {
       {"in_transition_ignored", Fault::in_transition_ignored},
       {"kernel_invalidation_left_out", Fault::kernel_invalidation_left_out},
       {"stale_end_ignored", Fault::stale_end_ignored},
+      {"clean_data_survive_revoke", Fault::clean_data_survive_revoke},
       {"logged_data_overwritten", Fault::logged_data_overwritten},
       {"renewal_counted_from_reply", Fault::renewal_counted_from_reply},
       {"locked_out_of_order", Fault::locked_out_of_order},

@@ -130,6 +130,7 @@ struct FileState {
 };
 
 class Allocator;
+class DataCache;
 class LoggedData;
 class NewBlocks;
 class Orphans;
@@ -148,6 +149,7 @@ struct Core {
   bool lease_lost = false;  // implies `stopping`
 
   Allocator* allocator = nullptr;
+  DataCache* data_cache = nullptr;
   Orphans* orphans = nullptr;
   LoggedData* logged_data = nullptr;
   NewBlocks* new_blocks = nullptr;
