@@ -122,6 +122,17 @@ Task<Result<fs::Operations::LookupReply>> ReferenceFileSystem::lookup(InodeNumbe
   co_return found;
 }
 
+Task<Result<Covered<std::vector<InodeNumber>>>> ReferenceFileSystem::find_names(
+    InodeNumber inode, std::vector<std::string> names) {
+  Covered<std::vector<InodeNumber>> found;
+  Node* in = find(inode);
+  for (const std::string& name : names) {
+    const Node* node = in != nullptr ? child(*in, name) : nullptr;
+    found.value.push_back(node != nullptr ? node->attributes.inode : InodeNumber{});
+  }
+  co_return found;
+}
+
 Task<Result<Covered<Attributes>>> ReferenceFileSystem::getattr(InodeNumber inode) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
@@ -141,12 +152,10 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::setattr(InodeNumber inode
     attributes.size = *changes.size;
     attributes.mtime = now;
   }
-  if (changes.kill_suid) {
-    const std::uint32_t mode = without_set_ids(attributes, caller.gid == attributes.gid);
-    const bool is_all = !changes.size && !changes.uid && !changes.gid;
-    if (is_all && mode != attributes.mode && caller.uid != attributes.uid)
-      co_return fail(Errc::not_permitted);
-    attributes.mode = mode;
+  // A chown(-1, -1) of another user's file succeeds and leaves the set-id bits (docs/limits.md).
+  const bool only_kills = !changes.size && !changes.uid && !changes.gid;
+  if (changes.kill_suid && (!only_kills || caller.uid == 0 || caller.uid == attributes.uid)) {
+    attributes.mode = without_set_ids(attributes, caller.gid == attributes.gid);
   }
   if (changes.mode && node->xattrs.contains(access_list)) {
     fs::Acl list = fs::decode_acl(node->xattrs[access_list]).value();

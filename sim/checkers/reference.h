@@ -24,7 +24,8 @@ class ReferenceFileSystem final : public fs::Operations {
 
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber) override {}
-  Task<Result<clerk::Pin>> keep(fs::InodeNumber) override { co_return clerk::Pin(); }
+  Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
+      fs::InodeNumber inode, std::vector<std::string> names) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr_under_revoke(fs::InodeNumber inode) override {
     return getattr(inode);  // There are no locks here.
@@ -55,6 +56,10 @@ class ReferenceFileSystem final : public fs::Operations {
   Task<Status> release(fs::HandleId handle) override;
   Task<Result<Bytes>> read(fs::InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                            fs::Access access) override;
+  Task<Result<Bytes>> read_direct(fs::InodeNumber inode, std::uint64_t offset,
+                                  std::uint32_t size) override {
+    return read(inode, offset, size, fs::Access::normal);
+  }
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                      bool append, const fs::Unprivileged* by, bool durable,
                                      fs::Access access) override;

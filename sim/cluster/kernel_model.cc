@@ -165,8 +165,7 @@ Task<Status> Kernel::chmod(std::string path, std::uint32_t mode) {
 
 Task<Status> Kernel::chown(std::string path, std::optional<std::uint32_t> uid,
                            std::optional<std::uint32_t> gid) {
-  return change_attributes(std::move(path),
-                           {.uid = uid, .gid = gid, .kill_suid = true, .is_chown = true});
+  return change_attributes(std::move(path), {.uid = uid, .gid = gid, .kill_suid = true});
 }
 
 Task<Status> Kernel::utimens(std::string path, std::optional<WallTime> atime,

@@ -359,7 +359,6 @@ TEST(ReuseTest, NothingIsMovedIntoARemovedDirectoryWhoseParentIsFree) {
   }
   const auto above = cluster.run(0, kernel.stat("above")).value().inode;
   const auto gone = cluster.run(0, kernel.stat("above/gone")).value().inode;
-  const auto kept = cluster.run(0, operations.keep(gone));
   ASSERT_TRUE(cluster.run(0, operations.rmdir(above, "gone", {})));
   ASSERT_TRUE(cluster.run(0, operations.rmdir(fs::root_inode, "above", {})));
   cluster.simulation().run_for(1s);
