@@ -50,6 +50,10 @@ Block* BlockCache::enter(BlockId id, LockName lock) {
   block->id_ = id;
   join_lock(block, lock);
   blocks_[id] = std::move(owned);
+  if (blocks_.size() > peak_blocks_) {
+    peak_blocks_ = blocks_.size();
+    if (growth_callback_) growth_callback_();
+  }
   return block;
 }
 

@@ -49,6 +49,9 @@ using wal::LogPosition;
 
 class BlockCache;
 
+// The memory that a cached block takes, with its bookkeeping, in bytes.
+constexpr std::uint64_t block_memory = format::block_size + 256;
+
 // The bytes of a block, from a memory pool. (A std::pmr::vector would copy them one by one.)
 class BlockBytes {
  public:
@@ -205,6 +208,10 @@ class BlockCache {
   // post.
   double pressure() const;
   void on_pressure(Callback callback) { pressure_callback_ = std::move(callback); }
+  // The most blocks that were cached at once; their memory stays with the cache. The callback runs
+  // whenever that number has grown, and must not call anything else of the cache.
+  std::uint64_t peak_blocks() const { return peak_blocks_; }
+  void on_growth(Callback callback) { growth_callback_ = std::move(callback); }
   // The locks under which something was changed whose record is not durable.
   std::vector<LockName> locks_not_durable() const;
   BlockCacheStatus status() const;
@@ -255,7 +262,8 @@ class BlockCache {
   LogPosition newest_record_{}, newest_other_record_{};
   LogPosition committed_in_place_{};  // All records up to this one are durable or in place.
   BlockCacheStatus counters_;
-  Callback pressure_callback_;
+  std::uint64_t peak_blocks_ = 0;
+  Callback pressure_callback_, growth_callback_;
 };
 
 // An atomic change of several blocks, in memory and in the log. Undone by the destructor unless

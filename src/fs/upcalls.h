@@ -32,6 +32,10 @@ class Upcalls {
   // background, so that it forgets the inode as soon as no process holds it.
   virtual void prune(InodeNumber) {}
 
+  // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
+  // no copy of its own after write-back.
+  virtual bool caches_writes(InodeNumber) const { return false; }
+
   // The kernel has checked permissions against the file as it had cached it, but another mount may
   // have changed the file since. These two repeat the check under the lock. They may be slow, so
   // they are called only when the answer matters.

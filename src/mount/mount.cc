@@ -143,7 +143,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
     disk.forget(lease);
     co_return fail(begun.error());
   }
-  const std::uint64_t blocks = options.cache_size * 3 / 4 / (format::block_size + 256);
+  const std::uint64_t blocks = options.cache_size * 3 / 4 / cache::block_memory;
   fresh->cache = std::make_unique<cache::BlockCache>(world, disk, *fresh->log, *fresh->clerk,
                                                      blocks, superblock.geometry);
   fs::FileSystemOptions fs_options;

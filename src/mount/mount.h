@@ -36,7 +36,7 @@ namespace plumeria::mount {
 
 struct MountOptions {
   std::string label;                        // host:directory, for status and messages
-  std::uint64_t cache_size = 256ull << 20;  // bytes of metadata blocks and dirty data together
+  std::uint64_t cache_size = 256ull << 20;  // bytes of metadata blocks and file data together
   Duration join_timeout = 30s;              // how long start() tries to reach the lock server
   Duration write_back_interval = 1s;        // the longest that a change stays in memory only
   double trim_log_above = wal::trim_above_default;
@@ -52,6 +52,7 @@ struct MountStatus {
   clerk::ClerkStatus clerk;
   wal::LogStatus log;
   std::uint64_t cache_size = 0, cache_used = 0, dirty_blocks = 0, dirty_data = 0;  // bytes; blocks
+  std::uint64_t clean_data = 0;  // bytes of cached file data, including those being read ahead
   std::uint64_t open_files = 0, lost_files = 0, rejoins = 0;
   std::uint64_t losses_of_changes = 0;  // grows whenever a file or directory loses changes
   bool rejoining = false;               // a lease was lost, and its cleanup has not finished
