@@ -204,7 +204,7 @@ Task<Result<Covered<Attributes>>> ReferenceFileSystem::symlink(InodeNumber paren
 }
 
 Task<Result<Covered<Attributes>>> ReferenceFileSystem::link(InodeNumber inode, InodeNumber parent,
-                                                            std::string name) {
+                                                            std::string name, std::uint64_t) {
   auto in = directory(parent);
   if (!in) co_return fail(in.error());
   Node* node = find(inode);
@@ -363,7 +363,7 @@ Task<Result<Bytes>> ReferenceFileSystem::read(InodeNumber inode, std::uint64_t o
 Task<Result<fs::WriteReply>> ReferenceFileSystem::write(InodeNumber inode, std::uint64_t offset,
                                                         SharedBytes data, bool append,
                                                         const fs::Unprivileged* by, bool,
-                                                        fs::Access) {
+                                                        fs::Access, std::uint64_t) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   if (append) offset = node->data.size();
@@ -384,7 +384,7 @@ Task<Result<fs::WriteReply>> ReferenceFileSystem::write_mapped(InodeNumber inode
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = std::max<std::uint64_t>(node->data.size(), offset);
   data = data.slice(0, std::min<std::uint64_t>(data.size(), end - offset));
-  auto written = co_await write(inode, offset, std::move(data), false, nullptr, false, access);
+  auto written = co_await write(inode, offset, std::move(data), false, nullptr, false, access, 0);
   co_return written;
 }
 
@@ -414,7 +414,7 @@ Task<Result<fs::FileSystemStatistics>> ReferenceFileSystem::statfs() {
 }
 Task<Status> ReferenceFileSystem::fallocate(InodeNumber inode, std::uint64_t offset,
                                             std::uint64_t length, std::uint32_t mode,
-                                            const fs::Unprivileged* by, fs::Access) {
+                                            const fs::Unprivileged* by, fs::Access, std::uint64_t) {
   Node* node = find(inode);
   if (node == nullptr) co_return fail(Errc::stale);
   const std::uint64_t end = offset + length;

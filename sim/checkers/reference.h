@@ -45,7 +45,7 @@ class ReferenceFileSystem final : public fs::Operations {
   Task<Result<fs::Covered<fs::Attributes>>> symlink(fs::InodeNumber parent, std::string name,
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
-                                                 std::string name) override;
+                                                 std::string name, std::uint64_t request) override;
   Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
@@ -62,12 +62,12 @@ class ReferenceFileSystem final : public fs::Operations {
   }
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                      bool append, const fs::Unprivileged* by, bool durable,
-                                     fs::Access access) override;
+                                     fs::Access access, std::uint64_t request) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
                                             SharedBytes data, fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                         std::uint32_t mode, const fs::Unprivileged* by,
-                         fs::Access access) override;
+                         std::uint32_t mode, const fs::Unprivileged* by, fs::Access access,
+                         std::uint64_t request) override;
   // The reference knows no holes.
   Task<Result<std::uint64_t>> seek(fs::InodeNumber inode, std::uint64_t offset, bool hole,
                                    fs::Access access) override;

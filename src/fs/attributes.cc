@@ -158,6 +158,7 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   } else if (kills_sgid) {
     changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
   }
+  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   if (changes.size) {
     CO_TRY_STATUS(core_.check_handles(*block));
     if (view.is_directory()) co_return fail(Errc::is_directory);
@@ -176,10 +177,12 @@ Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Ch
   co_return reply;
 }
 
-std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size) {
+std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size,
+                                                        std::uint64_t request) {
   if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
   const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
   if (!block || !open_files_.has_writer(inode) || !core_.check_handles(block)) return {};
+  if (!upcalls_.may_take_effect(request)) return {};
   FileState& file = core_.file(inode);
   file.promised_size = size;
   return attributes_of(block.bytes(), &file);

@@ -39,7 +39,8 @@ class InodeAttributes {
                                             Access access);
   Task<Result<std::string>> readlink(InodeNumber inode);
   // See FileSystem::promise_size().
-  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size);
+  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
+                                         std::uint64_t request);
   void end_promise(InodeNumber inode);
 
   // Sets the size after kill_privileges(). `unprivileged` is null for a caller that may keep set-id

@@ -39,8 +39,8 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       attributes_(core_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
                   change_gate_),
       xattrs_(core_, upcalls, allocator_, lost_data_, inodes_, holds_, change_gate_, free_space_),
-      file_io_(core_, tasks_, lost_data_, inodes_, open_files_, holds_, write_back_, change_gate_,
-               free_space_, attributes_, options.disk_is_remote),
+      file_io_(core_, tasks_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
+               change_gate_, free_space_, attributes_, options.disk_is_remote),
       lookup_(core_, tasks_, look_ahead_, lost_data_, inodes_, attributes_),
       creation_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, open_files_,
                 change_gate_, free_space_, attributes_, lookup_),
@@ -173,8 +173,8 @@ Task<Result<Covered<Attributes>>> FileSystem::symlink(InodeNumber parent, std::s
 }
 
 Task<Result<Covered<Attributes>>> FileSystem::link(InodeNumber inode, InodeNumber parent,
-                                                   std::string name) {
-  return links_.link(inode, parent, std::move(name));
+                                                   std::string name, std::uint64_t request) {
+  return links_.link(inode, parent, std::move(name), request);
 }
 
 Task<Status> FileSystem::unlink(InodeNumber parent, std::string name, Caller caller) {
@@ -215,8 +215,8 @@ Task<Result<Bytes>> FileSystem::read_direct(InodeNumber inode, std::uint64_t off
 
 Task<Result<WriteReply>> FileSystem::write(InodeNumber inode, std::uint64_t offset,
                                            SharedBytes data, bool append, const Unprivileged* by,
-                                           bool durable, Access access) {
-  return file_io_.write(inode, offset, std::move(data), append, by, durable, access);
+                                           bool durable, Access access, std::uint64_t request) {
+  return file_io_.write(inode, offset, std::move(data), append, by, durable, access, request);
 }
 
 Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64_t offset,
@@ -225,8 +225,9 @@ Task<Result<WriteReply>> FileSystem::write_mapped(InodeNumber inode, std::uint64
 }
 
 Task<Status> FileSystem::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                                   std::uint32_t mode, const Unprivileged* by, Access access) {
-  return file_io_.fallocate(inode, offset, length, mode, by, access);
+                                   std::uint32_t mode, const Unprivileged* by, Access access,
+                                   std::uint64_t request) {
+  return file_io_.fallocate(inode, offset, length, mode, by, access, request);
 }
 
 Task<Result<std::uint64_t>> FileSystem::seek(InodeNumber inode, std::uint64_t offset, bool hole,

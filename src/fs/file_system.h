@@ -95,8 +95,8 @@ class FileSystem : public Operations {
                                           Caller caller) override;
   Task<Result<Covered<Attributes>>> symlink(InodeNumber parent, std::string name,
                                             std::string target, Caller caller) override;
-  Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
-                                         std::string name) override;
+  Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name,
+                                         std::uint64_t request) override;
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) override;
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) override;
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
@@ -110,12 +110,13 @@ class FileSystem : public Operations {
   Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset,
                                   std::uint32_t size) override;
   Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                 bool append, const Unprivileged* by, bool durable,
-                                 Access access) override;
+                                 bool append, const Unprivileged* by, bool durable, Access access,
+                                 std::uint64_t request) override;
   Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                         Access access) override;
   Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                         std::uint32_t mode, const Unprivileged* by, Access access) override;
+                         std::uint32_t mode, const Unprivileged* by, Access access,
+                         std::uint64_t request) override;
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                    Access access) override;
   Task<Status> fsync(InodeNumber inode, bool data_only) override;
@@ -155,8 +156,9 @@ class FileSystem : public Operations {
   // end_promise(). Meanwhile the caller holds off the release of the lock and all calls on the
   // data. Returns the attributes. Returns and promises nothing unless the file has a writer here,
   // this mount surely holds its exclusive lock, and its inode is in the cache. Never waits.
-  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size) {
-    return attributes_.promise_size(inode, size);
+  std::optional<Attributes> promise_size(InodeNumber inode, std::uint64_t size,
+                                         std::uint64_t request) {
+    return attributes_.promise_size(inode, size, request);
   }
   void end_promise(InodeNumber inode) { attributes_.end_promise(inode); }
   bool allocates_from(std::uint64_t alloc_group) const {

@@ -17,6 +17,9 @@
 //              retries. Waiting could deadlock, because the revoke may be waiting for the request's
 //              page. An operation that was waiting before the revoke began is served before the
 //              lock is released, if the mode that is held suffices.
+// Killing      An operation that changes something gets a `request`, by itself or in its Caller.
+//              Just before its first change it asks Upcalls::may_take_effect() about that number,
+//              and fails with Errc::interrupted if its caller has been killed meanwhile.
 // Threads      The executor's.
 // Errors       The POSIX values of Errc. `fuse` turns Errc::lost and Errc::unavailable into EIO.
 #pragma once
@@ -65,6 +68,7 @@ struct Caller {
   std::uint32_t umask = 0;
   std::vector<std::uint32_t> groups;  // supplementary; filled only where an operation says so
   std::uint32_t thread = 0;           // its id, for fs::Upcalls; 0: unknown
+  std::uint64_t request = 0;          // names the call for fs::Upcalls; 0: it cannot be killed
 };
 
 // A caller whose changes to a file's data clear the file's set-id bits: set-user-id always, and
@@ -174,7 +178,7 @@ class Operations {
   virtual Task<Result<Covered<Attributes>>> symlink(InodeNumber parent, std::string name,
                                                     std::string target, Caller caller) = 0;
   virtual Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent,
-                                                 std::string name) = 0;
+                                                 std::string name, std::uint64_t request = 0) = 0;
   virtual Task<Status> unlink(InodeNumber parent, std::string name, Caller caller) = 0;
   virtual Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller) = 0;
   // flags: RENAME_NOREPLACE, RENAME_EXCHANGE or RENAME_WHITEOUT of <linux/fs.h>; others give
@@ -212,7 +216,7 @@ class Operations {
   // crash when this returns, as after fsync(), which the kernel could send only after the reply.
   virtual Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                          bool append, const Unprivileged* by, bool durable,
-                                         Access access) = 0;
+                                         Access access, std::uint64_t request = 0) = 0;
   // Writes bytes of a shared mapping. Stores into a mapping never extend a file, so bytes beyond
   // the end are dropped (the kernel may believe the file to be longer, and sends whole pages). As
   // on Linux's own file systems, they clear no set-id bits.
@@ -222,7 +226,8 @@ class Operations {
   // allocates, PUNCH_HOLE (with KEEP_SIZE) makes a hole, and ZERO_RANGE zeroes; others give
   // Errc::not_supported. `by` is as for write().
   virtual Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                                 std::uint32_t mode, const Unprivileged* by, Access access) = 0;
+                                 std::uint32_t mode, const Unprivileged* by, Access access,
+                                 std::uint64_t request = 0) = 0;
   // SEEK_HOLE or SEEK_DATA. Errc::no_device (ENXIO) as lseek(2).
   virtual Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                            Access access) = 0;

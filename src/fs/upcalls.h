@@ -45,6 +45,10 @@ class Upcalls {
   // Whether the caller is in this group, or has the privilege to act as if it were.
   virtual bool acts_in_group(const Caller&, std::uint32_t /*gid*/) const { return true; }
 
+  // An operation is about to make its first change. False if its caller has been killed, and then
+  // it changes nothing. After true, the caller stays until the operation has ended.
+  virtual bool may_take_effect(std::uint64_t /*request*/) { return true; }
+
   // Whether a rename may move `file` away from the dentry. False if the kernel has cached another
   // file there and would move that one in its cache; the rename then fails with Errc::stale.
   virtual bool is_rename_source(Dentry, InodeNumber /*file*/) const { return true; }

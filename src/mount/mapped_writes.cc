@@ -58,8 +58,9 @@ Task<Result<fs::Covered<fs::Attributes>>> MappedWrites::truncate(fs::FileSystem*
     return file_system->setattr(inode, changes, caller, now);
   });
   while (!truncation->result) {
-    const auto promised =
-        held_up_.contains(inode) ? file_system->promise_size(inode, *changes.size) : std::nullopt;
+    const auto promised = held_up_.contains(inode)
+                              ? file_system->promise_size(inode, *changes.size, caller.request)
+                              : std::nullopt;
     if (promised) {
       rarely<"mount: a truncation is answered before it is done">();
       late_.emplace(inode, truncation->number);

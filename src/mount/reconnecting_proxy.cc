@@ -182,9 +182,9 @@ Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent,
       [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
-                                                          std::string name) {
+                                                          std::string name, std::uint64_t request) {
   return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.link(inode, parent, name); });
+      [=](FileSystem& f) { return f.link(inode, parent, name, request); });
 }
 Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
   return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, caller); });
@@ -257,19 +257,22 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write_mapped(InodeNumber inode,
 Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::uint64_t offset,
                                                       SharedBytes data, bool append,
                                                       const fs::Unprivileged* by, bool durable,
-                                                      Access access) {
-  return after_late_writes(
-      inode,
-      run<Result<fs::WriteReply>>(
-          [=](FileSystem& f) { return f.write(inode, offset, data, append, by, durable, access); },
-          BlockingRequest{inode, access}));
+                                                      Access access, std::uint64_t request) {
+  return after_late_writes(inode, run<Result<fs::WriteReply>>(
+                                      [=](FileSystem& f) {
+                                        return f.write(inode, offset, data, append, by, durable,
+                                                       access, request);
+                                      },
+                                      BlockingRequest{inode, access}));
 }
 Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offset,
                                           std::uint64_t length, std::uint32_t mode,
-                                          const fs::Unprivileged* by, Access access) {
+                                          const fs::Unprivileged* by, Access access,
+                                          std::uint64_t request) {
   return after_late_writes(inode, run<Status>(
                                       [=](FileSystem& f) {
-                                        return f.fallocate(inode, offset, length, mode, by, access);
+                                        return f.fallocate(inode, offset, length, mode, by, access,
+                                                           request);
                                       },
                                       BlockingRequest{inode, access}));
 }

@@ -269,7 +269,7 @@ Task<Result<Covered<Attributes>>> FakeFs::symlink(InodeNumber parent, std::strin
 }
 
 Task<Result<Covered<Attributes>>> FakeFs::link(InodeNumber inode, InodeNumber parent,
-                                               std::string name) {
+                                               std::string name, std::uint64_t) {
   std::vector<std::uint64_t> both{raw(inode), raw(parent)};
   Pins pins = co_await pin_all(std::move(both));
   Node* node = store_.find(raw(inode));
@@ -461,7 +461,8 @@ Task<Result<Bytes>> FakeFs::read(InodeNumber inode, std::uint64_t offset, std::u
 
 Task<Result<fs::WriteReply>> FakeFs::write(InodeNumber inode, std::uint64_t offset,
                                            SharedBytes data, bool append,
-                                           const fs::Unprivileged* by, bool, fs::Access access) {
+                                           const fs::Unprivileged* by, bool, fs::Access access,
+                                           std::uint64_t) {
   return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
                   by, access);
 }

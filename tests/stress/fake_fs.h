@@ -74,7 +74,7 @@ class FakeFs final : public fs::Operations, private Giver {
   Task<Result<fs::Covered<fs::Attributes>>> symlink(fs::InodeNumber parent, std::string name,
                                                     std::string target, fs::Caller caller) override;
   Task<Result<fs::Covered<fs::Attributes>>> link(fs::InodeNumber inode, fs::InodeNumber parent,
-                                                 std::string name) override;
+                                                 std::string name, std::uint64_t request) override;
   Task<Status> unlink(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rmdir(fs::InodeNumber parent, std::string name, fs::Caller caller) override;
   Task<Status> rename(fs::InodeNumber parent, std::string name, fs::InodeNumber new_parent,
@@ -89,11 +89,11 @@ class FakeFs final : public fs::Operations, private Giver {
                                   std::uint32_t size) override;
   Task<Result<fs::WriteReply>> write(fs::InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                      bool append, const fs::Unprivileged* by, bool durable,
-                                     fs::Access access) override;
+                                     fs::Access access, std::uint64_t request) override;
   Task<Result<fs::WriteReply>> write_mapped(fs::InodeNumber inode, std::uint64_t offset,
                                             SharedBytes data, fs::Access access) override;
   Task<Status> fallocate(fs::InodeNumber, std::uint64_t, std::uint64_t, std::uint32_t,
-                         const fs::Unprivileged*, fs::Access) override {
+                         const fs::Unprivileged*, fs::Access, std::uint64_t) override {
     co_return fail(Errc::not_supported);
   }
   Task<Result<std::uint64_t>> seek(fs::InodeNumber, std::uint64_t, bool, fs::Access) override {

@@ -60,19 +60,19 @@ Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, s
 
 Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                        bool append, const Unprivileged* by, bool durable,
-                                       Access access) {
+                                       Access access, std::uint64_t request) {
   return write_as(append ? WriteKind::append : WriteKind::at_offset, inode, offset, std::move(data),
-                  by, durable, access);
+                  by, durable, access, request);
 }
 
 Task<Result<WriteReply>> FileIo::write_mapped(InodeNumber inode, std::uint64_t offset,
                                               SharedBytes data, Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, false, access);
+  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, false, access, 0);
 }
 
 Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
                                           SharedBytes data, const Unprivileged* by, bool durable,
-                                          Access access) {
+                                          Access access, std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   WriteReply reply;
   if (data.empty()) co_return reply;
@@ -135,6 +135,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
       file->dirty.bytes() >= write_behind_max(core_) && wants_early_write(block->bytes(), *file)) {
     CO_TRY_STATUS(co_await write_early(core_, inode));
   }
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   reply.written = data.size();
   // Most files have no extended attributes, so kill_privileges() can usually be skipped.
   const bool has_attributes = InodeView(block->bytes()).xattr_block() != 0;
@@ -209,7 +210,8 @@ Task<Status> FileIo::commit_written(InodeNumber inode) {
 }
 
 Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                               std::uint32_t mode, const Unprivileged* by, Access access) {
+                               std::uint32_t mode, const Unprivileged* by, Access access,
+                               std::uint64_t request) {
   constexpr std::uint32_t keep = FALLOC_FL_KEEP_SIZE, punch = FALLOC_FL_PUNCH_HOLE,
                           zero = FALLOC_FL_ZERO_RANGE;
   CO_TRY_STATUS(lost_data_.check_lost(inode));
@@ -248,6 +250,7 @@ Task<Status> FileIo::fallocate(InodeNumber inode, std::uint64_t offset, std::uin
     const std::uint64_t wanted = disk::lacking({offset, length}, has, now.size);
     if (wanted > 0) CO_TRY_STATUS(co_await free_space_.take_space(wanted));
   }
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   const std::uint64_t end = offset + length;
   CO_TRY_STATUS(co_await attributes_.kill_privileges(inode, block, by));
   if ((mode & (punch | zero)) != 0) {

@@ -23,11 +23,12 @@ namespace plumeria::fs {
 
 class FileIo {
  public:
-  FileIo(Core& core, TaskScope& tasks, LostData& lost_data, InodeLoader& inodes,
+  FileIo(Core& core, TaskScope& tasks, Upcalls& upcalls, LostData& lost_data, InodeLoader& inodes,
          OpenFiles& open_files, DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate,
          FreeSpace& free_space, InodeAttributes& attributes, bool disk_is_remote)
       : core_(core),
         tasks_(tasks),
+        upcalls_(upcalls),
         lost_data_(lost_data),
         inodes_(inodes),
         open_files_(open_files),
@@ -42,11 +43,13 @@ class FileIo {
                            Access access);
   Task<Result<Bytes>> read_direct(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<WriteReply>> write(InodeNumber inode, std::uint64_t offset, SharedBytes data,
-                                 bool append, const Unprivileged* by, bool durable, Access access);
+                                 bool append, const Unprivileged* by, bool durable, Access access,
+                                 std::uint64_t request);
   Task<Result<WriteReply>> write_mapped(InodeNumber inode, std::uint64_t offset, SharedBytes data,
                                         Access access);
   Task<Status> fallocate(InodeNumber inode, std::uint64_t offset, std::uint64_t length,
-                         std::uint32_t mode, const Unprivileged* by, Access access);
+                         std::uint32_t mode, const Unprivileged* by, Access access,
+                         std::uint64_t request);
   Task<Result<std::uint64_t>> seek(InodeNumber inode, std::uint64_t offset, bool hole,
                                    Access access);
   Task<Status> fsync(InodeNumber inode, bool data_only);
@@ -56,13 +59,14 @@ class FileIo {
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
                                     SharedBytes data, const Unprivileged* by, bool durable,
-                                    Access access);
+                                    Access access, std::uint64_t request);
   Task<void> write_behind(InodeNumber inode, Pin exclusive);
   bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<Status> commit_written(InodeNumber inode);
 
   Core& core_;
   TaskScope& tasks_;
+  Upcalls& upcalls_;
   LostData& lost_data_;
   InodeLoader& inodes_;
   OpenFiles& open_files_;

@@ -128,6 +128,7 @@ Task<Result<Covered<Attributes>>> Creation::make(InodeNumber parent, std::string
       }
     }
     if (!kind.has_name) CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
+    if (!upcalls_.may_take_effect(kind.caller.request)) co_return fail(Errc::interrupted);
     const BlockRef block =
         core_.cache.create(format::inode_block(raw(fresh->number)), inode_lock(fresh->number));
     Transaction transaction(core_.cache);
@@ -242,6 +243,7 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     CO_TRY_STATUS(core_.check_handles(existing->child));
     if ((flags & O_TRUNC) != 0) {
+      if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
       const Caller* unprivileged = caller.uid != 0 ? &caller : nullptr;
       CO_TRY_STATUS(co_await attributes_.truncate(inode, existing->child, 0, unprivileged));
     }

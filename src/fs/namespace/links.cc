@@ -24,7 +24,7 @@ bool may_outlive_names(const Upcalls& upcalls, const InodeView& view) {
 }  // namespace
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
-                                              std::string name) {
+                                              std::string name, std::uint64_t request) {
   CO_TRY_STATUS(check_name(name));
   CO_TRY_STATUS(co_await free_space_.wait_for_space(format::block_size));
   auto reservation = co_await change_gate_.begin_change();
@@ -55,6 +55,7 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   needs.directory_blocks = insert_blocks_max;
   auto alloc_group = co_await allocator_.pin(needs);
   if (!alloc_group) co_return fail(std::move(alloc_group).error());
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
   CO_TRY_STATUS(insert_name(core_, transaction, place->path, *alloc_group, name, inode,
@@ -85,6 +86,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
   if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
   CO_TRY_STATUS(co_await orphans_.reserve_entries(3));
+  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
   LinkDrop drop = plan_link_drop(child->child, 1);
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);

@@ -39,7 +39,8 @@ class Links {
         free_space_(free_space),
         lookup_(lookup) {}
 
-  Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name);
+  Task<Result<Covered<Attributes>>> link(InodeNumber inode, InodeNumber parent, std::string name,
+                                         std::uint64_t request);
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller);
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller);
   void forget(InodeNumber inode);

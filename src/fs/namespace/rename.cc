@@ -228,6 +228,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
     co_await allocator_.refill(/*stays=*/false);
     co_return false;
   }
+  if (!upcalls_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = core_.now();
   const std::uint8_t source_type = old_place->found->type;
   Links::LinkDrop drop;

@@ -92,10 +92,11 @@ Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber
 
 // Space must be waited for without a lock, but how much is needed is known only under the lock.
 // Hence the retry.
-Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit) {
+Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
+                                               std::uint64_t request) {
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
   for (std::uint32_t blocks = 0;;) {
-    CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks));
+    CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks, request));
     if (blocks == 0) co_return Status();
     CO_TRY_STATUS(co_await free_space_.wait_for_space(blocks * format::block_size));
   }
@@ -103,7 +104,8 @@ Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit
 
 Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
                                                                   const XattrEdit* edit,
-                                                                  std::uint32_t blocks_promised) {
+                                                                  std::uint32_t blocks_promised,
+                                                                  std::uint64_t request) {
   CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
@@ -119,6 +121,7 @@ Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber in
   if (needs.directory_blocks > 0) {
     CO_TRY(alloc_group, co_await allocator_.pin(needs));
   }
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
   Transaction transaction(core_.cache);
   CO_TRY_STATUS(save_xattrs(core_, transaction, block, all, alloc_group ? &*alloc_group : nullptr));
   MutableByteView bytes = transaction.edit(block);
@@ -162,7 +165,7 @@ Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, B
     xattrs[name] = value;
     return {};
   };
-  co_return co_await change_xattrs(inode, std::move(edit));
+  co_return co_await change_xattrs(inode, std::move(edit), caller.request);
 }
 
 Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name, Caller caller) {
@@ -174,7 +177,7 @@ Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name
     if (xattrs.erase(name) == 0) return fail(Errc::no_data);
     return {};
   };
-  Status removed = co_await change_xattrs(inode, std::move(edit));
+  Status removed = co_await change_xattrs(inode, std::move(edit), caller.request);
   // Removing an access control list that does not exist succeeds. The bits of the mode stay.
   if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
   co_return removed;

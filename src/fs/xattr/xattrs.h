@@ -49,11 +49,12 @@ class ExtendedAttributes {
   // An edit may change the attributes and the mode. If it fails, nothing is changed.
   using XattrEdit =
       std::function<Status(format::Xattrs&, std::uint32_t& mode, std::uint32_t owner)>;
-  Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit);
+  Task<Status> change_xattrs(InodeNumber inode, XattrEdit edit, std::uint64_t request);
   // Returns 0 if the change is made, or else the number of new blocks that it needs, which is more
   // than `blocks_promised`.
   Task<Result<std::uint32_t>> try_change_xattrs(InodeNumber inode, const XattrEdit* edit,
-                                                std::uint32_t blocks_promised);
+                                                std::uint32_t blocks_promised,
+                                                std::uint64_t request);
 
   Core& core_;
   Upcalls& upcalls_;
