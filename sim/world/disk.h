@@ -128,6 +128,9 @@ class SimDisk {
   LeaseCount count(LeaseNumber lease) const;
   const std::map<LeaseNumber, LeaseCount>& counts() const { return counts_; }
   std::uint64_t changes() const { return changes_; }  // applied so far
+  // Of calls of read(), from their beginning on.
+  std::uint64_t reads() const { return reads_; }
+  std::uint64_t bytes_read() const { return bytes_read_; }
   std::uint64_t flushes() const { return flushes_; }
   std::uint64_t unflushed() const { return pending_.size(); }
 
@@ -226,7 +229,7 @@ class SimDisk {
   std::function<void(Place)> on_change_;
   bool power_is_on_ = true;
   std::uint64_t power_cuts_ = 0;
-  std::uint64_t changes_ = 0, flushes_ = 0;
+  std::uint64_t changes_ = 0, flushes_ = 0, reads_ = 0, bytes_read_ = 0;
 };
 
 }  // namespace plumeria::sim

@@ -16,6 +16,8 @@ class SimDisk::Handle final : public disk::VirtualDisk {
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override {
     CHECK(length > 0 && length <= disk::transfer_max);
+    ++disk_.reads_;
+    disk_.bytes_read_ += length;
     return ask<Bytes>([from, length](SimDisk& disk) -> Result<Bytes> {
       TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::read));
       return disk.current_.read(from, length);
