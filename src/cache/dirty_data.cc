@@ -1,6 +1,7 @@
 #include "cache/dirty_data.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "base/check.h"
 
@@ -8,9 +9,12 @@ namespace plumeria::cache {
 namespace {
 
 // A small remainder is copied, or it would keep the whole run's memory alive without being counted.
+// Comparing powers of two makes that hold for the remainder of a remainder too: a run is always
+// more than half of its buffer.
 SharedBytes rest_of(const SharedBytes& run, std::size_t from, std::size_t length) {
   SharedBytes rest = run.slice(from, length);
-  return length < run.size() / 2 ? SharedBytes::copy_of(rest.view()) : rest;
+  return std::bit_ceil(length) < std::bit_ceil(run.size()) ? SharedBytes::copy_of(rest.view())
+                                                           : rest;
 }
 
 }  // namespace
@@ -25,10 +29,11 @@ void DirtyData::insert(std::uint64_t offset, SharedBytes data) {
     const auto previous = std::prev(next);
     const std::size_t joined = previous->second.size() + data.size();
     if (previous->first + previous->second.size() == offset && joined <= join_max) {
-      Bytes both = to_bytes(previous->second.view());
-      both.insert(both.end(), data.view().begin(), data.view().end());
+      Writer both(joined);
+      both.put_raw(previous->second.view());
+      both.put_raw(data.view());
       bytes_ += data.size();
-      previous->second = SharedBytes(std::move(both));
+      previous->second = SharedBytes(both.take());
       return;
     }
   }

@@ -33,6 +33,15 @@ TEST(DirtyData, ASmallRestDoesNotKeepItsRun) {
   for (const auto& [at, rest] : data.runs()) EXPECT_NE(rest.view().data(), &run.view()[at]);
 }
 
+TEST(DirtyData, NorDoesARestThatHasShrunkInSmallSteps) {
+  DirtyData data;
+  const SharedBytes run = text("abcdefgh");
+  data.insert(0, run);
+  for (std::uint64_t size = 7; size >= 4; --size) data.truncate(size);
+  EXPECT_EQ(read(data, 0, 8), "abcd....");
+  EXPECT_NE(data.runs().at(0).view().data(), run.view().data());
+}
+
 TEST(DirtyData, OverZerosSharesARunThatHasItAll) {
   DirtyData data;
   const SharedBytes run = text("abcd");

@@ -1,7 +1,8 @@
 add_layer(fs
   SOURCES change_gate.cc alloc/allocator.cc alloc/free_space.cc attributes.cc data/data.cc
-    data/data_holds.cc data/data_steps.cc data/fallocate.cc data/file_io.cc data/flusher.cc
-    data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc data/write_back.cc
+    data/data_cache.cc data/data_holds.cc data/data_steps.cc data/fallocate.cc data/file_io.cc
+    data/flusher.cc data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc
+    data/write_back.cc
     file_locks.cc file_system.cc namespace/creation.cc namespace/directory.cc
     namespace/inode_loader.cc namespace/links.cc namespace/look_ahead.cc namespace/lookup.cc
     namespace/orphans.cc namespace/rename.cc revokes.cc xattr/acl.cc xattr/permissions.cc

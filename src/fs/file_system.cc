@@ -25,6 +25,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       orphans_(core_),
       logged_data_(core_),
       new_blocks_(core_),
+      data_cache_(core_, tasks_, upcalls, options.cache_size),
       look_ahead_(core_),
       lost_data_(core_, upcalls),
       file_locks_(core_, lost_data_),
@@ -49,6 +50,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       rename_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, change_gate_, free_space_,
               creation_, links_) {
   core_.allocator = &allocator_;
+  core_.data_cache = &data_cache_;
   core_.orphans = &orphans_;
   core_.logged_data = &logged_data_;
   core_.new_blocks = &new_blocks_;
@@ -109,6 +111,7 @@ void FileSystem::lose() {
   // Nobody trims the log any more. The error is not Errc::lost, because some of the waiters are in
   // the middle of something that must not be retried.
   core_.log.fail_pending_reservations(Error{Errc::io, "the log is full, and its lease is lost"});
+  data_cache_.invalidate_all();
   orphans_.stop();
   write_back_.notify_clean();
   write_back_.wake_flusher();

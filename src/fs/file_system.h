@@ -16,6 +16,7 @@
 //   OpenFiles                             handles                               data/
 //   InodeLoader                           the inode that a request means        namespace/
 //   FileLocks                             flock and fcntl locks                 file_locks.h
+//   DataCache                             clean file data, read-ahead           data/
 //   LostData                              errors for changes that were lost     data/
 //
 // Invariant  A change reserves log space, pins its locks in the order of LockName, reads, changes
@@ -36,6 +37,7 @@
 #include "fs/attributes.h"
 #include "fs/change_gate.h"
 #include "fs/core.h"
+#include "fs/data/data_cache.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/file_io.h"
 #include "fs/data/flusher.h"
@@ -60,6 +62,7 @@
 namespace plumeria::fs {
 
 struct FileSystemOptions {
+  std::uint64_t cache_size = 256ull << 20;     // bytes; clean data get what the rest leaves
   std::uint64_t dirty_data_max = 64ull << 20;  // bytes; writers wait beyond it
   Duration write_back_interval = 1s;
   bool disk_is_remote = false;    // every call of the disk costs a round trip
@@ -181,6 +184,7 @@ class FileSystem : public Operations {
   Task<void> wait_for_tasks();
 
   std::uint64_t dirty_bytes() const { return core_.dirty_bytes; }
+  std::uint64_t clean_bytes() const { return data_cache_.bytes(); }
   std::size_t open_files() const { return open_files_.size(); }
   std::size_t lost_files() const { return lost_data_.lost_files(); }
   // How many losses of changes were recorded, including adopted ones.
@@ -192,6 +196,7 @@ class FileSystem : public Operations {
   Orphans orphans_;
   LoggedData logged_data_;
   NewBlocks new_blocks_;
+  DataCache data_cache_;
   LookAhead look_ahead_;
   LostData lost_data_;
   FileLocks file_locks_;

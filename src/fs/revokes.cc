@@ -7,6 +7,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/rare.h"
+#include "fs/data/data_cache.h"
 
 namespace plumeria::fs {
 namespace {
@@ -49,7 +50,11 @@ Task<void> Revokes::prepare_release(LockName name, Mode keep) {
   if (name == presence_lock && keep == Mode::none && !core_.stopping)
     tasks_.spawn(change_gate_.fetch(presence_lock));
   if (name == freeze_lock) write_back_.end_snapshot();
-  if (keep == Mode::none) core_.cache.drop(name);
+  if (keep != Mode::none) co_return;
+  core_.cache.drop(name);
+  if (name.lock_class == LockClass::inode && !planted(Fault::clean_data_survive_revoke)) {
+    core_.data_cache->invalidate(InodeNumber{name.number});
+  }
 }
 
 // Repeats until nothing is dirty under the inode's lock and no operation runs under it without a

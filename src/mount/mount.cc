@@ -143,10 +143,13 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
     disk.forget(lease);
     co_return fail(begun.error());
   }
+  // Metadata may take three quarters of the cache, and dirty data one. Clean file data get what
+  // these two leave.
   const std::uint64_t blocks = options.cache_size * 3 / 4 / cache::block_memory;
   fresh->cache = std::make_unique<cache::BlockCache>(world, disk, *fresh->log, *fresh->clerk,
                                                      blocks, superblock.geometry);
   fs::FileSystemOptions fs_options;
+  fs_options.cache_size = options.cache_size;
   fs_options.dirty_data_max = std::max<std::uint64_t>(options.cache_size / 4, 4u << 20);
   fs_options.write_back_interval = options.write_back_interval;
   fs_options.discards_eagerly = options.discards_eagerly;
@@ -517,7 +520,8 @@ MountStatus Mount::status() const {
   const cache::BlockCacheStatus blocks = scope.cache->status();
   status.dirty_blocks = blocks.dirty;
   status.dirty_data = scope.file_system->dirty_bytes();
-  status.cache_used = blocks.blocks * format::block_size + status.dirty_data;
+  status.clean_data = scope.file_system->clean_bytes();
+  status.cache_used = blocks.blocks * format::block_size + status.dirty_data + status.clean_data;
   status.open_files = scope.file_system->open_files();
   status.lost_files = scope.file_system->lost_files();
   status.losses_of_changes += scope.file_system->losses_noted();

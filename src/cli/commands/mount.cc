@@ -439,7 +439,7 @@ void add_arguments(CLI::App* command, const std::shared_ptr<MountArguments>& arg
       ->type_name("OPTIONS");
   command
       ->add_option("--cache-size", arguments->cache_size,
-                   "memory for metadata and for data not yet written, at least 8M, e.g. 512M")
+                   "memory for cached metadata and file data, at least 8M, e.g. 512M")
       ->transform(size_between(cache_size_min, cache_size_max, 1))
       ->type_name("SIZE")
       ->default_str("256M");

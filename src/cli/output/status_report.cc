@@ -68,7 +68,8 @@ void mount_text(std::string& text, const json& mount) {
                     " records, ", number(log["syncs"]), " syncs"));
   line(text, "cache",
        absl::StrCat(size(cache["used"]), " of ", size(cache["size"]),
-                    " used; dirty: ", size(cache["dirty_data"]), " of data, ",
+                    " used; clean: ", size(cache.value("clean_data", json(0))),
+                    " of data; dirty: ", size(cache["dirty_data"]), " of data, ",
                     number(cache["dirty_blocks"]), " blocks"));
   line(text, "files",
        absl::StrCat(number(files["open"]), " open, ", number(files["lost"]), " lost with a lease",
@@ -198,6 +199,7 @@ json report(const mount::MountStatus& status) {
       {"cache",
        {{"size", status.cache_size},
         {"used", status.cache_used},
+        {"clean_data", status.clean_data},
         {"dirty_blocks", status.dirty_blocks},
         {"dirty_data", status.dirty_data}}},
       {"files",

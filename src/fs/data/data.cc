@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/fault.h"
@@ -10,6 +11,7 @@
 #include "base/run_all.h"
 #include "disk/write_and_flush.h"
 #include "fs/alloc/allocator.h"
+#include "fs/data/data_cache.h"
 #include "fs/data/data_steps.h"
 #include "fs/data/fallocate.h"
 #include "fs/data/logged_data.h"
@@ -31,12 +33,6 @@ constexpr std::uint64_t early_write_bytes = 1u << 20, early_write_runs = 1024;
 
 // A write-through disk reaches its bandwidth only with many writes in flight.
 constexpr std::uint64_t write_through_window = 16u << 20;
-
-struct ReadPart {
-  std::uint64_t at = 0;  // in the result
-  disk::Address from;
-  std::uint64_t length = 0;
-};
 
 // Writes [offset, offset + data) as it is mapped, none of it in a hole.
 void write_mapped(Core& core, const Map& map, std::uint64_t offset, const SharedBytes& data,
@@ -80,8 +76,10 @@ void edit_times(InodeEditor& editor, const FileState& file) {
 }
 
 void become_clean(Core& core, FileState& file, LogPosition position) {
+  const cache::DirtyData written = std::exchange(file.dirty, {});
   file.forget_changes();
   core.count_dirty(file);
+  core.data_cache->written_back(file, written);
   file.segment = 0;
   file.last = position;
 }
@@ -309,6 +307,7 @@ void went_out(Core& core, FileState& file, const cache::DirtyData& sent) {
   file.dirty.erase_unchanged(sent);
   file.early_bytes += before - file.dirty.bytes();
   core.count_dirty(file);
+  core.data_cache->written_back(file, sent);
 }
 
 // Requires: all that is dirty has a place.
@@ -365,6 +364,7 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
   file.last = *position;
   file.dirty.truncate(size);
   core.count_dirty(file);
+  core.data_cache->invalidate(file.inode, size, cache::FileRange::no_end);
   file.size.reset();
   // What is cut off stays where it was, unless the file lets go of all that it had.
   core.clean_tails.erase(file.inode);
@@ -391,59 +391,6 @@ std::uint64_t size_of(ByteView inode_block, const FileState* file) {
   return InodeView(inode_block).size();
 }
 
-Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offset,
-                              std::uint64_t length) {
-  auto loaded = co_await core.load_inode(inode);
-  if (!loaded) co_return fail(std::move(loaded).error());
-  CO_TRY_STATUS(core.check_handles(*loaded));
-  const BlockRef block = std::move(*loaded);
-  FileState* file = core.find_file(inode);
-  if (file != nullptr) file->was_read = true;
-  const std::uint64_t size = size_of(block.bytes(), file);
-  if (offset >= size) co_return Bytes();
-  length = std::min(length, size - offset);
-  const Map map(block.bytes(), file);
-  // A lock that is downgraded is not waited for by readers: while this one waits for the disk, what
-  // is dirty can be written back, and what the disk returns may be older.
-  cache::DirtyData dirty;
-  if (file != nullptr) dirty = file->dirty.overlapping(offset, offset + length);
-  std::vector<ReadPart> parts;
-  Bytes result;
-  if (map.is_inline()) {
-    result.resize(length);
-    const ByteView data = InodeView(block.bytes()).inline_data();
-    if (offset < data.size()) {
-      const std::uint64_t here = std::min<std::uint64_t>(length, data.size() - offset);
-      std::memcpy(result.data(), data.data() + offset, here);
-    }
-  } else if (file == nullptr || !file->dirty.covers(offset, offset + length)) {
-    for (std::uint64_t at = 0; at < length;) {
-      std::uint64_t run = length - at;
-      const disk::Address from = map.find(offset + at, run);
-      if (raw(from.segment) != 0) parts.push_back({at, from, run});
-      at += run;
-    }
-  }
-  if (parts.size() == 1 && parts[0].length == length) {
-    auto whole = co_await core.disk.read(parts[0].from, length);
-    if (!whole) co_return fail(std::move(whole).error());
-    result = std::move(*whole);
-  } else {
-    result.resize(length);
-    std::vector<Task<Result<Bytes>>> reads;
-    for (const ReadPart& part : parts) reads.push_back(core.disk.read(part.from, part.length));
-    auto alloc_groups = co_await gather(core.world.executor, std::move(reads));
-    for (std::size_t i = 0; i < alloc_groups.size(); ++i) {
-      if (!alloc_groups[i]) co_return fail(std::move(alloc_groups[i]).error());
-      std::memcpy(result.data() + parts[i].at, alloc_groups[i]->data(), parts[i].length);
-    }
-  }
-  if (!parts.empty()) CO_TRY_STATUS(co_await core.cache.confirm_lease());
-  dirty.overlay(offset, result);
-  if (const FileState* now = core.find_file(inode)) now->dirty.overlay(offset, result);
-  co_return result;
-}
-
 Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, SharedBytes data) {
   FileState& file = core.file(InodeNumber{InodeView(block.bytes()).number()});
   const std::uint64_t end = offset + data.size();
@@ -455,6 +402,7 @@ Task<Status> write_data(Core& core, BlockRef block, std::uint64_t offset, Shared
   file.dirty.insert(offset, std::move(data));
   if (end > size_of(block.bytes(), &file)) file.size = end;
   core.count_dirty(file);
+  core.data_cache->trim();
   co_return Status();
 }
 

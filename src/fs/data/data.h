@@ -1,8 +1,8 @@
-// File data: reads, deferred writes, their commit, and truncation (docs/format.md, "File data").
+// File data: deferred writes, their commit, and truncation (docs/format.md, "File data"). Reads are
+// in fs/data/data_cache.h.
 //
 // Locks    Every function requires that the inode's lock is pinned, or is being revoked while
-//          nobody else pins it. The lock must be exclusive, except that read_data() needs only a
-//          shared one. (If the file is dirty here, this mount has the exclusive lock anyway.)
+//          nobody else pins it. The lock must be exclusive.
 // Log      A revoke may be waiting for the caller, so log space comes from the reserve for revokes.
 // Threads  The executor's.
 #pragma once
@@ -15,9 +15,6 @@ namespace plumeria::fs {
 
 // The file's size as this mount knows it.
 std::uint64_t size_of(ByteView inode_block, const FileState* file);
-
-Task<Result<Bytes>> read_data(Core& core, InodeNumber inode, std::uint64_t offset,
-                              std::uint64_t length);
 
 // Takes the bytes into memory. The caller has made sure that the disk has space for them.
 Task<Status> write_data(Core& core, BlockRef inode, std::uint64_t offset, SharedBytes data);

@@ -4,6 +4,7 @@
 
 #include "base/rare.h"
 #include "fs/alloc/allocator.h"
+#include "fs/data/data_cache.h"
 #include "fs/data/data_steps.h"
 
 namespace plumeria::fs {
@@ -31,6 +32,22 @@ Task<Status> free_small(Core& core, FileState& file, BlockRef block, std::uint64
   CO_TRY(file.last, transaction.commit(reservation));
   core.allocator->small_blocks_freed(plan.numbers, file.last);
   rarely<"fs: a hole is made of small blocks">();
+  co_return Status();
+}
+
+// Makes a hole of the whole pages in [first, last) on the disk.
+Task<Status> free_range(Core& core, FileState& file, BlockRef block, std::uint64_t first,
+                        std::uint64_t last) {
+  CO_TRY_STATUS(co_await free_small(core, file, block, first / block_size,
+                                    std::min<std::uint64_t>(last / block_size, small_count)));
+  const std::uint64_t segment = Map(block.bytes(), &file).segment();
+  if (segment == 0) co_return Status();
+  const disk::Address where{disk::Segment{segment}, first};
+  file.space_changed = true;
+  // Behind the end nothing is zeroed that a crash could bring back.
+  if (last > size_of(block.bytes(), &file)) CO_TRY_STATUS(co_await make_end_durable(core, block));
+  CO_TRY_STATUS(co_await core.disk.discard(where, last - first, core.lease));
+  co_await ask_for_space(core, file, segment);
   co_return Status();
 }
 
@@ -222,16 +239,9 @@ Task<Status> punch_data(Core& core, InodeNumber inode, std::uint64_t offset, std
     CO_TRY(const bool has_head, co_await has_data(core, block, inode, offset, head_end));
     CO_TRY(const bool has_tail, co_await has_data(core, block, inode, tail, end));
     if (first < last) {
-      CO_TRY_STATUS(co_await free_small(core, file, block, first / block_size,
-                                        std::min<std::uint64_t>(last / block_size, small_count)));
-      if (map.segment() != 0) {
-        const disk::Address where{disk::Segment{map.segment()}, first};
-        file.space_changed = true;
-        // Behind the end nothing is zeroed that a crash could bring back.
-        if (last > size) CO_TRY_STATUS(co_await make_end_durable(core, block));
-        CO_TRY_STATUS(co_await core.disk.discard(where, last - first, core.lease));
-        co_await ask_for_space(core, file, map.segment());
-      }
+      const Status freed = co_await free_range(core, file, block, first, last);
+      core.data_cache->invalidate(inode, first, last);  // A failure may have freed a part.
+      CO_TRY_STATUS(freed);
       // Not before: what is dirty must not be lost if that fails.
       file.dirty.erase(first, last);
     }

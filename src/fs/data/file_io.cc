@@ -35,7 +35,7 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
     CO_TRY_STATUS(lost_data_.check_lost(inode));
     // Such a handle may have been opened during the wait for the shared lock.
     if (!exclusive && open_files_.may_be_mapped(inode) && access == Access::normal) continue;
-    co_return co_await read_held(inode, offset, size);
+    co_return co_await read_held(inode, offset, size, Destination::page_cache);
   }
 }
 
@@ -44,11 +44,12 @@ Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
   CO_TRY_STATUS(lost_data_.check_lost(inode));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  co_return co_await read_held(inode, offset, size);
+  co_return co_await read_held(inode, offset, size, Destination::application);
 }
 
-Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size) {
-  auto bytes = co_await read_data(core_, inode, offset, size);
+Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                                      Destination destination) {
+  auto bytes = co_await core_.data_cache->read(inode, offset, size, destination);
   // A truncation that waits for this read may have been answered meanwhile.
   const FileState* file = core_.find_file(inode);
   if (bytes && file != nullptr && file->promised_size) {

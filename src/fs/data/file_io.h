@@ -1,5 +1,5 @@
 // The data path: read, write, fallocate, seek and fsync. This class takes the locks, the space and
-// the throttling into account; fs/data/data.h and fs/data/fallocate.h move the bytes.
+// the throttling into account; data_cache.h, data.h and fallocate.h move the bytes.
 //
 // Invariant  A write waits for space, for the dirty limit and for the freeze lock before it holds
 //            the inode's lock.
@@ -13,6 +13,7 @@
 #include "fs/attributes.h"
 #include "fs/change_gate.h"
 #include "fs/core.h"
+#include "fs/data/data_cache.h"
 #include "fs/data/data_holds.h"
 #include "fs/data/lost_data.h"
 #include "fs/data/open_files.h"
@@ -55,7 +56,8 @@ class FileIo {
   Task<Status> fsync(InodeNumber inode, bool data_only);
 
  private:
-  Task<Result<Bytes>> read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
+  Task<Result<Bytes>> read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
+                                Destination destination);
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
                                     SharedBytes data, const Unprivileged* by, bool durable,

@@ -10,6 +10,7 @@
 #include "base/rare.h"
 #include "base/run_all.h"
 #include "fs/data/data.h"
+#include "fs/data/data_cache.h"
 #include "fs/namespace/orphans.h"
 
 namespace plumeria::fs {
@@ -67,6 +68,7 @@ Task<Status> WriteBack::commit_or_lose(InodeNumber inode) {
     core_.clean_tails.erase(inode);  // Some may have been written.
     if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
   }
+  core_.data_cache->invalidate(inode);
   // A disk that reserves no space also tells late that it is full, so this is how it fills up.
   if (code == Errc::no_space && !core_.disk.traits().reserves_space) {
     lost_data_.note_no_space(inode);

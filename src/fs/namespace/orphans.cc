@@ -7,6 +7,7 @@
 #include "base/rare.h"
 #include "format/log_record.h"
 #include "fs/alloc/allocator.h"
+#include "fs/data/data_cache.h"
 #include "fs/namespace/directory.h"
 #include "fs/xattr/xattr_blocks.h"
 
@@ -413,6 +414,7 @@ void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosit
   }
   core.never_shared.erase(inode);
   core.clean_tails.erase(inode);
+  core.data_cache->invalidate(inode);
   if (FileState* file = core.find_file(inode)) {
     file->dirty.clear();
     core.count_dirty(*file);

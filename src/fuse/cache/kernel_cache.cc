@@ -93,6 +93,10 @@ std::uint64_t KernelCache::cached_generation(fs::InodeNumber inode) const {
   return parts_ == nullptr ? 0 : parts_->kernel.inodes.generation(inode);
 }
 
+bool KernelCache::caches_writes(fs::InodeNumber inode) const {
+  return parts_ != nullptr && parts_->kernel.handles.has_cached_writer(inode);
+}
+
 bool KernelCache::may_hold(fs::InodeNumber inode) const {
   if (!is_serving()) return false;
   const KernelState& kernel = parts_->kernel;

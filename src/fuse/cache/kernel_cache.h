@@ -73,6 +73,7 @@ class KernelCache final : public mount::KernelCache {
   std::uint64_t cached_generation(fs::InodeNumber inode) const override;
   bool may_hold(fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
+  bool caches_writes(fs::InodeNumber inode) const override;
   bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
   bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;
   bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;

@@ -1,0 +1,62 @@
+#include "cache/read_ahead.h"
+
+#include <algorithm>
+#include <bit>
+
+namespace plumeria::cache {
+namespace {
+
+constexpr std::uint64_t window_per_byte_read = 4;
+
+}  // namespace
+
+std::vector<FileRange> ReadAhead::follow(const Read& read, std::uint64_t window_max) {
+  const FileRange range = read.range;
+  const bool is_last = range.end == read.file_size;
+  const auto found = std::ranges::find_if(
+      streams_, [range](const Stream& stream) { return stream.is_continued_by(range); });
+  if (found == streams_.end()) {
+    if (!read.is_miss || is_last) return {};
+    if (streams_.size() == streams_max) streams_.erase(streams_.begin());
+    streams_.push_back({.file = range.file, .position = range.end, .length = range.size()});
+    return {};
+  }
+  if (range.end <= found->position) return {};
+  Stream stream = *found;
+  streams_.erase(found);
+  if (is_last) return {};
+  if (read.is_miss && range.end <= stream.requested) stream.requested = stream.length = 0;
+  stream.length += range.end - std::max(range.begin, stream.position);
+  stream.position = range.end;
+  return streams_.emplace_back(stream).fill_window(read.file_size, window_max);
+}
+
+void ReadAhead::forget(std::uint64_t file) {
+  std::erase_if(streams_, [file](const Stream& stream) { return stream.file == file; });
+}
+
+// Two reads that are in flight together may arrive in the wrong order. So a read may leave a gap of
+// its own size, and the next one may fill that gap.
+bool ReadAhead::Stream::is_continued_by(FileRange range) const {
+  return range.file == file && range.begin <= position + range.size() &&
+         position <= range.end + range.size();
+}
+
+// A request ends at a multiple of its size, so that it does not span two objects of a pool.
+std::vector<FileRange> ReadAhead::Stream::fill_window(std::uint64_t file_size,
+                                                      std::uint64_t window_max) {
+  std::vector<FileRange> requests;
+  if (window_max < window_min) return requests;
+  const std::uint64_t window = std::clamp(window_per_byte_read * length, window_min, window_max);
+  const std::uint64_t step = std::min(std::bit_floor(window / 2), request_max);
+  requested = std::max(requested, position);
+  while (requested < file_size) {
+    const std::uint64_t end = std::min((requested / step + 1) * step, file_size);
+    if (end > position + window) break;
+    requests.push_back({file, requested, end});
+    requested = end;
+  }
+  return requests;
+}
+
+}  // namespace plumeria::cache

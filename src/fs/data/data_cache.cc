@@ -1,0 +1,223 @@
+#include "fs/data/data_cache.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "base/rare.h"
+#include "fs/data/data.h"
+#include "fs/data/data_steps.h"
+
+namespace plumeria::fs {
+namespace {
+
+// The largest windows of read-ahead. A write-through disk needs many requests in flight to reach
+// its bandwidth (disk::Traits).
+constexpr std::uint64_t read_window = 4u << 20, wide_read_window = 16u << 20;
+// A kernel that asks for this much at once has had its own read-ahead enlarged. Reading further
+// ahead here would only add a copy.
+constexpr std::uint64_t large_page_read = 512u << 10;
+
+}  // namespace
+
+DataCache::DataCache(Core& core, TaskScope& tasks, Upcalls& upcalls, std::uint64_t cache_size)
+    : core_(core), tasks_(tasks), upcalls_(upcalls), cache_size_(cache_size) {
+  core_.cache.on_growth([this] { trim(); });
+}
+
+DataCache::~DataCache() { core_.cache.on_growth({}); }
+
+Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std::uint32_t length,
+                                    Destination destination) {
+  CO_TRY(const BlockRef block, co_await core_.load_inode(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
+  if (FileState* file = core_.find_file(inode)) file->was_read = true;
+  if (offset > file_size_max) co_return Bytes();
+  FileRange range = within_file(block, {raw(inode), offset, offset + length});
+  if (range.empty()) co_return Bytes();
+  std::optional<Bytes> bytes = read_memory(block, range, destination);
+  std::vector<FillId> fills;
+  if (!bytes) fills = clean_.fills_of(range);
+  read_ahead(block, range, /*is_miss=*/!bytes && fills.empty(), destination);
+  if (!fills.empty()) {
+    rarely<"fs: a read waits for data that are on their way">();
+    for (const FillId fill : fills) {
+      while (clean_.is_filling(fill)) co_await fill_ended_.next();
+    }
+    range = within_file(block, {raw(inode), offset, offset + length});
+    bytes = read_memory(block, range, destination);
+  }
+  if (bytes) co_return *std::move(bytes);
+  co_return co_await read_disk(block, range, destination);
+}
+
+void DataCache::written_back(const FileState& file, const cache::DirtyData& written) {
+  const bool keeps = file.mappers > 0 && !upcalls_.caches_writes(file.inode);
+  for (const auto& [offset, data] : written.runs()) {
+    if (keeps) {
+      clean_.insert(raw(file.inode), offset, data);
+    } else {
+      invalidate(file.inode, offset, offset + data.size());
+    }
+  }
+  trim();
+}
+
+void DataCache::invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end) {
+  clean_.erase({raw(inode), begin, end});
+}
+
+void DataCache::invalidate(InodeNumber inode) {
+  invalidate(inode, 0, FileRange::no_end);
+  streams_.forget(raw(inode));
+}
+
+std::uint64_t DataCache::capacity() const {
+  const std::uint64_t others = core_.cache.peak_blocks() * cache::block_memory + core_.dirty_bytes;
+  return cache_size_ - std::min(cache_size_, others);
+}
+
+const FileState* DataCache::state_of(FileRange range) const {
+  return core_.find_file(InodeNumber{range.file});
+}
+
+DataCache::FileRange DataCache::within_file(const BlockRef& block, FileRange range) const {
+  const std::uint64_t size = size_of(block.bytes(), state_of(range));
+  return {range.file, std::min(range.begin, size), std::min(range.end, size)};
+}
+
+// The least range that contains all gaps of the clean data which dirty data do not cover.
+DataCache::FileRange DataCache::missing_of(FileRange range) const {
+  std::vector<FileRange> gaps = clean_.gaps(range);
+  if (const FileState* file = gaps.empty() ? nullptr : state_of(range)) {
+    std::erase_if(gaps, [file](FileRange gap) { return file->dirty.covers(gap.begin, gap.end); });
+  }
+  if (gaps.empty()) return {range.file, range.begin, range.begin};
+  return {range.file, gaps.front().begin, gaps.back().end};
+}
+
+// Holes are left out.
+std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRange range) const {
+  const Map map(block.bytes(), state_of(range));
+  std::vector<Part> parts;
+  for (std::uint64_t at = range.begin; at < range.end;) {
+    std::uint64_t length = range.end - at;
+    const disk::Address from = map.find(at, length);
+    if (raw(from.segment) != 0) parts.push_back({at, from, length});
+    at += length;
+  }
+  return parts;
+}
+
+// Returns nothing if the disk is needed.
+std::optional<Bytes> DataCache::read_memory(const BlockRef& block, FileRange range,
+                                            Destination destination) {
+  const FileState* file = state_of(range);
+  const bool is_inline = Map(block.bytes(), file).is_inline();
+  if (!is_inline && !missing_of(range).empty()) return std::nullopt;
+  Bytes bytes(range.size());
+  if (!is_inline) {
+    clean_.read(range, bytes, destination);
+  } else if (const ByteView data = format::InodeView(block.bytes()).inline_data();
+             range.begin < data.size()) {
+    std::copy_n(data.begin() + range.begin, std::min(range.end, data.size()) - range.begin,
+                bytes.begin());
+  }
+  if (file != nullptr) file->dirty.overlay(range.begin, bytes);
+  return bytes;
+}
+
+Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destination destination) {
+  // A downgrade does not wait for readers. So dirty data can be written back during this read, and
+  // the disk may answer with the older bytes.
+  cache::DirtyData dirty;
+  if (const FileState* file = state_of(range)) {
+    dirty = file->dirty.overlapping(range.begin, range.end);
+  }
+  const FileRange pages =
+      within_file(block, {range.file, page_down(range.begin), page_up(range.end)});
+  std::optional<FillId> fill;
+  if (destination == Destination::application) fill = begin_fill(pages, destination);
+  const FileRange wanted = fill ? pages : range;
+  Task<Result<Bytes>> reading = read_parts(wanted, parts_of(block, wanted));
+  Result<Bytes> bytes = co_await reading;
+  if (bytes) {
+    Status confirmed = co_await core_.cache.confirm_lease();
+    if (!confirmed) bytes = fail(std::move(confirmed).error());
+  }
+  if (fill) {
+    SharedBytes kept;
+    if (bytes) {
+      kept = SharedBytes(*std::move(bytes));
+      bytes = to_bytes(kept.view().subspan(range.begin - pages.begin, range.size()));
+    }
+    end_fill(*fill, std::move(kept));
+  }
+  if (!bytes) co_return bytes;
+  dirty.overlay(range.begin, *bytes);
+  if (const FileState* file = state_of(range)) file->dirty.overlay(range.begin, *bytes);
+  co_return bytes;
+}
+
+Task<Result<Bytes>> DataCache::read_parts(FileRange range, std::vector<Part> parts) {
+  if (parts.size() == 1 && parts[0].length == range.size()) {
+    co_return co_await core_.disk.read(parts[0].from, parts[0].length);
+  }
+  std::vector<Task<Result<Bytes>>> reads;
+  for (const Part& part : parts) reads.push_back(core_.disk.read(part.from, part.length));
+  auto results = co_await gather(core_.world.executor, std::move(reads));
+  Bytes bytes(range.size());
+  for (std::size_t i = 0; i < parts.size(); ++i) {
+    if (!results[i]) co_return fail(std::move(results[i]).error());
+    std::memcpy(bytes.data() + (parts[i].offset - range.begin), results[i]->data(),
+                parts[i].length);
+  }
+  co_return bytes;
+}
+
+// The places of the data are looked up now, while the reader holds the lock.
+void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
+                           Destination destination) {
+  if (destination == Destination::page_cache && range.size() >= large_page_read) return;
+  const std::uint64_t window_max = std::min(
+      core_.disk.traits().is_write_through ? wide_read_window : read_window, capacity() / 4);
+  const cache::ReadAhead::Read read{range, size_of(block.bytes(), state_of(range)), is_miss};
+  for (const FileRange request : streams_.follow(read, window_max)) {
+    if (core_.stopping || core_.clerk.revoking(block->lock())) return;
+    const FileRange missing = missing_of(request);
+    if (missing.empty() || !clean_.fills_of(missing).empty()) continue;
+    std::vector<Part> parts = parts_of(block, missing);
+    if (parts.empty()) continue;
+    const std::optional<FillId> fill = begin_fill(missing, destination);
+    if (!fill) return;
+    rarely<"fs: file data are read ahead">();
+    tasks_.spawn(fill_in_background(*fill, missing, std::move(parts)));
+  }
+}
+
+Task<void> DataCache::fill_in_background(FillId fill, FileRange range, std::vector<Part> parts) {
+  co_await yield_to(core_.world.executor);  // The reader's own request, or its reply, goes first.
+  SharedBytes data;
+  if (clean_.is_filling(fill)) {
+    Result<Bytes> bytes = co_await read_parts(range, std::move(parts));
+    // Reads are not fenced: past the lease, the disk may show what another mount has written.
+    if (bytes && core_.clerk.lasts()) data = SharedBytes(*std::move(bytes));
+  }
+  end_fill(fill, std::move(data));
+}
+
+// Fills cannot be evicted, so they get only half of the memory.
+std::optional<DataCache::FillId> DataCache::begin_fill(FileRange range, Destination destination) {
+  if (clean_.fill_bytes() + range.size() > capacity() / 2) return std::nullopt;
+  const FillId fill = clean_.begin_fill(range, destination);
+  trim();
+  return fill;
+}
+
+void DataCache::end_fill(FillId fill, SharedBytes data) {
+  clean_.end_fill(fill, std::move(data));
+  trim();
+  fill_ended_.notify_all();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,89 @@
+// Reads of file data: from memory where possible, else from the disk, with read-ahead for
+// sequential readers (docs/protocol.md, "Cached file data").
+//
+// The kernel caches nothing for a direct handle, so what is read through one is kept here. So is
+// what has been written back while such a handle could read it. What is read for the kernel's page
+// cache is here only from its read-ahead until the kernel has asked for it.
+//
+// Invariant  A cached byte is the file's byte, unless the file's dirty data cover it. So a write
+//            need not look here, but whoever removes dirty data or changes the file in another way
+//            calls written_back() or invalidate().
+// Locks      Data are cached only while this mount holds the inode's lock. Read-ahead pins nothing,
+//            so no revoke waits for it: invalidate() makes it discard what it brings.
+// Memory     Clean data get what metadata and dirty data leave of the mount's cache size.
+// Threads    The executor's.
+// Errors     A read-ahead that fails is ignored. The read that wants its data asks the disk again.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "cache/clean_data.h"
+#include "cache/read_ahead.h"
+#include "fs/core.h"
+#include "fs/upcalls.h"
+
+namespace plumeria::fs {
+
+using cache::Destination;
+
+class DataCache {
+ public:
+  DataCache(Core& core, TaskScope& tasks, Upcalls& upcalls, std::uint64_t cache_size);
+  ~DataCache();
+  DataCache(const DataCache&) = delete;
+  DataCache& operator=(const DataCache&) = delete;
+
+  // Fewer bytes than asked for mean the end of the file. Requires: the inode's lock is pinned, or
+  // is being revoked and waits for the caller.
+  Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t length,
+                           Destination destination);
+
+  // The disk has received these data of the file, and they no longer count as dirty.
+  void written_back(const FileState& file, const cache::DirtyData& written);
+  // The bytes in [begin, end) may have changed.
+  void invalidate(InodeNumber inode, std::uint64_t begin, std::uint64_t end);
+  // Any of the file's bytes may have changed, or may change without notice from now on.
+  void invalidate(InodeNumber inode);
+  void invalidate_all() { clean_.clear(); }
+  // Evicts what no longer fits. To be called when dirty data have grown.
+  void trim() { clean_.shrink_to(capacity()); }
+
+  std::uint64_t bytes() const { return clean_.bytes(); }
+
+ private:
+  using FileRange = cache::FileRange;
+  using FillId = cache::CleanData::FillId;
+  // A run of a file's bytes on the disk.
+  struct Part {
+    std::uint64_t offset = 0;  // in the file
+    disk::Address from;
+    std::uint64_t length = 0;
+  };
+
+  std::uint64_t capacity() const;
+  const FileState* state_of(FileRange range) const;
+  FileRange within_file(const BlockRef& block, FileRange range) const;
+  FileRange missing_of(FileRange range) const;
+  std::vector<Part> parts_of(const BlockRef& block, FileRange range) const;
+
+  std::optional<Bytes> read_memory(const BlockRef& block, FileRange range, Destination destination);
+  Task<Result<Bytes>> read_disk(BlockRef block, FileRange range, Destination destination);
+  Task<Result<Bytes>> read_parts(FileRange range, std::vector<Part> parts);
+
+  void read_ahead(const BlockRef& block, FileRange range, bool is_miss, Destination destination);
+  Task<void> fill_in_background(FillId fill, FileRange range, std::vector<Part> parts);
+  std::optional<FillId> begin_fill(FileRange range, Destination destination);
+  void end_fill(FillId fill, SharedBytes data);
+
+  Core& core_;
+  TaskScope& tasks_;
+  Upcalls& upcalls_;
+  const std::uint64_t cache_size_;
+  cache::CleanData clean_;
+  cache::ReadAhead streams_;
+  Event fill_ended_{core_.world.executor};
+};
+
+}  // namespace plumeria::fs
