@@ -1,12 +1,11 @@
+add_subdirectory(cache/policy)
+
 # Of fs, mount and clerk only interfaces are used: nothing to link.
 add_layer(fuse
-  SOURCES session.cc
-    cache/attribute_cache.cc cache/dentry_cache.cc cache/dentry_table.cc cache/directory_checks.cc
-    cache/directory_moves.cc cache/inode_names.cc cache/kernel_cache.cc cache/kernel_sizes.cc
-    cache/kernel_state.cc cache/known_inodes.cc cache/lease_invalidation.cc cache/new_files.cc
-    cache/open_handles.cc cache/page_cache.cc cache/page_gate.cc cache/pending_writes.cc
-    cache/range.cc cache/reloader.cc cache/rename_races.cc cache/replies_in_flight.cc
-    cache/request_gates.cc
+  SOURCES page_size.cc session.cc
+    cache/attribute_cache.cc cache/dentry_cache.cc cache/directory_checks.cc
+    cache/directory_moves.cc cache/kernel_cache.cc cache/kernel_sizes.cc cache/kernel_state.cc
+    cache/lease_invalidation.cc cache/page_cache.cc cache/reloader.cc cache/request_gates.cc
     connection/connection.cc connection/device.cc connection/encode.cc connection/errno.cc
     connection/mount_flags.cc connection/mount_table.cc connection/replies.cc
     connection/self_calls.cc connection/syncfs_route.cc connection/thread_pool.cc
@@ -14,9 +13,7 @@ add_layer(fuse
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/lock_requests.cc handlers/name_requests.cc handlers/sync_requests.cc
     handlers/xattr_requests.cc
-  LINKS base lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::inlined_vector
-    absl::strings absl::str_format Threads::Threads)
+  LINKS base fuse_policy lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::strings
+    absl::str_format Threads::Threads)
 add_unit_tests(fuse
-  SOURCES cache/known_inodes_test.cc cache/new_files_test.cc cache/page_gate_test.cc
-    cache/size_belief_test.cc connection/encode_test.cc connection/syncfs_route_test.cc
-    connection/thread_pool_test.cc)
+  SOURCES connection/encode_test.cc connection/syncfs_route_test.cc connection/thread_pool_test.cc)

@@ -5,7 +5,8 @@
 
 levels     no include points upwards or sideways (ARCHITECTURE.md has the map), and the product
            includes no helper of the tests
-seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse
+seams      no clock, randomness, sleep, thread, mutex, socket or file call outside os, store, fuse;
+           nor in fuse/cache/policy, which counts as a directory of its own
 contracts  a header that another directory includes opens with a comment
 names      no two files of a layer have names that differ only by underscores
 words      no retired word, and nothing that is left for later
@@ -27,11 +28,15 @@ LEVELS = {
     "wal": 4,
     "cache": 5, "recovery": 5,
     "fs": 6, "fsck": 6,
-    "mount": 7, "serve": 7,
+    "mount": 7, "serve": 7, "policy": 7,
     "fuse": 8, "library": 8, "sim": 8,
     "cli": 9,
     "tests": 10,
 }
+# What decides in the kernel layer. Its name in LEVELS is "policy", and the simulator runs it too.
+POLICY = "fuse/cache/policy/"
+# The headers with values that it shares with the rest of the kernel layer.
+FUSE_VALUES = {"fuse/page_size.h", "fuse/timeouts.h", "fuse/connection/thread_state.h"}
 # Directories whose business is the operating system.
 WORLDLY = {"os", "store", "fuse", "tests"}
 # Directories that put parts together for a real process. They may include `os`, `store` and these
@@ -49,8 +54,8 @@ HARMLESS = re.compile(
     r"optional|queue|random|regex|set|source_location|span|stdexcept|string|string_view|tuple|"
     r"type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
     r"c(assert|errno|inttypes|limits|math|signal|stdarg|stddef|stdint|stdio|stdlib|string)|"
-    r"(errno|fcntl|malloc|xxhash|linux/falloc|linux/fs|sys/stat|sys/xattr)\.h|tl/expected\.hpp|"
-    r"g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")
+    r"(errno|fcntl|malloc|xxhash|linux/falloc|linux/fs|linux/fuse|sys/stat|sys/xattr)\.h|"
+    r"tl/expected\.hpp|g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")
 SEAMS = [
     (r"\bstd::(this_thread|thread|jthread|mutex|\w+_mutex|condition_variable\w*|async|"
      r"(basic_)?[io]?fstream|filesystem|(counting_|binary_)semaphore|latch|barrier|stop_token)\b",
@@ -113,6 +118,8 @@ def tree(root):
 
 def directory_of(root, path):
     parts = path.relative_to(root).parts
+    if "/".join(parts).startswith(f"src/{POLICY}"):
+        return "policy"
     if parts[0] == "src" and len(parts) > 2:
         return parts[1]
     return parts[0] if parts[0] in ("sim", "tests") else None
@@ -167,7 +174,9 @@ def check_levels(root, files):
                 if directory != "tests":
                     yield f"{where}:{number}: include by its path from src/"
                 continue
-            to = included.split("/")[0]
+            if included in FUSE_VALUES and directory in ("policy", "sim"):
+                continue
+            to = "policy" if included.startswith(POLICY) else included.split("/")[0]
             if where.parts[0] == "src" and not is_for_tests(path) \
                     and is_for_tests(pathlib.Path(included)):
                 yield f"{where}:{number}: the product includes {included}, which is for tests"
@@ -194,12 +203,12 @@ def check_seams(root, files):
             if header and header[1] in PROGRAMS.get(directory, ()):
                 continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
-                yield (f"{path.relative_to(root)}:{number}: header outside os, store and fuse: "
+                yield (f"{path.relative_to(root)}:{number}: header in {directory}: "
                        f"<{header[1]}>, which tests/lint/lint.py does not know as harmless")
             for pattern, what in rules:
                 found = re.search(pattern, line)
                 if found:
-                    yield (f"{path.relative_to(root)}:{number}: {what} outside os, store and fuse: "
+                    yield (f"{path.relative_to(root)}:{number}: {what} in {directory}: "
                            f"{found.group(0).strip()}")
 
 

@@ -30,6 +30,10 @@ BREACHES = [
     ("levels", "src/mount/a.cc", '#include "store/directory/directory_store.h"'),
     ("levels", "src/os/net/a.cc", '#include "store/directory/directory_store.h"'),
     ("levels", "src/fs/data/a.h", '#include "wal/test_disk.h"'),
+    ("levels", "src/fuse/cache/policy/a.cc", '#include "fuse/connection/device.h"'),
+    ("levels", "src/fuse/cache/policy/a.cc", '#include "os/loop/real_world.h"'),
+    ("levels", "src/fs/a.cc", '#include "fuse/cache/policy/range.h"'),
+    ("levels", "sim/a.cc", '#include "fuse/cache/page_cache.h"'),
     ("contracts", "src/fs/inode.h", "#pragma once"),
     ("names", "src/fs/real/inode_.h", ""),
     *(("seams", "src/fs/a.cc", text) for text in (
@@ -47,6 +51,10 @@ BREACHES = [
     )),
     ("seams", "src/wal/a_test.cc", "::fsync(f);"),
     ("seams", "sim/a.cc", "usleep(5);"),
+    *(("seams", "src/fuse/cache/policy/a.cc", text) for text in (
+        "std::thread worker(run);", "auto t = std::chrono::steady_clock::now();",
+        "long size = ::sysconf(name);",
+    )),
     *(("seams", f"src/{directory}/a.cc", text) for directory in lint.PROGRAMS for text in (
         "::unlink(path);", "std::mutex mutex;", "#include <asio.hpp>", "#include <unistd.h>",
         "std::filesystem::status(path);", "std::ifstream file(path);", "auto t = absl::Now();",
@@ -68,6 +76,8 @@ CLEAN = {
     "src/fs/data/user.cc": '#include "fs/inode.h"\n',
     "src/fs/data/user_test.cc": '#include "wal/test_disk.h"\n',
     "src/fuse/spared.cc": "int patience;\n",
+    "src/fuse/cache/policy/table.cc": '#include "fs/inode.h"\n#include "fuse/timeouts.h"\n',
+    "sim/cluster/model.cc": '#include "fuse/cache/policy/table.h"\n',
     "docs/clean.md": "The history of this cache.\n\n| " + "cell " * 30 + "|\n",
     "src/fs/clean.cc": """#include <absl/strings/str_cat.h>
 #include <fcntl.h>
@@ -112,7 +122,7 @@ def tree(files):
 def build_libraries(root, text):
     """One for each directory, all empty but that of fs."""
     for name in set(lint.LEVELS) - lint.WORLDLY:
-        directory = root / ("sim" if name == "sim" else f"src/{name}")
+        directory = root / {"sim": "sim", "policy": f"src/{lint.POLICY}"}.get(name, f"src/{name}")
         directory.mkdir(parents=True)
         subprocess.run(["ar", "rc", directory / f"lib{name}.a"], check=True)
     source = "#include <fcntl.h>\n#include <chrono>\n#include <iostream>\n" + text

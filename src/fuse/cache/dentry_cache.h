@@ -9,11 +9,11 @@
 
 #include <set>
 
-#include "fuse/cache/dentry_table.h"
 #include "fuse/cache/directory_checks.h"
 #include "fuse/cache/directory_moves.h"
 #include "fuse/cache/kernel_state.h"
-#include "fuse/cache/rename_races.h"
+#include "fuse/cache/policy/dentry_table.h"
+#include "fuse/cache/policy/rename_races.h"
 
 namespace plumeria::fuse {
 

@@ -13,10 +13,10 @@
 #include <string>
 #include <vector>
 
-#include "fuse/cache/check_waiters.h"
-#include "fuse/cache/dentry_table.h"
 #include "fuse/cache/directory_moves.h"
 #include "fuse/cache/kernel_state.h"
+#include "fuse/cache/policy/check_waiters.h"
+#include "fuse/cache/policy/dentry_table.h"
 
 namespace plumeria::fuse {
 

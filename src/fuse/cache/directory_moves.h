@@ -15,8 +15,8 @@
 #include <memory>
 #include <vector>
 
-#include "fuse/cache/dentry_table.h"
 #include "fuse/cache/kernel_state.h"
+#include "fuse/cache/policy/dentry_table.h"
 #include "fuse/connection/self_calls.h"
 
 namespace plumeria::fuse {

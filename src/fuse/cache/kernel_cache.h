@@ -1,7 +1,7 @@
 // What the kernel of one mount has cached: the parts of this directory, put together. docs/kernel.md
 // explains them.
 //
-//   decide, without I/O     act
+//   decide (policy/)        act
 //   DentryTable             DentryCache, DirectoryChecks, DirectoryMoves
 //   CheckWaiters
 //   RenameRaces

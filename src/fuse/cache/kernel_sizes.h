@@ -10,9 +10,9 @@
 #include "base/number_set.h"
 #include "base/packed_map.h"
 #include "fuse/cache/kernel_state.h"
+#include "fuse/cache/policy/size_belief.h"
 #include "fuse/cache/reloader.h"
 #include "fuse/cache/request_gates.h"
-#include "fuse/cache/size_belief.h"
 
 namespace plumeria::fuse {
 

@@ -8,10 +8,10 @@
 #include <string_view>
 
 #include "fs/operations.h"
-#include "fuse/cache/inode_names.h"
-#include "fuse/cache/known_inodes.h"
-#include "fuse/cache/open_handles.h"
-#include "fuse/cache/replies_in_flight.h"
+#include "fuse/cache/policy/inode_names.h"
+#include "fuse/cache/policy/known_inodes.h"
+#include "fuse/cache/policy/open_handles.h"
+#include "fuse/cache/policy/replies_in_flight.h"
 #include "fuse/connection/connection.h"
 
 namespace plumeria::fuse {

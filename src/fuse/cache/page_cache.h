@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "fuse/cache/kernel_sizes.h"
-#include "fuse/cache/new_files.h"
-#include "fuse/cache/pending_writes.h"
+#include "fuse/cache/policy/new_files.h"
+#include "fuse/cache/policy/pending_writes.h"
 #include "fuse/cache/request_gates.h"
 #include "mount/kernel_cache.h"
 

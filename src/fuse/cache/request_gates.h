@@ -17,7 +17,7 @@
 #include "base/async.h"
 #include "base/packed_map.h"
 #include "fuse/cache/kernel_state.h"
-#include "fuse/cache/page_gate.h"
+#include "fuse/cache/policy/page_gate.h"
 
 namespace plumeria::fuse {
 

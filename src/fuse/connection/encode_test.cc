@@ -7,6 +7,7 @@
 
 #include "base/number.h"
 #include "fuse/connection/errno.h"
+#include "fuse/timeouts.h"
 
 namespace plumeria::fuse::encode_test {
 namespace {
@@ -24,8 +25,8 @@ TEST(EncodeTest, StatxTellsTheBirthTimeToo) {
   attributes.btime = WallTime{-1};
   attributes.mode = S_IFCHR | 0600;
   attributes.rdev = 0x12345678;
-  const StatxOut out = encode_statx(attributes, true);
-  EXPECT_EQ(out.attr_valid, cache_for_ever);
+  const StatxOut out = encode_statx(attributes, 1s);
+  EXPECT_EQ(out.attr_valid, 1u);
   EXPECT_EQ(out.mask & STATX_BTIME, STATX_BTIME);
   EXPECT_EQ(out.btime.seconds, -1);
   EXPECT_EQ(out.btime.nanoseconds, 999'999'999u);
@@ -43,34 +44,44 @@ TEST(EncodeTest, TimesThatCannotBeSaidAreTheNearest) {
   EXPECT_EQ(raw(*changes.mtime) / 1'000'000'000, -9'223'372'035);
 }
 
-TEST(EncodeTest, UncoveredRepliesAreNotCached) {
+TEST(EncodeTest, NameAndAttributesHaveTimeoutsOfTheirOwn) {
   fs::Attributes attributes;
   attributes.inode = fs::InodeNumber{7};
-  Validity validity;
-  validity.name = true;
-  const fuse_entry_out out = encode_entry(attributes, validity);
+  const fuse_entry_out out = encode_entry(attributes, {.name = 1400ms});
   EXPECT_EQ(out.nodeid, 7u);
-  EXPECT_EQ(out.entry_valid, cache_for_ever);
+  EXPECT_EQ(out.entry_valid, 1u);
+  EXPECT_EQ(out.entry_valid_nsec, 400'000'000u);
   EXPECT_EQ(out.attr_valid, 0u);
+  EXPECT_EQ(out.attr_valid_nsec, 0u);
 }
 
-TEST(EncodeTest, EntriesAreAlignedAndStopAtTheLimit) {
+TEST(EncodeTest, TheLongestTimeoutDoesNotWrapAround) {
+  constexpr std::uint64_t century_seconds = 100ull * 365 * 24 * 3600;
+  const fuse_entry_out out = encode_absence(for_ever);
+  EXPECT_EQ(out.nodeid, 0u);
+  EXPECT_GT(out.entry_valid, century_seconds);
+  EXPECT_LT(out.entry_valid, 10 * century_seconds);
+  EXPECT_LT(out.entry_valid_nsec, 1'000'000'000u);
+}
+
+TEST(EncodeTest, EntriesAreAligned) {
   fs::DirectoryEntry entry;
   entry.name = "abc";
   entry.inode = fs::InodeNumber{9};
   entry.type = S_IFDIR;
   entry.cookie = 5;
   Bytes out;
-  ASSERT_TRUE(append_entry(out, 64, entry));
+  append_entry(out, entry);
   EXPECT_EQ(out.size(), 32u);
+  EXPECT_EQ(entry_size(3, /*is_plus=*/false), 32u);
   const auto head = load<fuse_dirent>(out.data());
   EXPECT_EQ(head.ino, 9u);
   EXPECT_EQ(head.off, 5u);
   EXPECT_EQ(head.namelen, 3u);
   EXPECT_EQ(head.type, 4u);  // DT_DIR
-  ASSERT_TRUE(append_entry(out, 64, entry));
-  EXPECT_FALSE(append_entry(out, 64, entry));
-  EXPECT_EQ(out.size(), 64u);
+  append_entry_plus(out, entry, {});
+  EXPECT_EQ(out.size(), 32 + sizeof(fuse_entry_out) + 32);
+  EXPECT_EQ(entry_size(3, /*is_plus=*/true), sizeof(fuse_entry_out) + 32);
 }
 
 TEST(EncodeTest, LocksToTheEnd) {

@@ -12,6 +12,8 @@
 
 #include <cstdint>
 
+#include "fuse/page_size.h"
+
 namespace plumeria::fuse {
 
 static_assert(FUSE_KERNEL_VERSION == 7);
@@ -58,8 +60,5 @@ struct StatxOut {
   std::uint64_t spare_end[14];
 };
 static_assert(sizeof(StatxOut) == 32 + 256);
-
-// The size of a page of the kernel's page cache, in bytes. A power of two.
-inline const std::uint64_t page_size = ::sysconf(_SC_PAGESIZE);
 
 }  // namespace plumeria::fuse

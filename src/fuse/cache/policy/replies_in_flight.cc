@@ -1,4 +1,4 @@
-#include "fuse/cache/replies_in_flight.h"
+#include "fuse/cache/policy/replies_in_flight.h"
 
 #include <algorithm>
 

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "base/time.h"
-#include "fuse/cache/inode_names.h"
+#include "fuse/cache/policy/inode_names.h"
 
 namespace plumeria::fuse {
 

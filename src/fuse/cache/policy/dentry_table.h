@@ -21,7 +21,7 @@
 
 #include "base/time.h"
 #include "fs/operations.h"
-#include "fuse/cache/inode_names.h"
+#include "fuse/cache/policy/inode_names.h"
 
 namespace plumeria::fuse {
 

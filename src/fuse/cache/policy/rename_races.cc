@@ -1,4 +1,4 @@
-#include "fuse/cache/rename_races.h"
+#include "fuse/cache/policy/rename_races.h"
 
 #include <algorithm>
 

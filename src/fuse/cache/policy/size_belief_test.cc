@@ -1,4 +1,4 @@
-#include "fuse/cache/size_belief.h"
+#include "fuse/cache/policy/size_belief.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "fuse/cache/new_files.h"
+#include "fuse/cache/policy/new_files.h"
 
 #include <algorithm>
 

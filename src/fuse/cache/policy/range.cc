@@ -1,8 +1,8 @@
-#include "fuse/cache/range.h"
+#include "fuse/cache/policy/range.h"
 
 #include <algorithm>
 
-#include "fuse/connection/wire.h"
+#include "fuse/page_size.h"
 
 namespace plumeria::fuse {
 namespace {

@@ -1,4 +1,4 @@
-#include "fuse/cache/dentry_table.h"
+#include "fuse/cache/policy/dentry_table.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "fuse/cache/pending_writes.h"
+#include "fuse/cache/policy/pending_writes.h"
 
 #include <algorithm>
 #include <cstring>

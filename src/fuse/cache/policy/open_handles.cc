@@ -1,9 +1,9 @@
-#include "fuse/cache/open_handles.h"
+#include "fuse/cache/policy/open_handles.h"
 
 #include <fcntl.h>
+#include <linux/fuse.h>
 
 #include "base/check.h"
-#include "fuse/connection/wire.h"
 
 namespace plumeria::fuse {
 namespace {

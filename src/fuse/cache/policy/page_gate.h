@@ -17,7 +17,7 @@
 #include <string>
 #include <vector>
 
-#include "fuse/cache/range.h"
+#include "fuse/cache/policy/range.h"
 
 namespace plumeria::fuse {
 

@@ -1,4 +1,4 @@
-#include "fuse/cache/page_gate.h"
+#include "fuse/cache/policy/page_gate.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/fault.h"
-#include "fuse/connection/wire.h"
+#include "fuse/page_size.h"
 
 namespace plumeria::fuse {
 

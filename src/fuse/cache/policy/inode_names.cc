@@ -1,4 +1,4 @@
-#include "fuse/cache/inode_names.h"
+#include "fuse/cache/policy/inode_names.h"
 
 #include <absl/strings/str_cat.h>
 

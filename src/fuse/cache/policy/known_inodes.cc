@@ -1,4 +1,4 @@
-#include "fuse/cache/known_inodes.h"
+#include "fuse/cache/policy/known_inodes.h"
 
 #include <absl/hash/hash.h>
 #include <sys/stat.h>

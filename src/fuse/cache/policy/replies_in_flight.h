@@ -14,7 +14,7 @@
 #include <optional>
 
 #include "fs/operations.h"
-#include "fuse/cache/range.h"
+#include "fuse/cache/policy/range.h"
 #include "fuse/connection/thread_state.h"
 
 namespace plumeria::fuse {

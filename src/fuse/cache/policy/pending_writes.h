@@ -8,7 +8,7 @@
 
 #include "base/bytes.h"
 #include "fs/operations.h"
-#include "fuse/cache/range.h"
+#include "fuse/cache/policy/range.h"
 
 namespace plumeria::fuse {
 

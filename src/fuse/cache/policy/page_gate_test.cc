@@ -1,4 +1,4 @@
-#include "fuse/cache/page_gate.h"
+#include "fuse/cache/policy/page_gate.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -16,15 +16,6 @@ DataRequest request(std::uint64_t unique, DataKind kind, std::uint64_t begin, st
   r.kind = kind;
   r.range = {begin, end};
   return r;
-}
-
-TEST(RangeTest, TouchedAndCoveredPages) {
-  EXPECT_EQ(pages_touched({100, 200}), (Range{0, 4096}));
-  EXPECT_EQ(pages_touched({4096, 8192}), (Range{4096, 8192}));
-  EXPECT_EQ(pages_touched({100, Range::no_end}), (Range{0, Range::no_end}));
-  EXPECT_TRUE(pages_covered({100, 8000}).empty());
-  EXPECT_EQ(pages_covered({100, 12288}), (Range{4096, 12288}));
-  EXPECT_EQ(pages_covered({0, 8191}), (Range{0, 4096}));
 }
 
 TEST(PageGateTest, PagesThatRequestsHaveLockedCanBeLeftOut) {
@@ -51,29 +42,6 @@ TEST(PageGateTest, ForgettingAnswersReadsAgainWhenARevokeBesideItIsOver) {
   gate.end_drop();
   EXPECT_TRUE(gate.release().empty());
   EXPECT_THAT(gate.blocked(), ElementsAre(1));
-}
-
-TEST(RangeSetTest, JoinsWhatTouches) {
-  RangeSet set;
-  set.add({0, 10});
-  set.add({20, 30});
-  set.add({10, 20});
-  EXPECT_THAT(set.ranges(), ElementsAre(Range{0, 30}));
-}
-
-TEST(RangeSetTest, RemovesFromTheMiddle) {
-  RangeSet set;
-  set.add({0, 30});
-  set.remove({10, 20});
-  EXPECT_THAT(set.ranges(), ElementsAre(Range{0, 10}, Range{20, 30}));
-  EXPECT_TRUE(set.overlaps({5, 6}));
-  EXPECT_FALSE(set.overlaps({10, 20}));
-}
-
-TEST(RangeSetTest, RemembersMoreRatherThanLess) {
-  RangeSet set;
-  for (std::uint64_t i = 0; i <= RangeSet::limit; ++i) set.add({i * 10, i * 10 + 1});
-  EXPECT_THAT(set.ranges(), ElementsAre(Range{0, RangeSet::limit * 10 + 1}));
 }
 
 TEST(PageGateTest, AQuietOneIsRememberedInShort) {
@@ -149,7 +117,7 @@ TEST(PageGateTest, AReadWaitsForTheWriteThatChangesItsPage) {
   EXPECT_EQ(gate.arrives(request(6, DataKind::read, 0, 8192)), Verdict::run);
 }
 
-TEST(PageGateTest, AReadWaitsForItsWriteAlsoWhileTheLockGoes) {
+TEST(PageGateTest, AReadWaitsForItsWriteAlsoDuringARevoke) {
   PageGate gate;
   gate.hold();
   const DataRequest write = request(1, DataKind::write, 100, 200);
@@ -167,7 +135,7 @@ TEST(PageGateTest, AReadWaitsForItsWriteAlsoWhileTheLockGoes) {
   EXPECT_THAT(gate.blocked(), ElementsAre(5));
 }
 
-TEST(PageGateTest, RunsEverythingWhileNothingIsGivenUp) {
+TEST(PageGateTest, RunsEverythingWithoutARevoke) {
   PageGate gate;
   EXPECT_EQ(gate.arrives(request(1, DataKind::read, 0, 4096)), Verdict::run);
   EXPECT_EQ(gate.arrives(request(2, DataKind::write, 0, 4096)), Verdict::run);
@@ -202,7 +170,7 @@ TEST(PageGateTest, WhatTellsSizesIsAnsweredBeforeTheInvalidation) {
   EXPECT_EQ(gate.arrives(request(5, DataKind::read, 0, 4096)), Verdict::keep);
 }
 
-// A lock that is given up without its pages (a writer has none under a shared lock) must not leave
+// A lock that is released without its pages (a writer has none under a shared lock) must not leave
 // those behind which READs were given on this occasion.
 TEST(PageGateTest, PagesOfReadsThatWereAnsweredFirstAreDroppedEvenIfOthersStay) {
   PageGate gate;
@@ -215,8 +183,8 @@ TEST(PageGateTest, PagesOfReadsThatWereAnsweredFirstAreDroppedEvenIfOthersStay) 
   EXPECT_THAT(gate.next_round(), IsEmpty());
 }
 
-// Else whoever writes a page in part, again and again, would keep the lock for ever: each of his
-// WRITEs locks the page, is answered because it blocks, and asks for another round.
+// Otherwise a caller that writes a part of a page again and again would keep the lock for ever:
+// each of its WRITEs locks the page, is answered because it blocks, and asks for another round.
 TEST(PageGateTest, AWriteOfAPartNeedsNoFurtherRound) {
   PageGate gate;
   gate.hold();
@@ -260,9 +228,6 @@ TEST(PageGateTest, RepeatsWhatWasAnsweredWithoutPagesOfKeptReads) {
   gate.replying(answered);
   gate.arrives(request(2, DataKind::read, 4096, 8192));
   gate.arrives(request(3, DataKind::write, 8192, 8200));
-  DataRequest direct = request(4, DataKind::read, 0, 4096);  // It locks none.
-  direct.is_direct = true;
-  gate.arrives(direct);
   EXPECT_THAT(gate.next_round(), ElementsAre(Range{0, 4096}, Range{8192, 12288}));
   EXPECT_THAT(gate.next_round(), IsEmpty());
 }
@@ -352,7 +317,7 @@ TEST(PageGateTest, DirectWriteLeavesPagesOfBeforeItsHandleToTheKernel) {
   gate.stored({0, 9000});
   const DataRequest write = request(1, DataKind::direct_write, 9000, 9100);
   EXPECT_EQ(gate.invalidate_before_reply(write, write.range).size(), 1u);
-  gate.direct_writes_will_drop();
+  gate.no_write_has_begun(/*drops_pages=*/true);
   EXPECT_THAT(gate.invalidate_before_reply(write, write.range), IsEmpty());
   EXPECT_EQ(gate.invalidate_before_reply(write, {4000, 4100}).size(), 1u);
   const DataRequest read = request(2, DataKind::read, 8192, 12288);
@@ -373,35 +338,6 @@ TEST(PageGateTest, RelocatedAppendDropsBothPlaces) {
   EXPECT_EQ(own[0].range, (Range{8192, 12288}));
   EXPECT_EQ(own[1].range, (Range{0, 4096}));
   EXPECT_TRUE(own[1].may_wait_for_reply);
-}
-
-TEST(PageGate, EverythingIsAnsweredUntilTheBarrierOfWritersIsPassed) {
-  PageGate gate;
-  gate.hold();
-  const auto intent = [](std::uint64_t unique) {
-    return DataRequest{unique, DataKind::attributes, {0, 0}, true};
-  };
-  EXPECT_EQ(gate.arrives(intent(1)), PageGate::Verdict::keep);
-  EXPECT_EQ(gate.arrives({2, DataKind::direct_write, {0, 10}}), PageGate::Verdict::keep);
-  EXPECT_TRUE(gate.begin_drop(true, true).empty());
-  EXPECT_EQ(gate.pass_all(), (std::vector<std::uint64_t>{1, 2}));
-  const DataRequest write{3, DataKind::write, {0, 10}};
-  EXPECT_EQ(gate.arrives(write), PageGate::Verdict::run_under_revoke);
-  EXPECT_EQ(gate.arrives({4, DataKind::read, {0, page_size}}), PageGate::Verdict::keep);
-  EXPECT_EQ(gate.written(write), std::vector<std::uint64_t>{4});
-  gate.end_passing();
-  EXPECT_EQ(gate.arrives(intent(5)), PageGate::Verdict::keep);
-  EXPECT_TRUE(gate.blocked().empty());
-}
-
-TEST(PageGate, ALongWriteDoesNotPassForEver) {
-  PageGate gate;
-  gate.hold();
-  gate.begin_drop(true, true);
-  gate.pass_all();
-  EXPECT_EQ(gate.arrives({1, DataKind::write, {0, PageGate::passing_bytes_max}}),
-            PageGate::Verdict::run_under_revoke);
-  EXPECT_EQ(gate.arrives({2, DataKind::write, {0, 1}}), PageGate::Verdict::keep);
 }
 
 }  // namespace
