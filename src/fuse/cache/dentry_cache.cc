@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -147,10 +146,7 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   }
 }
 
-void DentryCache::revoked(fs::InodeNumber directory) {
-  if (kernel_.is_alone() || planted(Fault::fuse_dentries_not_checked)) return;
-  table_.revoked(kernel_.now(), directory);
-}
+void DentryCache::revoked(fs::InodeNumber directory) { table_.revoked(kernel_.now(), directory); }
 
 Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
   moves_.start(directory);

@@ -47,10 +47,9 @@ Task<void> DirectoryChecks::run(fs::InodeNumber directory, std::shared_ptr<Check
 }
 
 Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, Check* check) {
-  const std::vector<std::string> names = table_.begin_check(kernel_.now(), directory);
-  CO_TRY(auto found, co_await kernel_.operations.find_names(directory, names));
-  const DentryTable::Stamp stamp = table_.stamp();
-  std::vector<std::string> stale = table_.compare(directory, names, found.value);
+  const DentryTable::Check begun = table_.begin_check(kernel_.now(), directory);
+  CO_TRY(auto found, co_await kernel_.operations.find_names(directory, begun.names));
+  std::vector<std::string> stale = table_.compare(directory, begun.names, found.value);
   found.pins.clear();
   // To invalidate the old name of a renamed directory would detach the mounts inside it.
   std::vector<Name> dentries;
@@ -68,7 +67,7 @@ Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, 
   // A move may have replaced a stale dentry with a true one.
   std::erase_if(dentries, [this](const Name& name) { return !table_.is_stale(name.dentry()); });
   if (!dentries.empty()) co_await invalidate(directory, std::move(dentries), check);
-  for (const std::string& name : table_.end_check(directory, std::move(stale), stamp)) {
+  for (const std::string& name : table_.end_check(directory, std::move(stale), begun.stamp)) {
     kernel_.names.remove({directory, name});
   }
   co_return Status();

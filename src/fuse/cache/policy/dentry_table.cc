@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -106,6 +107,7 @@ std::optional<fs::InodeNumber> DentryTable::cached_at(TimePoint now, fs::Dentry 
 }
 
 void DentryTable::revoked(TimePoint now, fs::InodeNumber directory) {
+  if (is_alone() || planted(Fault::fuse_dentries_not_checked)) return;
   const auto found = directories_.find(directory);
   if (found == directories_.end()) return;
   Directory& state = found->second;
@@ -137,15 +139,15 @@ TimePoint DentryTable::cached_until(fs::InodeNumber directory) const {
   return found == directories_.end() ? TimePoint() : found->second.cached_until;
 }
 
-std::vector<std::string> DentryTable::begin_check(TimePoint now, fs::InodeNumber directory) const {
-  std::vector<std::string> names;
+DentryTable::Check DentryTable::begin_check(TimePoint now, fs::InodeNumber directory) const {
+  Check check{.stamp = stamp_};
   const auto found = directories_.find(directory);
-  if (found == directories_.end()) return names;
+  if (found == directories_.end()) return check;
   for (const auto& [name, entry] : found->second.entries) {
-    if (is_kept(now, entry.kept_until)) names.push_back(name);
+    if (is_kept(now, entry.kept_until)) check.names.push_back(name);
   }
-  std::ranges::sort(names);  // The order of a hash map must not show.
-  return names;
+  std::ranges::sort(check.names);  // The order of a hash map must not show.
+  return check;
 }
 
 std::vector<std::string> DentryTable::compare(fs::InodeNumber directory,

@@ -54,7 +54,7 @@ class DentryTable {
   std::optional<fs::InodeNumber> cached_at(TimePoint now, fs::Dentry dentry) const;
 
   // Another mount may change the directory from now on. If that happens twice within
-  // cache_timeout_max, the directory is contended.
+  // cache_timeout_max, the directory is contended. A mount that is alone ignores this.
   void revoked(TimePoint now, fs::InodeNumber directory);
   void revoke_all();
   // No dentry of the directory is cached for the next cache_timeout_max.
@@ -66,15 +66,20 @@ class DentryTable {
   // When the last of its dentries times out.
   TimePoint cached_until(fs::InodeNumber directory) const;
 
-  // The names to look up in an unchecked directory.
-  std::vector<std::string> begin_check(TimePoint now, fs::InodeNumber directory) const;
+  // A check covers only the revokes before its beginning: while it waits for the lock, a rename of
+  // this mount may bring in a dentry that is not among its names.
+  struct Check {
+    std::vector<std::string> names;  // to look up
+    Stamp stamp = 0;
+  };
+  Check begin_check(TimePoint now, fs::InodeNumber directory) const;
   // `found` is what they lead to, under the lock. Returns the names to invalidate.
   std::vector<std::string> compare(fs::InodeNumber directory, std::span<const std::string> names,
                                    std::span<const fs::InodeNumber> found);
   // Whether a name that compare() has returned is still to be invalidated.
   bool is_stale(fs::Dentry dentry) const;
-  // They are invalidated. `stamp` is that of the moment of compare(). Returns those of them that
-  // the kernel has not been given again since.
+  // They are invalidated. `stamp` is that of the Check. Returns those of them that the kernel has
+  // not been given again since.
   std::vector<std::string> end_check(fs::InodeNumber directory, std::vector<std::string> stale,
                                      Stamp stamp);
 
