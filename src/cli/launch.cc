@@ -15,10 +15,10 @@ void add_launch_options(CLI::App& command, LaunchOptions& options) {
                        "stay in the foreground and print messages to the terminal");
   command
       .add_option("--log", options.log,
-                  "file that gets the daemon's messages, or \"syslog\" (not with --foreground)")
+                  "file that gets the daemon's messages, or \"syslog\" (not with --foreground); "
+                  "without it plumeria.log in /var/log, or for a user in ~/.local/state")
       ->excludes(foreground)
-      ->type_name("FILE")
-      ->capture_default_str();
+      ->type_name("FILE");
   command.add_option("--pid-file", options.pid_file, "file that gets the number of the process")
       ->type_name("FILE");
   command

@@ -24,6 +24,8 @@ Bytes root_directory(const FormatOptions& options) {
   root.generation(1);
   root.mode(S_IFDIR | 0755);
   root.links(2);
+  root.uid(options.uid);
+  root.gid(options.gid);
   root.parent(raw(fs::root_inode));
   const std::int64_t now = raw(options.now);
   root.atime(now);

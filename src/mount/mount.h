@@ -111,7 +111,8 @@ struct FormatOptions {
   Duration lease_duration = 10s;
   lock::LeaseNumber lease{};  // for the writes; the disk has admitted it
   WallTime now{};
-  std::uint64_t hash_seed = 0;  // random
+  std::uint64_t hash_seed = 0;     // random
+  std::uint32_t uid = 0, gid = 0;  // of the root directory
 };
 // Writes an empty file system (allocation group 0, root directory, superblock). Errc::exist: the
 // disk already holds one. Errc::invalid: an option is out of range.

@@ -178,6 +178,8 @@ Result<fsck::RepairReport> repair_and_tell(Runtime& runtime, disk::VirtualDisk& 
   fsck::RepairOptions options;
   options.observer = &progress;
   options.is_shared = is_shared;
+  options.uid = os::user_id();
+  options.gid = os::group_id();
   options.tell = [&progress](std::string_view line) {
     progress.clear();
     tell_of_repair(line);

@@ -10,6 +10,7 @@
 #include "format/superblock.h"
 #include "lock/lease.h"
 #include "mount/mount.h"
+#include "os/process/this_process.h"
 #include "wal/log.h"
 
 namespace plumeria::cli {
@@ -34,6 +35,8 @@ Task<Status> format(Runtime& runtime, disk::VirtualDisk& disk, const MkfsArgumen
   options.lease = maker;
   options.now = runtime.executor.wall();
   options.hash_seed = runtime.random.next();
+  options.uid = os::user_id();
+  options.gid = os::group_id();
   CO_TRY_STATUS(co_await disk.admit(maker));
   CO_TRY_STATUS(co_await mount::format_store(disk, std::move(options)));
   CO_TRY_STATUS(co_await disk.flush());

@@ -86,6 +86,8 @@ Bytes TreeRepair::new_inode(std::uint64_t number, std::uint64_t version, std::ui
   inode.stored_size(parts_.reader.geometry().inode_size);
   inode.generation(version);
   inode.mode(mode);
+  inode.uid(parts_.uid);
+  inode.gid(parts_.gid);
   inode.links(is_directory ? 2 : 1);
   if (is_directory) inode.parent(root_inode);
   const std::int64_t now = raw(parts_.world.clock.wall());
@@ -139,7 +141,7 @@ Task<Result<Entry>> TreeRepair::lost_and_found() {
   CO_TRY(const std::uint64_t version,
          co_await parts_.next_version(Unit::inode, format::inode_block(node.number)));
   CO_TRY_STATUS(co_await parts_.salvage_table.write_marks(parts_.writer));
-  // Only root may enter it, because the former parents of what is put here may have been private.
+  // Only its owner may enter it, because the former parents of its entries may have been private.
   // It has no links until an entry refers to it, so that it is freed again after an interruption.
   Bytes block = new_inode(node.number, version, directory_type | 0700);
   InodeEditor(block).links(0);
@@ -314,8 +316,9 @@ Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblo
 }
 
 Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Superblock& superblock,
-                         Observer* observer, ReportWriter& reporter, ExclusiveAccess& owner,
-                         RepairReport& report) {
+                         const RepairOptions& options, ReportWriter& reporter,
+                         ExclusiveAccess& owner, RepairReport& report) {
+  Observer* const observer = options.observer;
   CO_TRY_STATUS(co_await owner.claim());
   CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, reporter, owner));
   if (observer != nullptr) observer->progress("logs", 0);
@@ -325,6 +328,8 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   BlockWriter writer(disk, superblock.geometry, owner.log(), owner.lease(), observer);
   SalvageTable salvage_table(reader, reporter, observer);
   RepairParts parts{world, reader, writer, salvage_table, reporter, observer, superblock.hash_seed};
+  parts.uid = options.uid;
+  parts.gid = options.gid;
   TreeRepair tree(parts);
   CO_TRY_STATUS(co_await tree.run(owner, had_small_blocks));
   report.replayed_blocks = owner.replayed_blocks();
@@ -340,7 +345,7 @@ Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOp
   ExclusiveAccess owner(world, disk, superblock.geometry, reporter, options.is_shared);
   RepairReport report;
   const Status status =
-      co_await repair_with(world, disk, superblock, options.observer, reporter, owner, report);
+      co_await repair_with(world, disk, superblock, options, reporter, owner, report);
   co_await owner.drain_writes();
   if (!status) co_return fail(status.error());
   report.repairs = reporter.repairs();

@@ -51,6 +51,7 @@ struct RepairOptions {
   // itself that the store is not in use, or fails with Errc::in_use, and keeps others out while it
   // runs (store_claim.h). If one takes the store over, it fails with Errc::fenced or lost.
   bool is_shared = false;
+  std::uint32_t uid = 0, gid = 0;  // of the inodes that the repair makes, such as lost+found
 };
 
 struct RepairReport {

@@ -26,6 +26,7 @@ struct RepairParts {
   ReportWriter& reporter;
   Observer* observer = nullptr;
   std::uint64_t hash_seed = 0;
+  std::uint32_t uid = 0, gid = 0;  // as in RepairOptions
 
   Task<Result<Bytes>> read(format::BlockId id) {
     std::vector<format::BlockId> ids{id};

@@ -15,8 +15,9 @@
 
 namespace plumeria::os {
 
-// The smallest unit in which the host caches and allocates, in bytes.
-constexpr std::uint64_t host_page = 4096;
+// The unit in which the host's file system is assumed to allocate, in bytes. It is the default of
+// ext4, XFS and Btrfs.
+constexpr std::uint64_t host_block = 4096;
 
 // Owns a file descriptor.
 class FileDescriptor {

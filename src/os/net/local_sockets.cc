@@ -4,13 +4,14 @@
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <cstdlib>
+
+#include "os/process/pidfd.h"
 
 namespace plumeria::os {
 namespace {
@@ -33,14 +34,23 @@ bool listens(const std::string& path) {
   return error != ECONNREFUSED && error != ENOENT;
 }
 
+bool is_own_directory(const std::string& path) {
+  struct stat found {};
+  return ::stat(path.c_str(), &found) == 0 && S_ISDIR(found.st_mode) && found.st_uid == ::geteuid();
+}
+
 }  // namespace
 
+// su(1) passes another user's XDG_RUNTIME_DIR on, and cron(8) sets none. The root of a user
+// namespace does not own /run.
 std::string socket_directory() {
   const char* chosen = std::getenv("PLUMERIA_RUN");
   if (chosen != nullptr && *chosen != '\0') return chosen;
-  if (::geteuid() == 0) return "/run/plumeria";
+  if (::geteuid() == 0 && (::access("/run", W_OK) == 0 || errno != EACCES)) return "/run/plumeria";
   const char* runtime = std::getenv("XDG_RUNTIME_DIR");
-  if (runtime != nullptr && *runtime != '\0') return absl::StrCat(runtime, "/plumeria");
+  if (runtime != nullptr && is_own_directory(runtime)) return absl::StrCat(runtime, "/plumeria");
+  const std::string usual = absl::StrCat("/run/user/", ::geteuid());
+  if (is_own_directory(usual)) return usual + "/plumeria";
   return absl::StrCat("/tmp/plumeria-", ::geteuid());
 }
 
@@ -71,7 +81,7 @@ FileDescriptor process_at_socket(const std::string& path) {
   ucred peer{};
   socklen_t size = sizeof peer;
   if (::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return {};
-  return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, peer.pid, 0)));
+  return open_pidfd(peer.pid);
 }
 
 bool wait_for_end(const FileDescriptor& process, Duration timeout) {

@@ -3,7 +3,6 @@
 #include <absl/strings/str_cat.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -12,6 +11,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <string_view>
+
+#include "os/process/pidfd.h"
 
 namespace plumeria::os {
 namespace {
@@ -74,7 +75,7 @@ Status ChildCommand::start(const std::vector<std::string>& words,
   pid_ = ::fork();
   if (pid_ == 0) become(word_pointers.data(), variable_pointers.data(), parent);
   if (pid_ < 0) return fail(Errc::io, absl::StrCat(words[0], ": ", std::strerror(errno)));
-  descriptor_ = static_cast<int>(::syscall(SYS_pidfd_open, pid_, 0));
+  descriptor_ = ::pidfd_open(pid_, 0);
   if (descriptor_ < 0) {
     signal(SIGKILL);
     return fail(Errc::io, absl::StrCat(words[0], ": ", std::strerror(errno)));

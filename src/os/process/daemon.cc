@@ -9,6 +9,7 @@
 #include <spdlog/spdlog.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
@@ -25,6 +26,7 @@
 #include <vector>
 
 #include "base/log.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::os {
 namespace {
@@ -79,6 +81,25 @@ int open_log_file(const std::string& path) {
   return ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0644);
 }
 
+// As the XDG Base Directory Specification has it. Empty if the user has no such place.
+std::string state_directory() {
+  const char* const chosen = std::getenv("XDG_STATE_HOME");
+  if (chosen != nullptr && *chosen == '/') return chosen;
+  const char* const home = std::getenv("HOME");
+  if (home == nullptr || *home != '/') return {};
+  ::mkdir(absl::StrCat(home, "/.local").c_str(), 0700);
+  return absl::StrCat(home, "/.local/state");
+}
+
+std::string default_log() {
+  std::string directory = "/var/log";
+  if (::geteuid() != 0 || ::access(directory.c_str(), W_OK) != 0) directory = state_directory();
+  if (directory.empty()) return "syslog";
+  ::mkdir(directory.c_str(), 0700);
+  const std::string path = directory + "/plumeria.log";
+  return FileDescriptor(open_log_file(path)) ? path : "syslog";
+}
+
 // If the file cannot be opened, the old one stays in use.
 void reopen_log_file(const PathToReopen& path) {
   if (const Status safe = path.check(); !safe) {
@@ -99,10 +120,7 @@ std::string redirect(const std::string& log) {
   int messages = null;
   if (log != "syslog") {
     messages = open_log_file(log);
-    if (messages < 0) {
-      return absl::StrCat("log file ", log, ": ", std::strerror(errno),
-                          ::geteuid() == 0 ? "" : " (a daemon is started by root, or with --log)");
-    }
+    if (messages < 0) return absl::StrCat("log file ", log, ": ", std::strerror(errno));
   }
   ::dup2(null, STDIN_FILENO);
   ::dup2(null, STDOUT_FILENO);
@@ -165,7 +183,7 @@ void take_priority(std::optional<int> nice) {
   constexpr int usual = 0, ours = -10;
   const int now = ::getpriority(PRIO_PROCESS, 0);
   const int wanted = nice.value_or(now == usual ? ours : now);
-  if (wanted == now || ::setpriority(PRIO_PROCESS, 0, wanted) == 0) return;
+  if (wanted == now || ::setpriority(PRIO_PROCESS, 0, wanted) == 0 || !nice) return;
   log_info(absl::StrCat("runs at nice level ", now, ", not ", wanted, ": ", std::strerror(errno)));
 }
 
@@ -239,6 +257,7 @@ std::vector<std::string> arguments_of_this_process() {
 
 Daemon::Daemon(DaemonOptions options, Complain complain)
     : options_(std::move(options)), started_in_(absolute(".")), attempts_(count_attempts()) {
+  if (options_.log.empty() && !options_.foreground) options_.log = default_log();
   options_.log = absolute(options_.log);
   options_.pid_file = absolute(options_.pid_file);
   if (!options_.foreground && options_.log != "syslog") log_file_.emplace(options_.log);

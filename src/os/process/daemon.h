@@ -28,9 +28,11 @@ struct DaemonOptions {
   // The process is a DetachedProcess: no command waits for it, so it does not fork. It falls back
   // to syslog if it cannot open its log file.
   bool is_detached = false;
-  std::string log = "/var/log/plumeria.log";  // or "syslog"; unused in the foreground
-  std::string pid_file;                       // empty: none
-  std::string name;                           // in each line of the log
+  // A file, or "syslog"; unused in the foreground. Empty: /var/log/plumeria.log for root, and
+  // plumeria.log in $XDG_STATE_HOME or ~/.local/state for others; syslog if that cannot be written.
+  std::string log;
+  std::string pid_file;     // empty: none
+  std::string name;         // in each line of the log
   std::optional<int> nice;  // -20 to 19; default: -10, unless started with another level
 };
 

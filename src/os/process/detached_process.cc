@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <spawn.h>
 #include <sys/epoll.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -12,6 +11,8 @@
 #include <csignal>
 #include <cstring>
 #include <utility>
+
+#include "os/process/pidfd.h"
 
 namespace plumeria::os {
 namespace {
@@ -56,7 +57,7 @@ Result<std::unique_ptr<DetachedProcess>> DetachedProcess::start(RealExecutor& ex
   pid_t pid = 0;
   const int error = spawn_this_program(std::move(arguments), pid);
   if (error != 0) return cannot_start(error);
-  const int handle = static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
+  const int handle = ::pidfd_open(pid, 0);
   if (handle < 0) {
     const int why = errno;
     ::kill(pid, SIGKILL);

@@ -15,6 +15,8 @@
 namespace plumeria::os {
 
 int process_id() { return ::getpid(); }
+std::uint32_t user_id() { return ::geteuid(); }
+std::uint32_t group_id() { return ::getegid(); }
 
 std::string host_name() {
   char name[256] = {};

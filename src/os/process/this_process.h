@@ -5,12 +5,16 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <cstdio>
 #include <string>
 
 namespace plumeria::os {
 
 int process_id();
+// The effective ids.
+std::uint32_t user_id();
+std::uint32_t group_id();
 std::string host_name();
 // Returns "HOST:PID WHAT", by which people can find this process. `what` defaults to the name of
 // the program.

@@ -85,7 +85,7 @@ void fill_ahead(SegmentFile& file, std::uint64_t from, std::uint64_t end) {
   if (begin < 0 && errno != ENXIO) return;
   // Beyond the end of the file all is a hole.
   const std::uint64_t hole =
-      begin < 0 ? from / os::host_page * os::host_page : static_cast<std::uint64_t>(begin);
+      begin < 0 ? from / os::host_block * os::host_block : static_cast<std::uint64_t>(begin);
   std::uint64_t filled_end = hole;
   if (hole < end) {
     const off_t data = ::lseek(fd, static_cast<off_t>(hole), SEEK_DATA);
@@ -301,7 +301,8 @@ Task<Status> DirectoryStore::discard(Address from, std::uint64_t length, LeaseNu
   file->filled_end = file->filled_from;
   // Round up to a page: only ext4 frees a file's last page for a hole that ends inside that page,
   // at the end of the file.
-  const std::uint64_t page_end = (stored_end + os::host_page - 1) / os::host_page * os::host_page;
+  const std::uint64_t page_end =
+      (stored_end + os::host_block - 1) / os::host_block * os::host_block;
   stored_end = std::max(stored_end, std::min({end, page_end, state.overflow.reach()}));
   if (stored_end - from.offset <= inline_discard_max) {
     state.mark_dirty(file);

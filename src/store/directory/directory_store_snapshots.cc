@@ -72,7 +72,7 @@ Task<Status> DirectoryStore::State::keep(Segment segment, Range range) {
 Task<Status> DirectoryStore::State::keep_end(Segment segment) {
   CO_TRY(const SegmentFilePointer file, find(segment));
   const std::uint64_t page_end =
-      file ? (file->length + os::host_page - 1) / os::host_page * os::host_page : 0;
+      file ? (file->length + os::host_block - 1) / os::host_block * os::host_block : 0;
   co_return co_await keep(segment, {page_end, no_end});
 }
 
@@ -81,9 +81,9 @@ std::uint64_t DirectoryStore::State::look_ahead(Segment segment, Range range) {
   constexpr std::size_t remembered_max = 1000;
   if (ahead.size() > remembered_max) ahead.clear();
   Ahead& last = ahead[segment];
-  const bool follows = last.end != 0 && last.end / os::host_page == range.from / os::host_page;
+  const bool follows = last.end != 0 && last.end / os::host_block == range.from / os::host_block;
   last.window =
-      follows ? std::clamp<std::uint64_t>(2 * last.window, 4 * os::host_page, keep_ahead_max) : 0;
+      follows ? std::clamp<std::uint64_t>(2 * last.window, 4 * os::host_block, keep_ahead_max) : 0;
   const std::uint64_t end = range.end > no_end - last.window ? no_end : range.end + last.window;
   last.end = end;
   return end;
@@ -99,21 +99,21 @@ Task<Status> DirectoryStore::State::keep_round(std::vector<std::pair<Segment, Ra
   for (const auto& [segment, range] : wanted) {
     CO_TRY(const SegmentFilePointer file, files.find(segment));
     const std::uint64_t length = file ? file->length : 0;
-    Range whole{range.from / os::host_page * os::host_page,
-                range.end > no_end - os::host_page ? no_end : range.end};
+    Range whole{range.from / os::host_block * os::host_block,
+                range.end > no_end - os::host_block ? no_end : range.end};
     if (whole.end < no_end)
-      whole.end = (whole.end + os::host_page - 1) / os::host_page * os::host_page;
+      whole.end = (whole.end + os::host_block - 1) / os::host_block * os::host_block;
     if (looks_ahead && whole.end < length) whole.end = look_ahead(segment, whole);
     // The file has no data beyond its end, so one extent can cover the remainder of the segment.
     if (whole.end >= length) whole.end = no_end;
     if (whole.from > length)
-      whole.from = (length + os::host_page - 1) / os::host_page * os::host_page;
+      whole.from = (length + os::host_block - 1) / os::host_block * os::host_block;
     for (const Range& gap : snapshots.gaps(segment, whole)) {
       for (Range part : planned[segment].gaps(gap.from, gap.end)) {
         const std::uint64_t stored = std::clamp(length, part.from, part.end) - part.from;
         if (bytes + stored > kept_at_once_max) {
           if (bytes >= kept_at_once_max) break;
-          part.end = part.from + (kept_at_once_max - bytes) / os::host_page * os::host_page;
+          part.end = part.from + (kept_at_once_max - bytes) / os::host_block * os::host_block;
           if (part.from >= part.end) break;
         }
         bytes += std::min(stored, part.end - part.from);
@@ -152,7 +152,7 @@ Task<Result<std::uint64_t>> DirectoryStore::State::keep_and_discard_some(Segment
     const std::uint64_t data =
         found < 0 ? range.end : std::min(static_cast<std::uint64_t>(found), range.end);
     const Range step{data,
-                     std::min(range.end, data / os::host_page * os::host_page + discard_step)};
+                     std::min(range.end, data / os::host_block * os::host_block + discard_step)};
     if (step.from < step.end && snapshots.needs(segment, step)) {
       CO_TRY_STATUS(co_await keep(segment, step));
       continue;

@@ -188,13 +188,13 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
     are_zeros(begin);
     if (begin == stored) break;
     // Avoid SEEK_HOLE for a single page: the host may scan all the extents of a large file.
-    const bool is_one_page = stored - begin <= os::host_page;
+    const bool is_one_page = stored - begin <= os::host_block;
     const off_t hole = is_one_page ? static_cast<off_t>(stored)
                                    : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
     if (hole < 0) return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
-    const std::uint64_t place =
-        (data.end + os::host_page - 1) / os::host_page * os::host_page + run.from % os::host_page;
+    const std::uint64_t place = (data.end + os::host_block - 1) / os::host_block * os::host_block +
+                                run.from % os::host_block;
     TRY_STATUS(copy_run(data, part, run, place));
     data.end = place + (run.end - run.from);
     kept.push_back({part.segment, run, place});
@@ -237,7 +237,7 @@ void punch_if_possible(const std::string& path, const std::vector<Range>& ranges
   const auto length = os::length_of(path);
   if (!file || !length) return;
   // A hole that ends beyond the host's longest file is refused as a whole (ext4: EFBIG).
-  const std::uint64_t page_end = (*length + os::host_page - 1) / os::host_page * os::host_page;
+  const std::uint64_t page_end = (*length + os::host_block - 1) / os::host_block * os::host_block;
   for (Range range : ranges) {
     range.end = std::min(range.end, page_end);
     if (range.from >= range.end) continue;
