@@ -29,7 +29,7 @@ struct Node {
   Bytes data;
   std::unordered_map<std::string, std::uint64_t> inodes;  // of a directory, by name
   std::map<std::uint64_t, std::string> names;             // of a directory, in readdir order
-  bool is_being_filled = false;                           // docs/kernel.md, "New files"
+  bool is_being_filled = false;                           // docs/kernel.md, "Direct handles"
 
   void resize(std::uint64_t size) {
     data.resize(size);

@@ -1,8 +1,9 @@
 # Real processes and real mounts. Each test has a watchdog of its own.
 
 # What README.md promises. Single tests of these programs are marked as slow or timed (see harness/).
-set(quick applications/tools coherence/data coherence/locks coherence/model coherence/names
-  coherence/order commands/errors commands/lock_command commands/lock_library commands/operations
+set(quick applications/tools coherence/data coherence/dentries coherence/locks coherence/model
+  coherence/names coherence/order
+  commands/errors commands/lock_command commands/lock_library commands/operations
   commands/snapshot crash/crash crash/durability crash/lease crash/power_cut crash/rollback
   crash/slow_disk crash/standby crash/syncfs posix/basic posix/posix posix/space posix/xattrs
   security/local_users security/security)
@@ -13,7 +14,7 @@ set(full applications/fio applications/stress_ng coherence/claims coherence/move
   crash/failing_calls crash/lockd harness/harness harness/scripts posix/exec posix/failed_writes
   posix/new_files)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
-set(alone coherence/name_cache coherence/sizes crash/network crash/replay posix/handles posix/scale)
+set(alone coherence/sizes crash/network crash/replay posix/handles posix/scale)
 # ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   list(APPEND full commands/run)
@@ -32,9 +33,6 @@ endforeach()
 # No unit test has a kernel, and with it the threads that invalidate its caches.
 add_mount_test(NAME e2e.coherence.data SCRIPT coherence/data_test.py ALONE VARIANTS asan tsan
   LABELS e2e)
-# Once more, with the other mount as the one that caches all names.
-add_mount_test(NAME e2e.coherence.names_swapped SCRIPT coherence/names_test.py TIER full
-  ENVIRONMENT PLUMERIA_NAME_CACHE=always,auto LABELS e2e)
 add_program_test(NAME e2e.memory TIER long ALONE LABELS e2e TIMEOUT 3600 BUILDS plumeria
   COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)
 

@@ -96,8 +96,7 @@ RETIRED = {
 }
 ANY_RETIRED = re.compile(rf"\b({'|'.join(RETIRED)})\b")
 OTHERS_WORDS = re.compile(r"\bPROCESSORS\b|_SC_NPROCESSORS_ONLN")  # of ctest and the C library
-# The kernel layer has its own words and wide lines. The others have to name the retired words.
-KERNEL_LAYER = ("src/fuse/", "docs/kernel.md")
+# These files have to name the retired words.
 NAMES_RETIRED_WORDS = ("CHANGELOG.md", "tests/lint/lint_test.py")
 SOURCE = {".cc", ".h"}
 TEXT = {".c", ".cc", ".h", ".hpp", ".py", ".sh", ".md", ".cmake", ".txt", ".1", ".3", ".8", ".json",
@@ -253,7 +252,7 @@ def check_words(root, files):
                 found = re.search(pattern, line)
                 if found:
                     yield f"{where}:{number}: '{found.group(0)}': {what}"
-            if not str(where).startswith(KERNEL_LAYER + NAMES_RETIRED_WORDS):
+            if not str(where).startswith(NAMES_RETIRED_WORDS):
                 for word, instead in retired_words(line):
                     yield f"{where}:{number}: '{word}': say {instead}"
 
@@ -269,7 +268,7 @@ def prose_lines(text):
 
 def check_width(root, files):
     for path in files:
-        if path.suffix == ".md" and not str(path.relative_to(root)).startswith(KERNEL_LAYER):
+        if path.suffix == ".md":
             for number, line in prose_lines(path.read_text()):
                 if len(line) > 100:
                     yield f"{path.relative_to(root)}:{number}: {len(line)} columns"

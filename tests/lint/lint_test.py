@@ -75,7 +75,6 @@ CLEAN = {
     "src/fs/inode.h": "// An inode.\n#pragma once\n",
     "src/fs/data/user.cc": '#include "fs/inode.h"\n',
     "src/fs/data/user_test.cc": '#include "wal/test_disk.h"\n',
-    "src/fuse/spared.cc": "int patience;\n",
     "src/fuse/cache/policy/table.cc": '#include "fs/inode.h"\n#include "fuse/timeouts.h"\n',
     "sim/cluster/model.cc": '#include "fuse/cache/policy/table.h"\n',
     "docs/clean.md": "The history of this cache.\n\n| " + "cell " * 30 + "|\n",

@@ -115,8 +115,7 @@ void names_worker(const std::string& directory, Named* named, char mount) {
   }
 }
 
-// So that new names are looked up while their inodes change. Not where others ask for their path:
-// that can fail for a moment then (docs/kernel.md, "What FUSE does not allow").
+// So that new names are looked up while their inodes change.
 void names_look(const std::string& directory) {
   while (!stopping()) {
     struct stat status;

@@ -16,7 +16,7 @@ import harness  # pylint: disable=wrong-import-position
 
 STRESS = os.environ.get("PLUMERIA_COHERENCE_STRESS", str(
     harness.TREE / "build/release/tests/stress/plumeria-coherence-stress"))
-THREADS_MAX = 180  # docs/kernel.md, "Giving up pages", and those that read and write the disk
+THREADS_MAX = 50  # docs/kernel.md, "Threads", and those that read and write the disk
 SECONDS = int(os.environ.get("PLUMERIA_STRESS_SECONDS", 10 if harness.QUICK else 30))
 
 
@@ -77,7 +77,7 @@ class RealMounts(harness.Case):
 
     def stress(self, *options):
         server = self.world.serve(self.world.mkfs())
-        a = self.world.mount(server, "a", "--name-cache", "always")  # Else few are taken back.
+        a = self.world.mount(server, "a")
         b = self.world.mount(server, "b")
         code, session, _ = run_stress(self.world, a, b, SECONDS, *options)
         self.assertEqual(code, 0, "exit code of the stress")

@@ -107,8 +107,8 @@ void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving()) parts_->dentries.prune(inode);
 }
 
-// The kernel's own checks have to do for a caller that cannot be seen. They are enough for root, and
-// if no other mount can change a file.
+// The kernel's own checks have to do for a caller that cannot be seen. They are enough for root,
+// and if no other mount can change a file.
 bool KernelCache::trusts_kernel_about(const fs::Caller& caller) const {
   return caller.uid == 0 || caller.thread == 0 || parts_->kernel.is_alone();
 }

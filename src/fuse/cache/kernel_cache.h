@@ -1,5 +1,5 @@
-// What the kernel of one mount has cached: the parts of this directory, put together. docs/kernel.md
-// explains them.
+// What the kernel of one mount has cached: the parts of this directory, put together.
+// docs/kernel.md explains them.
 //
 //   decide (policy/)        act
 //   DentryTable             DentryCache, DirectoryChecks, DirectoryMoves
@@ -35,8 +35,8 @@ struct CacheParts {
 
   // For every request, when it arrives.
   void heard_from(const Request& request);
-  // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It keeps
-  // no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
+  // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It
+  // keeps no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
   bool must_be_ignored(const fs::Attributes& file);
   // FORGET, or a reply that named the inode and was not taken.
   void forget(fs::InodeNumber inode, std::uint64_t count);

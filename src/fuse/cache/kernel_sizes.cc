@@ -106,7 +106,8 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
     }
   }
   if (may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
-  // Either of these makes the kernel ignore the reply that it was done for, with its mode and owner.
+  // Either of these makes the kernel ignore the reply that it was done for, with its mode and
+  // owner.
   if (is_exact(inode, attributes.size) && kernel_.inodes.has_other_permissions(attributes)) {
     co_await reload(inode, ReloadBy::lookup);
   }

@@ -235,8 +235,8 @@ Task<Status> DataRequests::fallocate_once(const Request& request, const fuse_fal
   co_return done;
 }
 
-// The kernel holds the file as for a truncation. It has sent the dirty pages of the range, and drops
-// those of a hole when this is answered.
+// The kernel holds the file as for a truncation. It has sent the dirty pages of the range, and
+// drops those of a hole when this is answered.
 Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   const fs::InodeNumber inode = request.inode;
   const Range range = Range::of(in.offset, in.length);
@@ -247,8 +247,8 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   const Status done = co_await turn.run(call);
   const bool extends = done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0;
   if (extends) co_await attributes_.catch_up(inode);
-  // After an error the kernel keeps its pages, although a part may have been done. And a page that a
-  // mapping has made dirty since would bring the old bytes back.
+  // After an error the kernel keeps its pages, although a part may have been done. And a page that
+  // a mapping has made dirty since would bring the old bytes back.
   if (zeroes(in) && (!done || cache_.pages.may_have_dirty_pages(inode))) {
     co_await cache_.pages.flush(inode, range);
   }

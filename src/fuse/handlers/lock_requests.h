@@ -30,7 +30,8 @@ class LockRequests {
   bool had_any(fs::InodeNumber inode, std::uint64_t owner);
   Task<void> flush(Request request, fuse_flush_in in);
   // A handle is. No message says that its own locks end (F_OFD_SETLK). They are those whose owner
-  // has locked by this handle and has not closed it: a process has closed all its descriptors by now.
+  // has locked by this handle and has not closed it: a process has closed all its descriptors by
+  // now.
   Task<void> released(fs::InodeNumber inode, std::uint64_t handle);
 
  private:

@@ -148,8 +148,8 @@ bool NameRequests::is_second_create(const Request& request, const std::string& n
 }
 
 // Another mount may have made the file after the kernel had looked. Without O_EXCL the call is then
-// refused with ESTALE, so that the kernel looks again and opens the file with all its checks. But it
-// does so only once, and the second time the file system must open whatever it finds.
+// refused with ESTALE, so that the kernel looks again and opens the file with all its checks. But
+// it does so only once, and the second time the file system must open whatever it finds.
 Task<void> NameRequests::create(Request request, std::string name, fuse_create_in in) {
   const bool is_exclusive = (in.flags & O_EXCL) != 0;
   const bool must_open = !is_exclusive && is_second_create(request, name);

@@ -38,8 +38,7 @@ def start(stressors, directory, outside):
     words += SMALLER
     for stressor in stressors:
         words += [f"--{stressor}", str(INSTANCES)]
-    # The working directory is not on the mount: getcwd may fail for a moment there (docs/kernel.md,
-    # "What FUSE does not allow"). A session of its own, so that all of it can be ended.
+    # A session of its own, so that all of it can be ended.
     return subprocess.Popen(words, cwd=outside, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                             stderr=subprocess.STDOUT, text=True, errors="replace",
                             start_new_session=True)

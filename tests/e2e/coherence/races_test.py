@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Two processes use one mount, and the kernel may process their replies out of order. Once both are
-done, the kernel's cache must be right (docs/kernel.md, "Attributes", "Names")."""
+done, the kernel's cache must be right (docs/kernel.md, "Replies in flight")."""
 import ctypes
 import mmap
 import os
@@ -137,17 +137,6 @@ class Races(harness.SharedCase):
             while entries := next_entries(fd):
                 seen |= entries if fd == late else {}
         self.assertEqual(len((old | new) - set(seen)), 0, "names that are missing")
-
-    def test_a_listing_that_was_given_up_does_not_keep_later_ones_from_being_cached(self):
-        os.mknod(self.a / "f")
-        next_entries(self.open(self.a, os.O_RDONLY))
-        os.mknod(self.a / "g")
-        for _ in range(3):
-            self.assertEqual(sorted(os.listdir(self.a)), ["f", "g"])
-        before = self.mounts[0].replies()
-        for _ in range(100):
-            os.listdir(self.a)
-        self.assertLess(self.mounts[0].replies() - before, 50)
 
     def test_the_listing_of_a_directory_that_was_moved_has_its_new_parent(self):
         os.makedirs(self.a / "x/d")

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Linux zeroes cached bytes beyond the file size that it knows. These tests let another mount
 change the size, and time the calls so that the zeroing would hit real data (docs/kernel.md,
-"Writers")."""
+"Sizes")."""
 import concurrent.futures
 import contextlib
 import ctypes

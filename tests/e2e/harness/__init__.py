@@ -19,9 +19,6 @@ Environment:
   PLUMERIA_POOL        memstore or bluestore: the stores are on a Ceph cluster of that kind, which
                        the program starts (harness/pool.py).
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
-  PLUMERIA_NAME_CACHE  The values of `--name-cache` that the mounts of a SharedCase get in turn. The
-                       default is "auto,always", because with auto a directory whose lock keeps
-                       moving between mounts has no cached dentries.
 """
 import contextlib
 import ctypes
@@ -30,6 +27,7 @@ import multiprocessing
 import os
 import pathlib
 import random
+import re
 import select
 import shutil
 import signal
@@ -529,6 +527,7 @@ def together(work, *arguments, count=2, seconds=90):
 
 
 NOBODY = 65534  # a user, and a group
+KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 
 
 @contextlib.contextmanager
@@ -626,9 +625,7 @@ class SharedCase(AnyCase):
         cls.world = new_world(cls.seconds, cls.mount_options, lease=10)
         try:
             cls.server = cls.world.serve(cls.world.mkfs())
-            caches = os.environ.get("PLUMERIA_NAME_CACHE", "auto,always").split(",") * 4
-            cls.mounts = [cls.world.mount(cls.server, name, "--name-cache", cache)
-                          for name, cache in zip("abcd"[:cls.mount_count], caches)]
+            cls.mounts = [cls.world.mount(cls.server, name) for name in "abcd"[:cls.mount_count]]
         except BaseException:
             cls.world.show_messages()
             cls.world.close(keep=False)

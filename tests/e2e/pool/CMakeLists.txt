@@ -35,7 +35,7 @@ endforeach()
 # standby; in posix/, failed_writes and scale. They run as many rounds as in the full tier, because
 # each hand-over waits for the OSDs.
 foreach(program coherence/claims coherence/data coherence/locks coherence/model
-    coherence/moved_trees coherence/name_cache coherence/names coherence/order coherence/races
+    coherence/moved_trees coherence/dentries coherence/names coherence/order coherence/races
     coherence/serial coherence/share coherence/sizes crash/crash crash/durability crash/lease
     crash/syncfs posix/basic posix/exec posix/handles posix/new_files posix/posix posix/space
     posix/xattrs)

@@ -843,7 +843,7 @@ ALL = {script.__name__: script for script in (
     permissions, removal, opening, pipes, sizes, space, time_stamps, birth, extended_attributes,
     access_lists, inherited_access_lists, limits, running_programs, leases, locks, listing,
     sockets, times_of_the_future)}
-# The kernel of each mount decides these alone (docs/kernel.md, "What FUSE does not allow").
+# The kernel of each mount decides these alone (docs/limits.md).
 OF_ONE_KERNEL = (pipes, running_programs, leases)
 
 
