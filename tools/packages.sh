@@ -10,6 +10,8 @@ packages_test="clang-14 clang-format-14 clang-tidy-16 dpkg-dev e2fsprogs file fi
 
 # For the cluster of tests/ceph/start.
 packages_ceph="ceph-common ceph-mgr ceph-mon ceph-osd procps python3-rados"
+# For the slower tiers: the old kernels of tests/vm, and a database that fails over.
+packages_full="cpio postgresql-15 qemu-system-x86"
 packages_package="dpkg-dev file"
 
 # So that ccache knows a file again in another clone.
@@ -28,7 +30,7 @@ as_root() {
   fi
 }
 
-# install_packages [build] [test] [ceph] [package]: what is missing, and nothing if nothing is.
+# install_packages [build] [test] [ceph] [full] [package]: installs only what is missing.
 install_packages() {
   local list names package missing is_updated=""
   for list; do
@@ -42,7 +44,7 @@ install_packages() {
     echo "== install ${missing[*]}"
     [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq
     is_updated=yes
-    if [ "$list" = ceph ]; then
+    if [ "$list" = ceph ] || [ "$list" = full ]; then
       as_root tools/install_without_services "${missing[@]}"
     else
       as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \

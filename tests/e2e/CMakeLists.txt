@@ -1,18 +1,18 @@
 # Real processes and real mounts. Each test has a watchdog of its own.
 
 # What README.md promises. Single tests of these programs are marked as slow or timed (see harness/).
-set(quick applications/tools coherence/data coherence/dentries coherence/locks coherence/model
-  coherence/names coherence/order
-  commands/errors commands/lock_command commands/lock_library commands/operations
-  commands/snapshot crash/crash crash/durability crash/lease crash/power_cut crash/rollback
-  crash/slow_disk crash/standby crash/syncfs posix/basic posix/posix posix/space posix/xattrs
-  security/local_users security/security)
+set(quick applications/git applications/renamed_directory applications/sqlite applications/tools
+  coherence/data coherence/dentries coherence/handle_kinds coherence/locks coherence/model
+  coherence/names coherence/order commands/errors commands/lock_command commands/lock_library
+  commands/operations commands/snapshot crash/crash crash/durability crash/lease crash/power_cut
+  crash/rollback crash/slow_disk crash/standby crash/syncfs posix/basic posix/posix posix/space
+  posix/xattrs security/local_users security/security)
 # Too slow for the first tier, or they need a machine that is not overloaded.
-set(full applications/fio applications/stress_ng coherence/claims coherence/moved_trees
-  coherence/races coherence/serial coherence/share commands/commands commands/examples
-  commands/helper commands/mount_table commands/surroundings crash/broken_disk crash/damage
-  crash/failing_calls crash/lockd harness/harness harness/scripts posix/exec posix/failed_writes
-  posix/new_files)
+set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
+  coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share
+  commands/commands commands/examples commands/helper commands/mount_table commands/surroundings
+  crash/broken_disk crash/damage crash/failing_calls crash/lockd harness/harness harness/scripts
+  posix/exec posix/failed_writes posix/new_files)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
 set(alone coherence/sizes crash/network crash/replay posix/handles posix/scale)
 # ./run builds in build/release: where that is this directory there is nothing left to build.

@@ -8,6 +8,7 @@ import sqlite3
 import time
 
 import harness
+from harness.git import git
 
 fork = multiprocessing.get_context("fork")
 # Whoever runs this test can build this project; what was made here is left out.
@@ -77,14 +78,6 @@ class Tools(harness.Case):
         self.assertFalse((self.b / "copy").exists())
 
     def test_git_on_both(self):
-        identity = {**os.environ, "GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@b",
-                    "GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@b", "HOME": "/nonexistent",
-                    "GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_COUNT": "1",
-                    "GIT_CONFIG_KEY_0": "safe.directory", "GIT_CONFIG_VALUE_0": "*"}
-
-        def git(*command):
-            return harness.run("git", *command, env=identity, timeout=120).stdout
-
         repository = self.a / "repository"
         git("init", "-q", "-b", "main", repository)
         for commit in range(5):
@@ -96,8 +89,8 @@ class Tools(harness.Case):
             git("-C", path, "commit", "-q", "-m", f"commit {commit}")
         git("clone", "-q", "--no-local", self.b / "repository", self.b / "clone")
         git("-C", self.a / "clone", "fsck", "--strict")
-        self.assertEqual(git("-C", self.a / "clone", "status", "--porcelain"), "")
-        self.assertEqual(git("-C", self.a / "clone", "rev-list", "--count", "HEAD").strip(), "5")
+        self.assertEqual(git("-C", self.a / "clone", "status", "--porcelain").stdout, "")
+        self.assertEqual(git("-C", self.a / "clone", "rev-list", "--count", "HEAD").stdout, "5\n")
         git("-C", self.a / "repository", "gc", "-q")
         git("-C", self.b / "repository", "fsck", "--strict")
         self.assertGreaterEqual(same_tree(self.a / "clone", self.b / "clone"), 40)

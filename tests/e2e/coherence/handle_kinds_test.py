@@ -1,0 +1,42 @@
+#!/usr/bin/env python3
+"""Handles that both read and write, which are direct or cached depending on the kernel's version
+(docs/kernel.md, "Direct handles"). tests/vm/suite runs these tests on the old kernels."""
+import errno
+import mmap
+import os
+
+import harness
+
+
+class ReadWriteHandles(harness.SharedCase):
+    def test_appends_across_pages_are_whole(self):
+        size, count = mmap.PAGESIZE + 1000, 150
+        (self.a / "log").touch()
+
+        def append(side):
+            fd = os.open(self.sides[side] / "log", os.O_RDWR | os.O_APPEND)
+            for _ in range(count):
+                assert os.write(fd, b"ab"[side:side + 1] * size) == size
+
+        harness.together(append)
+        for side in self.sides:
+            log = (side / "log").read_bytes()
+            records = [log[start:start + size] for start in range(0, len(log), size)]
+            self.assertEqual([records.count(letter * size) for letter in (b"a", b"b")], [count] * 2)
+            self.assertEqual(len(records), 2 * count)
+
+    def test_only_a_handle_that_appends_cannot_be_mapped_and_only_before_6_6(self):
+        (self.a / "f").write_bytes(b"old")
+        with mmap.mmap(self.open(self.a / "f", os.O_RDWR), 0) as mapped:
+            mapped[:] = b"new"
+            self.assertEqual((self.b / "f").read_bytes(), b"new")
+        appending = self.open(self.a / "f", os.O_RDWR | os.O_APPEND)
+        if harness.KERNEL >= (6, 6):
+            with mmap.mmap(appending, 0) as mapped:
+                self.assertEqual(mapped[:], b"new")
+        else:
+            self.assertErrno(errno.ENODEV, mmap.mmap, appending, 0)
+
+
+if __name__ == "__main__":
+    harness.main()
