@@ -1,0 +1,19 @@
+# Debian 12's kernels, booted by QEMU. The tests there run the host's programs.
+if(NOT CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
+  return()
+endif()
+
+function(add_vm_test kernel suite tier seconds)
+  math(EXPR with_download "${seconds} + 600")
+  add_program_test(NAME vm.${kernel}.${suite} TIER ${tier} ALONE TIMEOUT ${with_download}
+    LABELS vm fuse BUILDS plumeria plumeria-fsx plumeria-coherence-stress
+    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=${seconds} PLUMERIA=$<TARGET_FILE:plumeria>
+      PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>
+      PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>
+      ${CMAKE_CURRENT_SOURCE_DIR}/boot ${kernel} ${CMAKE_CURRENT_SOURCE_DIR}/suite ${suite})
+endfunction()
+
+# On 6.1 handles that read and write stay cached, which runs code that no newer kernel does.
+add_vm_test(6.1 short full 900)
+add_vm_test(6.1 all long 7200)
+add_vm_test(6.12 all long 7200)
