@@ -45,7 +45,12 @@ Task<Status> DentryCache::wait_until_passable(const Request& request) {
 
 Task<Status> DentryCache::wait_for_moves_and_check(Request request) {
   const bool follows_lookup = races_.has_just_looked_up_in(request.thread, request.inode);
-  co_await moves_.wait(request.inode);
+  // A caller that may have locked a parent must go on, or the move would wait for it. The second
+  // try of one that has met the moved directory must not.
+  const bool may_hold_parent = follows_lookup && !moves_.is_following(request.inode) &&
+                               !races_.is_second_try(kernel_.now(), request.thread) &&
+                               !moves_.is_following(races_.last_found_by(request.thread));
+  if (!may_hold_parent) co_await moves_.wait(request.inode);
   co_return co_await checks_.wait(request, follows_lookup);
 }
 

@@ -60,10 +60,7 @@ Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, 
     if (!kernel_.is_alone() && kernel_.inodes.is_directory(inode)) followed.push_back(inode);
   }
   for (const fs::InodeNumber inode : followed) moves_.start(inode);
-  const auto has_followed = [&] {
-    return std::ranges::none_of(followed, [this](auto inode) { return moves_.concerns(inode); });
-  };
-  (void)co_await kernel_.connection.poll(follow_timeout, has_followed);
+  if (!followed.empty()) co_await wait_for_moves(directory, std::move(followed), check);
   // A move may have replaced a stale dentry with a true one.
   std::erase_if(dentries, [this](const Name& name) { return !table_.is_stale(name.dentry()); });
   if (!dentries.empty()) co_await invalidate(directory, std::move(dentries), check);
@@ -71,6 +68,22 @@ Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, 
     kernel_.names.remove({directory, name});
   }
   co_return Status();
+}
+
+Task<void> DirectoryChecks::wait_for_moves(fs::InodeNumber directory,
+                                           std::vector<fs::InodeNumber> moved, Check* check) {
+  const auto have_moved = [&] {
+    std::erase_if(moved, [this](fs::InodeNumber inode) { return !moves_.is_following(inode); });
+    if (!moved.empty())
+      release_holder(directory, moves_.blocked_for(moved.front(), directory), check);
+    return moved.empty();
+  };
+  (void)co_await kernel_.connection.poll(reply_timeout, have_moved, &moves_.ended());
+}
+
+void DirectoryChecks::release_holder(fs::InodeNumber directory, Duration blocked, Check* check) {
+  if (kernel_.connection.replies().may_lock(directory)) return;
+  if (check->waiters.release_holder(kernel_.now(), blocked)) check->changed.notify_all();
 }
 
 // The invalidation begins only when no request may hold the directory. Behind a thread that waits
@@ -84,18 +97,14 @@ Task<void> DirectoryChecks::invalidate(fs::InodeNumber directory, std::vector<Na
   kernel_.statistics.invalidated_dentries += stale.size();
   std::shared_ptr<BlockingCall> call;
   while (!connection.has_ended() && (call == nullptr || !call->is_done())) {
-    const bool is_held = connection.replies().may_lock(directory);
-    if (call == nullptr && !is_held) {
+    if (call == nullptr && !connection.replies().may_lock(directory)) {
       call = invalidate_dentries(connection, std::move(stale));
     } else if (kernel_.now() >= timed_out && !check->has_timed_out) {
       kernel_.report_expired_wait(directory, "dentries to be invalidated");
       check->has_timed_out = true;
       check->changed.notify_all();
     } else if (call != nullptr && !check->waiters.empty() && !check->has_timed_out) {
-      const Duration asleep = call->asleep_for(kernel_.now());
-      if (!is_held && check->waiters.release_holder(kernel_.now(), asleep)) {
-        check->changed.notify_all();
-      }
+      release_holder(directory, call->asleep_for(kernel_.now()), check);
     }
     co_await connection.pause(began, call == nullptr ? nullptr : &call->ended());
   }

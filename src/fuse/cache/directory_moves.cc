@@ -19,15 +19,27 @@ constexpr std::size_t entries_at_once = 1024;
 void DirectoryMoves::start(fs::InodeNumber directory, fs::InodeNumber parent) {
   if (directory == fs::root_inode || !kernel_.inodes.is_directory(directory)) return;
   const auto [move, is_new] = moves_.try_emplace(directory);
+  const std::optional<Name> place = kernel_.names.last_name(directory);
+  if (is_new && place) move->second.old_parent = place->parent;
   if (parent != no_inode) move->second.parent = parent;
   move->second.is_outdated = true;
   if (is_new) tasks_.spawn(follow(directory));
 }
 
 bool DirectoryMoves::concerns(fs::InodeNumber directory) const {
-  return std::ranges::any_of(moves_, [directory](const auto& move) {
-    return move.first == directory || move.second.parent == directory;
+  return std::ranges::any_of(moves_, [directory](const auto& entry) {
+    const Move& move = entry.second;
+    return entry.first == directory || move.parent == directory ||
+           (move.refused_since && move.old_parent == directory);
   });
+}
+
+Duration DirectoryMoves::blocked_for(fs::InodeNumber directory, fs::InodeNumber parent) {
+  const auto found = moves_.find(directory);
+  if (found == moves_.end() || found->second.call == nullptr) return {};
+  const Move& move = found->second;
+  if (move.parent == parent) return move.call->asleep_for(kernel_.now());
+  return move.refused_since ? kernel_.now() - *move.refused_since : Duration();
 }
 
 Task<void> DirectoryMoves::wait(fs::InodeNumber directory) {
@@ -51,7 +63,6 @@ bool DirectoryMoves::is_mover(std::uint32_t thread) const {
 Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
   Connection& connection = kernel_.connection;
   Move& move = moves_.at(directory);
-  std::optional<TimePoint> first_refusal;
   int error = 0;
   while (!connection.has_ended() && (std::exchange(move.is_outdated, false) || error == ESTALE)) {
     const Result<std::vector<PathStep>> path = co_await path_to(directory);
@@ -66,10 +77,17 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
         kernel_.names.add(directory, /*is_directory=*/true, {move.parent, path->back().name});
       }
     }
-    if (error != ESTALE) continue;
-    if (!first_refusal) first_refusal = kernel_.now();
-    if (kernel_.now() - *first_refusal > cache_timeout_max) break;
-    co_await connection.pause(*first_refusal);
+    if (error != ESTALE) {
+      move.old_parent = move.parent;
+      move.refused_since.reset();
+      continue;
+    }
+    if (!move.refused_since) {
+      move.refused_since = kernel_.now();
+      kernel_.invalidate_attributes(move.old_parent);
+    }
+    if (kernel_.now() - *move.refused_since > cache_timeout_max) break;
+    co_await connection.pause(*move.refused_since);
   }
   if (error != 0) kernel_.report_failure(directory, "follow a rename", error);
   moves_.erase(directory);

@@ -3,7 +3,8 @@
 // know before they are used.
 //
 // The kernel refuses the move with ESTALE while the old parent is locked, or while any rename
-// between directories runs. So it is repeated, for cache_timeout_max at most.
+// between directories runs. So it is repeated, for cache_timeout_max at most, and new calls are
+// kept out of the old parent meanwhile.
 //
 // Threads    The executor's. The lookups run on threads of the pool.
 // Ownership  Borrows everything that it is made with.
@@ -28,10 +29,15 @@ class DirectoryMoves {
 
   // Starts to follow the directory. `parent`: where it is now, if that is known.
   void start(fs::InodeNumber directory, fs::InodeNumber parent = no_inode);
-  // Whether this directory, or one that is now in it, is being followed.
+  bool is_following(fs::InodeNumber directory) const { return moves_.contains(directory); }
+  // Whether this directory is being followed, or is a parent that a move needs.
   bool concerns(fs::InodeNumber directory) const;
+  // For how long the move of `directory` seems to have waited for a caller that has locked
+  // `parent`.
+  Duration blocked_for(fs::InodeNumber directory, fs::InodeNumber parent);
   // Waits until that is over, for follow_timeout at most. Requires: nothing is pinned.
   Task<void> wait(fs::InodeNumber directory);
+  Event& ended() { return ended_; }  // of any move
   // Whether the kernel has the directory in another parent than these attributes say.
   bool is_misplaced(const fs::Attributes& directory) const;
   // Whether a request of this thread is part of a move.
@@ -39,7 +45,8 @@ class DirectoryMoves {
 
  private:
   struct Move {
-    fs::InodeNumber parent{};
+    fs::InodeNumber parent{}, old_parent{};
+    std::optional<TimePoint> refused_since;
     std::shared_ptr<BlockingCall> call;
     bool is_outdated = false;  // The directory may have been renamed again.
   };

@@ -116,4 +116,9 @@ bool RenameRaces::has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber di
          });
 }
 
+fs::InodeNumber RenameRaces::last_found_by(std::uint32_t thread) const {
+  const auto found = lookups_.find(thread);
+  return found == lookups_.end() || found->second.empty() ? no_inode : found->second.back().inode;
+}
+
 }  // namespace plumeria::fuse

@@ -55,6 +55,8 @@ class RenameRaces {
   // Whether the thread's last request before its GETATTRs was a LOOKUP in this directory, as it is
   // for a caller that has locked the directory in order to change it.
   bool has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber directory) const;
+  // What the last of those LOOKUPs, in whichever directory, was answered with.
+  fs::InodeNumber last_found_by(std::uint32_t thread) const;
 
  private:
   struct Lookup {
