@@ -97,6 +97,9 @@ void ClerkCore::erase(Entry& entry) {
 void ClerkCore::set_held(Entry& entry, Mode mode) {
   if (entry.held == Mode::shared) --held_shared_;
   if (entry.held == Mode::exclusive) --held_exclusive_;
+  if (entry.name.lock_class == lock::LockClass::open) {
+    held_open_ += (mode != Mode::none) - (entry.held != Mode::none);
+  }
   entry.held = mode;
   if (mode == Mode::shared) ++held_shared_;
   if (mode == Mode::exclusive) ++held_exclusive_;
@@ -399,7 +402,7 @@ void ClerkCore::grant(TimePoint now, const lock::Grant& grant, Effects& out) {
   const Mode remembered = std::exchange(entry->remembered_keep, Mode::exclusive);
   if (remembered < entry->held) start_revoke(now, *entry, remembered, out);
   advance(now, *entry, out);
-  evict(now, out);
+  if (grant.name.lock_class != lock::LockClass::open) evict(now, out);
   let_sleep();
 }
 

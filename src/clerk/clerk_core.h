@@ -64,7 +64,7 @@ using Effects = std::vector<Effect>;
 
 struct ClerkCoreOptions {
   LingerOptions linger;
-  std::uint64_t locks_max = 1'000'000;
+  std::uint64_t locks_max = 1'000'000;  // not counting the class open
   // Beyond this many entries, those not used recently are put to sleep.
   std::size_t awake_max = 20'000;
   // An unused lock is released after this time at the latest, and after half of it at the earliest.
@@ -269,6 +269,7 @@ class ClerkCore {
   AccessHistory access_history_{1024};
   Linger linger_{options_.linger};
   std::uint64_t held_shared_ = 0, held_exclusive_ = 0;
+  std::uint64_t held_open_ = 0;  // those of them that are of the class open
   std::uint64_t last_sequence_ = 0, last_waiter_ = 0, last_prefetch_ = 0;
 };
 

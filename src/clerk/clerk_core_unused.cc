@@ -54,13 +54,20 @@ bool ClerkCore::found_unused(Entry& entry) {
 // Releases sleeping locks first, in turn. Among the others, a lock that was pinned since the last
 // scan moves to the end of the list, and the first that was not is released. Up to two are released
 // for each grant, so that a lowered limit is eventually reached.
+//
+// Open locks are neither counted nor released. They protect what the kernel has cached once its
+// inode locks are gone, so the size of that cache bounds their number.
 void ClerkCore::evict(TimePoint now, Effects& out) {
+  const auto skip_open = [this](auto at) {
+    const bool is_open = at != asleep_.end() && at->lock_class == lock::LockClass::open;
+    return is_open ? asleep_.upper_bound(LockName{lock::LockClass::open, UINT64_MAX}) : at;
+  };
   int given = 0;
   for (int looks = 0; looks < evict_looks && given < 2; ++looks) {
-    if (held_shared_ + held_exclusive_ <= options_.locks_max) return;
-    if (!asleep_.empty()) {
-      auto next = asleep_.upper_bound(last_evicted_);
-      if (next == asleep_.end()) next = asleep_.begin();
+    if (held_shared_ + held_exclusive_ - held_open_ <= options_.locks_max) return;
+    auto next = skip_open(asleep_.upper_bound(last_evicted_));
+    if (next == asleep_.end()) next = skip_open(asleep_.begin());
+    if (next != asleep_.end()) {
       last_evicted_ = next->name();
       begin_release(now, *wake(last_evicted_), Mode::none, out);
       ++given;
@@ -69,7 +76,7 @@ void ClerkCore::evict(TimePoint now, Effects& out) {
     Entry& entry = *oldest_;
     unlink(entry);
     append(now, entry);
-    if (!found_unused(entry)) continue;
+    if (!found_unused(entry) || entry.name.lock_class == lock::LockClass::open) continue;
     ++given;
     begin_release(now, entry, Mode::none, out);
   }

@@ -4,6 +4,7 @@ add_layer(fs
     data/flusher.cc data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc
     data/write_back.cc
     file_locks.cc file_system.cc namespace/creation.cc namespace/directory.cc
+    namespace/directory_renames.cc namespace/free_inode.cc namespace/held_inodes.cc
     namespace/inode_loader.cc namespace/links.cc namespace/look_ahead.cc namespace/lookup.cc
     namespace/orphans.cc namespace/rename.cc revokes.cc xattr/acl.cc xattr/permissions.cc
     xattr/xattr_blocks.cc xattr/xattrs.cc

@@ -44,6 +44,14 @@ using lock::Mode;
 
 inline LockName inode_lock(InodeNumber n) { return {LockClass::inode, raw(n)}; }
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
+// Held shared by a mount that is to be told when the directory is renamed (docs/protocol.md,
+// "Renamed directories"). It is of the class open, because its holders answer tries.
+constexpr std::uint64_t location_lock_bit = 1ull << 63;
+inline LockName location_lock(InodeNumber n) {
+  return {LockClass::open, location_lock_bit | raw(n)};
+}
+// The inode of an open lock or a location lock.
+inline InodeNumber inode_of(LockName name) { return InodeNumber{name.number & ~location_lock_bit}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 constexpr LockName rename_lock{LockClass::rename, 0};
@@ -109,11 +117,9 @@ struct FileState {
   std::uint32_t mappers = 0;  // those of the writers that can also read, and so be mapped
   std::uint32_t synchronous_writers = 0;  // those of the writers that have O_DSYNC or O_SYNC
   std::weak_ptr<ReadersPin> readers_pin;  // the newest
-  Pin open_pin;  // the open lock, taken if the inode's lock is released with handles open
-  bool reclaim_on_close = false;
-  bool may_be_linked = false;  // it never had a name, and may get one
-  bool lost = false;           // dirty data were lost: Errc::io until the last handle is closed
-  LogPosition last{};          // newest record of this inode
+  bool may_be_linked = false;             // it never had a name, and may get one
+  bool lost = false;   // dirty data were lost: Errc::io until the last handle is closed
+  LogPosition last{};  // newest record of this inode
 
   // Called when the changes have been logged or lost. Core::count_dirty() must follow.
   void forget_changes() {
@@ -126,7 +132,7 @@ struct FileState {
     early_bytes = 0;
   }
   bool is_dirty() const { return !dirty.empty() || size || mtime || ctime || data_written; }
-  bool is_idle() const { return !is_dirty() && handles == 0 && !reclaim_on_close && !lost; }
+  bool is_idle() const { return !is_dirty() && handles == 0 && !lost; }
 };
 
 class Allocator;
@@ -158,12 +164,8 @@ struct Core {
   SharedSync shared_flush{world.executor, [this] { return disk.flush_retained(); }};
 
   absl::flat_hash_map<InodeNumber, std::unique_ptr<FileState>> files;
-  // Inodes that were made here and whose lock was never released. No other mount can have them
-  // open.
+  // Inodes that were made here and whose lock was never released. No other mount can hold them.
   NumberSet<InodeNumber> never_shared;
-  // Directories, pipes, sockets and devices that were removed here while the kernel had them
-  // cached, so they may still be in use.
-  absl::flat_hash_set<InodeNumber> removed_directories;
   // Files for which the disk is known to hold zeros past the end (docs/format.md, "The tail"). That
   // is known only while this mount holds their lock.
   NumberSet<InodeNumber> clean_tails;
@@ -175,6 +177,7 @@ struct Core {
     InodeNumber inode;
   };
   std::deque<DirtySince> dirty_order;
+  std::uint64_t last_lock_request = 0;  // for Clerk::acquire_until_cancelled()
 
   std::int64_t now() const { return raw(world.clock.wall()) + clerk.join_result().wall_offset; }
   // The time stamps of a change at `at`, by next_time_stamp().

@@ -22,7 +22,9 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
             clerk.join_result().lease,
             clerk.join_result().slot},
       allocator_(core_, upcalls),
-      orphans_(core_),
+      held_(core_, tasks_, upcalls),
+      directory_renames_(core_, tasks_, upcalls, held_),
+      orphans_(core_, upcalls, held_),
       logged_data_(core_),
       new_blocks_(core_),
       data_cache_(core_, tasks_, upcalls, options.cache_size),
@@ -30,13 +32,13 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       lost_data_(core_, upcalls),
       file_locks_(core_, lost_data_),
       inodes_(core_, upcalls, look_ahead_),
-      open_files_(core_, tasks_, orphans_, lost_data_, inodes_),
+      open_files_(core_, orphans_, lost_data_, inodes_),
       holds_(core_, tasks_),
       write_back_(core_, tasks_, upcalls, orphans_, lost_data_, options.dirty_data_max),
       change_gate_(core_, tasks_, write_back_),
       free_space_(core_, allocator_, orphans_, write_back_, options.discards_eagerly),
       flusher_(core_, tasks_, allocator_, write_back_, free_space_, options.write_back_interval),
-      revokes_(core_, tasks_, allocator_, logged_data_, holds_, write_back_, change_gate_),
+      revokes_(core_, tasks_, allocator_, held_, logged_data_, holds_, write_back_, change_gate_),
       attributes_(core_, upcalls, lost_data_, inodes_, open_files_, holds_, write_back_,
                   change_gate_),
       xattrs_(core_, upcalls, allocator_, lost_data_, inodes_, holds_, change_gate_, free_space_),
@@ -48,7 +50,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
       links_(core_, tasks_, upcalls, allocator_, orphans_, look_ahead_, lost_data_, inodes_,
              change_gate_, free_space_, lookup_),
       rename_(core_, upcalls, allocator_, orphans_, lost_data_, inodes_, change_gate_, free_space_,
-              creation_, links_) {
+              creation_, links_, directory_renames_) {
   core_.allocator = &allocator_;
   core_.data_cache = &data_cache_;
   core_.orphans = &orphans_;
@@ -74,6 +76,7 @@ Task<Status> FileSystem::start() {
 }
 
 Task<Status> FileSystem::stop() {
+  orphans_.unmounted();
   Status status = co_await write_back_.commit_everything();
   const TimePoint enough = core_.world.clock.now() + reclaim_at_end_max;
   while (status && !core_.lease_lost && orphans_.is_busy() && core_.world.clock.now() < enough) {
@@ -120,6 +123,11 @@ void FileSystem::lose() {
   change_gate_.locks_changed();
 }
 
+bool FileSystem::may_take(LockName name) {
+  const InodeNumber inode = inode_of(name);
+  return name == open_lock(inode) ? orphans_.may_take(inode) : directory_renames_.may_take(inode);
+}
+
 // The tasks end by themselves when their current wait ends.
 Task<void> FileSystem::wait_for_tasks() {
   while (tasks_.running() > 0) co_await sleep_for(core_.world, 1ms);
@@ -131,7 +139,7 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std
   return lookup_.lookup(parent, std::move(name));
 }
 
-void FileSystem::forget(InodeNumber inode) { return links_.forget(inode); }
+void FileSystem::forget(InodeNumber inode) { orphans_.use_ended(inode); }
 
 Task<Result<Covered<std::vector<InodeNumber>>>> FileSystem::find_names(
     InodeNumber directory, std::vector<std::string> names) {

@@ -14,6 +14,9 @@
 //   WriteBack                             commits, checkpoints, throttling      data/
 //   DataHolds                             operations that run under a revoke    data/
 //   OpenFiles                             handles                               data/
+//   Orphans                               freeing of inodes without links       namespace/
+//   DirectoryRenames                      telling other mounts of a rename      namespace/
+//   HeldInodes                            locks for what processes may hold     namespace/
 //   InodeLoader                           the inode that a request means        namespace/
 //   FileLocks                             flock and fcntl locks                 file_locks.h
 //   DataCache                             clean file data, read-ahead           data/
@@ -48,6 +51,8 @@
 #include "fs/data/write_back.h"
 #include "fs/file_locks.h"
 #include "fs/namespace/creation.h"
+#include "fs/namespace/directory_renames.h"
+#include "fs/namespace/held_inodes.h"
 #include "fs/namespace/inode_loader.h"
 #include "fs/namespace/links.h"
 #include "fs/namespace/look_ahead.h"
@@ -149,6 +154,9 @@ class FileSystem : public Operations {
   Task<void> prepare_release(LockName name, Mode keep) {
     return revokes_.prepare_release(name, keep);
   }
+  // To be called before the kernel's cache is invalidated, if all of the inode's lock is to be
+  // released. Requests the locks that prepare_release() would have to wait for.
+  void expect_release(InodeNumber inode) { held_.prepare_to_protect(inode); }
   // Like sync_everything(), but always syncs the log, and does not report earlier losses.
   Task<Status> commit_everything() { return write_back_.commit_everything(); }
   // To be called when a revoke has begun or ended.
@@ -167,14 +175,17 @@ class FileSystem : public Operations {
   bool allocates_from(std::uint64_t alloc_group) const {
     return allocator_.takes_from(alloc_group);
   }
-  // True if the inode is not open here. Otherwise this mount will reclaim it at the last close.
-  bool may_reclaim(InodeNumber inode) { return open_files_.may_reclaim(inode); }
+  // Whether the inode has a handle here, or the kernel has not forgotten it.
+  bool is_held(InodeNumber inode) const { return held_.is_held(inode); }
+  // Answers another mount's try of an open lock or a location lock. Never waits.
+  bool may_take(LockName name);
 
   // After a lost lease, the next FileSystem adopts the handles and the losses of this one.
   std::vector<Handle> handles() const { return open_files_.handles(); }
   std::vector<Loss> losses() const { return lost_data_.losses(file_locks_.locked_files()); }
   void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses) {
     open_files_.adopt(handles, losses);
+    held_.protect_all();
   }
   // Records that changes of this file were lost. fs/data/lost_data.h says which calls then fail.
   void note_lost(InodeNumber inode) { lost_data_.note_lost(inode); }
@@ -193,6 +204,8 @@ class FileSystem : public Operations {
  private:
   Core core_;
   Allocator allocator_;
+  HeldInodes held_;
+  DirectoryRenames directory_renames_;
   Orphans orphans_;
   LoggedData logged_data_;
   NewBlocks new_blocks_;

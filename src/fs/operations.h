@@ -112,7 +112,7 @@ struct DirectoryEntry {
   std::string name;
   InodeNumber inode{};
   std::uint32_t type = 0;    // S_IFMT bits
-  std::uint64_t cookie = 0;  // pass it to readdir to resume after this entry; stable, 63 bits
+  std::uint64_t cookie = 0;  // where readdir resumes after this entry: namespace/offsets.h
   std::optional<Attributes> attributes;  // readdir_plus, if the inode's lock is pinned for it
 };
 
@@ -146,8 +146,8 @@ class Operations {
   };
   // "." yields the inode itself, of whatever type, and ".." the parent of a directory.
   virtual Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) = 0;
-  // The kernel has dropped its last reference to the inode. If it is a directory, pipe, socket or
-  // device that was removed here, it is reclaimed now.
+  // The kernel has dropped its last reference to the inode. If that has no links and no handles, it
+  // may be freed now.
   virtual void forget(InodeNumber inode) = 0;
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
   // only the directory's lock. A directory that has been removed has no names.

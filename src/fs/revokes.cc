@@ -6,7 +6,6 @@
 
 #include "base/fault.h"
 #include "base/log.h"
-#include "base/rare.h"
 #include "fs/data/data_cache.h"
 
 namespace plumeria::fs {
@@ -68,21 +67,13 @@ Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
     if (!committed) co_return committed;
     write_back_.notify_clean();
     core_.never_shared.erase(inode);
-    // From here on the inode may lose its last link elsewhere: what is open here is protected by
-    // the open lock.
-    FileState* file = core_.find_file(inode);
-    if (keep == Mode::none && file != nullptr && file->handles > 0 && !file->open_pin) {
-      auto pin = co_await core_.clerk.acquire(open_lock(inode), Mode::shared);
-      FileState* now = core_.find_file(inode);
-      rarely<"fs: an open file's inode lock is revoked">();
-      if (pin && now != nullptr && now->handles > 0) now->open_pin = std::move(*pin);
-    }
     core_.forget_if_idle(inode);
     if (!planted(Fault::release_before_flush)) {
       CO_TRY_STATUS(co_await core_.cache.write_back(inode_lock(inode)));
     }
     if (keep == Mode::none) CO_TRY_STATUS(co_await retire_logged_data(inode));
-    file = core_.find_file(inode);
+    if (keep == Mode::none) co_await held_.protect(inode);
+    const FileState* file = core_.find_file(inode);
     // A synchronous write under the revoke may have begun and ended meanwhile.
     const bool dirty =
         (file != nullptr && file->is_dirty()) ||

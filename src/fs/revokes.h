@@ -11,16 +11,18 @@
 #include "fs/data/data_holds.h"
 #include "fs/data/logged_data.h"
 #include "fs/data/write_back.h"
+#include "fs/namespace/held_inodes.h"
 
 namespace plumeria::fs {
 
 class Revokes {
  public:
-  Revokes(Core& core, TaskScope& tasks, Allocator& allocator, LoggedData& logged_data,
-          DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate)
+  Revokes(Core& core, TaskScope& tasks, Allocator& allocator, HeldInodes& held,
+          LoggedData& logged_data, DataHolds& holds, WriteBack& write_back, ChangeGate& change_gate)
       : core_(core),
         tasks_(tasks),
         allocator_(allocator),
+        held_(held),
         logged_data_(logged_data),
         holds_(holds),
         write_back_(write_back),
@@ -38,6 +40,7 @@ class Revokes {
   Core& core_;
   TaskScope& tasks_;
   Allocator& allocator_;
+  HeldInodes& held_;
   LoggedData& logged_data_;
   DataHolds& holds_;
   WriteBack& write_back_;

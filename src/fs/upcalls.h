@@ -2,14 +2,15 @@
 // kernel. `fs` asks what only that layer knows, and reports changes that no reply will show.
 // (What a mount asks of the kernel during a revoke is in mount/kernel_cache.h.)
 //
-// Invariant  A call may come while locks are pinned or a transaction is open. So no method may
-//            suspend, or call back into the file system.
+// Invariant  A call may come while locks are pinned or a transaction is open. So no method but
+//            follow_rename() may suspend, or call back into the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
 // Errors     None. The defaults suit a kernel that caches nothing and has checked every caller.
 #pragma once
 
 #include <cstdint>
+#include <vector>
 
 #include "fs/operations.h"
 
@@ -28,9 +29,17 @@ class Upcalls {
   // by a bind mount. Such an inode is not freed before Operations::forget(). False also if prune()
   // could not make the kernel drop it.
   virtual bool may_hold(InodeNumber) const { return false; }
-  // Another mount has removed the inode's last link. The kernel is to drop its dentries in the
-  // background, so that it forgets the inode as soon as no process holds it.
+  // All inodes that the kernel has, in an order that depends only on earlier calls.
+  virtual std::vector<InodeNumber> cached_inodes() const { return {}; }
+  // Whether the kernel has the inode, and it is a directory.
+  virtual bool is_directory(InodeNumber) const { return false; }
+  // The inode has no link left. The kernel is to drop its dentries in the background, so that it
+  // forgets the inode as soon as no process holds it.
   virtual void prune(InodeNumber) {}
+  // Another mount has renamed a directory that the kernel has. Makes the kernel move it, for which
+  // it uses Operations. Returns when that is done, or after 100 ms; it then goes on in the
+  // background. The caller has no pins.
+  virtual Task<void> follow_rename(InodeNumber /*directory*/) { co_return; }
 
   // Whether write(2) puts the file's data into the kernel's page cache. The file system then keeps
   // no copy of its own after write-back.

@@ -52,10 +52,6 @@ class KernelCache : public fs::Upcalls {
   // half of the time has passed.
   using HeldUp = absl::AnyInvocable<void(fs::InodeNumber)>;
   virtual void on_held_up(HeldUp handler) = 0;
-  // Another mount has renamed a directory that the kernel has. Makes the kernel move it, for which
-  // it uses fs::Operations. Returns when that is done, or after 100 ms; it then goes on in the
-  // background.
-  virtual Task<void> follow_rename(fs::InodeNumber /*directory*/) { co_return; }
   // The attributes of an open file have changed through a request that was answered earlier.
   virtual void attributes_changed(fs::InodeNumber inode) = 0;
 };

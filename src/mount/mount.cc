@@ -168,6 +168,9 @@ bool Mount::State::is_needed(LockName name) const {
   if (name.lock_class == LockClass::alloc_group) {
     return knows_file_system() && scope->file_system->allocates_from(name.number);
   }
+  if (name.lock_class == LockClass::open) {
+    return knows_file_system() && scope->file_system->is_held(fs::inode_of(name));
+  }
   if (name.lock_class != LockClass::inode) return false;
   const fs::InodeNumber inode{name.number};
   return name == fs::presence_lock || inode == fs::root_inode ||
@@ -205,6 +208,7 @@ void Mount::State::revoke_begins(LockName name, Mode) {
 Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
   if (name.lock_class == LockClass::inode) {
     const fs::InodeNumber inode{name.number};
+    if (keep == Mode::none && knows_file_system()) scope->file_system->expect_release(inode);
     const Invalidation what = what_to_invalidate(inode, keep);
     if ((what.attributes || what.names || what.pages) &&
         !planted(Fault::kernel_invalidation_left_out)) {
@@ -227,7 +231,7 @@ void Mount::State::revoke_ended(LockName name, Mode) {
 }
 
 bool Mount::State::may_take(LockName name) {
-  return !knows_file_system() || scope->file_system->may_reclaim(fs::InodeNumber{name.number});
+  return !knows_file_system() || scope->file_system->may_take(name);
 }
 
 Task<void> Mount::State::suspended(TimePoint deadline) {

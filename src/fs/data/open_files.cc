@@ -62,13 +62,10 @@ Task<Status> OpenFiles::release(HandleId id) {
   if (handle.mappable) --file.mappers;
   if (handle.writes_synchronously) --file.synchronous_writers;
   if (--file.handles == 0) {
-    file.open_pin.drop();
     file.lost = false;
     file.generation = 0;
-    if (std::exchange(file.reclaim_on_close, false)) {
-      orphans_.look_at(Orphan{OrphanKind::inode, raw(handle.inode)});
-    }
     core_.forget_if_idle(handle.inode);
+    orphans_.use_ended(handle.inode);
   }
   co_return Status();
 }
@@ -82,13 +79,6 @@ bool OpenFiles::may_be_mapped(InodeNumber inode) const {
   if (planted(Fault::fuse_pages_under_shared_with_writer)) return false;
   const auto entry = core_.files.find(inode);
   return entry != core_.files.end() && entry->second->mappers > 0;
-}
-
-bool OpenFiles::may_reclaim(InodeNumber inode) {
-  FileState* file = core_.find_file(inode);
-  if (file == nullptr || file->handles == 0) return true;
-  file->reclaim_on_close = true;
-  return false;
 }
 
 std::vector<Handle> OpenFiles::handles() const {
@@ -109,17 +99,6 @@ void OpenFiles::adopt(const std::vector<Handle>& handles, const std::vector<Loss
     next_handle_ = std::max(next_handle_, raw(handle.id) + 1);
   }
   for (const Loss& loss : losses) lost_data_.note(loss);
-  tasks_.spawn(protect_handles(handles));
-}
-
-// No inode lock protects adopted handles yet, so their open locks must.
-Task<void> OpenFiles::protect_handles(std::vector<Handle> handles) {
-  for (const Handle& handle : handles) {
-    if (core_.stopping) co_return;
-    auto pin = co_await core_.clerk.acquire(open_lock(handle.inode), Mode::shared);
-    FileState* file = core_.find_file(handle.inode);
-    if (pin && file != nullptr && file->handles > 0) file->open_pin = std::move(*pin);
-  }
 }
 
 }  // namespace plumeria::fs

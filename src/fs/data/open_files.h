@@ -27,9 +27,8 @@ struct Handle {
 
 class OpenFiles {
  public:
-  OpenFiles(Core& core, TaskScope& tasks, Orphans& orphans, LostData& lost_data,
-            InodeLoader& inodes)
-      : core_(core), tasks_(tasks), orphans_(orphans), lost_data_(lost_data), inodes_(inodes) {}
+  OpenFiles(Core& core, Orphans& orphans, LostData& lost_data, InodeLoader& inodes)
+      : core_(core), orphans_(orphans), lost_data_(lost_data), inodes_(inodes) {}
 
   // See fs/operations.h.
   Task<Result<HandleId>> open(InodeNumber inode, std::uint32_t flags);
@@ -39,20 +38,14 @@ class OpenFiles {
 
   bool has_writer(InodeNumber inode) const;     // whether the file is open for writing here
   bool may_be_mapped(InodeNumber inode) const;  // whether it is open for reading and writing
-  // True if the inode is not open here. Otherwise this mount will reclaim it at the last close.
-  bool may_reclaim(InodeNumber inode);
 
   std::size_t size() const { return handles_.size(); }
   std::vector<Handle> handles() const;
-  // Takes over the handles and losses of a lost lease, and fetches the handles' open locks in the
-  // background.
+  // Takes over the handles and losses of a lost lease.
   void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses);
 
  private:
-  Task<void> protect_handles(std::vector<Handle> handles);
-
   Core& core_;
-  TaskScope& tasks_;
   Orphans& orphans_;
   LostData& lost_data_;
   InodeLoader& inodes_;

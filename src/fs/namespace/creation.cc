@@ -214,9 +214,8 @@ Task<Result<Operations::CreateReply>> Creation::create(InodeNumber parent, std::
       Operations::CreateReply reply;
       reply.handle = open_files_.add_handle(made->value.inode, made->value.generation, flags);
       if (name.empty()) {
-        FileState& file = core_.file(made->value.inode);
-        file.reclaim_on_close = true;
-        file.may_be_linked = (flags & O_EXCL) == 0;
+        core_.file(made->value.inode).may_be_linked = (flags & O_EXCL) == 0;
+        orphans_.reclaim_when_unused(made->value.inode);
       }
       reply.entry = std::move(*made);
       co_return reply;

@@ -52,7 +52,7 @@ Task<void> InodeLoader::report_stale(InodeNumber inode, std::uint64_t meant) {
       file->generation, ", the kernel's ", meant, ", on the disk ", view.generation(), ", version ",
       format::version_of(block->bytes()), ", mode ", view.mode(), ", links ", view.links(),
       ", lock ", static_cast<int>(core_.clerk.held(inode_lock(inode))), ", open lock ",
-      static_cast<int>(core_.clerk.held(open_lock(inode))), file->open_pin ? " pinned" : ""));
+      static_cast<int>(core_.clerk.held(open_lock(inode)))));
 }
 
 }  // namespace plumeria::fs

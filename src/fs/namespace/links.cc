@@ -14,13 +14,6 @@ namespace {
 using format::InodeEditor;
 using format::InodeView;
 
-// Whether the inode may be in use without a handle here: a working directory, or a pipe, socket or
-// device, which the kernel opens by itself.
-bool may_outlive_names(const Upcalls& upcalls, const InodeView& view) {
-  if (view.is_regular() || S_ISLNK(view.mode())) return false;
-  return upcalls.cached_generation(InodeNumber{view.number()}) != 0;
-}
-
 }  // namespace
 
 Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber parent,
@@ -85,22 +78,20 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   if (directory && !view.is_directory()) co_return fail(Errc::not_directory);
   if (!directory && view.is_directory()) co_return fail(Errc::is_directory);
   if (directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
-  CO_TRY_STATUS(co_await orphans_.reserve_entries(3));
+  CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
-  LinkDrop drop = plan_link_drop(child->child, 1);
   const std::int64_t now = core_.now();
   Transaction transaction(core_.cache);
   remove_name(transaction, child->name.path, child->name.found->cookie);
   MutableByteView bytes = transaction.edit(child->directory);
   core_.touch_directory(bytes, now);
   if (directory) InodeEditor(bytes).links(InodeView(bytes).links() - 1);
-  drop_link(transaction, drop, 1, now);
+  drop_link(transaction, child->child, now);
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
-  after_link_drop(drop, *position);
+  after_link_drop(child->child);
   if (child->was_asked_for && !directory) {
     const std::uint64_t cookie = child->name.found->cookie;
-    drop = {};
     *child = {};  // Its pins.
     tasks_.spawn(look_ahead_.follow_removal(parent, cookie));
   }
@@ -126,66 +117,20 @@ Status Links::check_sticky(const BlockRef& directory, const BlockRef& child,
   return fail(Errc::not_permitted);
 }
 
-Links::LinkDrop Links::plan_link_drop(const BlockRef& child, std::uint32_t links) {
-  LinkDrop drop;
-  drop.child = child;
+void Links::drop_link(Transaction& transaction, const BlockRef& child, std::int64_t now) {
+  const MutableByteView bytes = transaction.edit(child);
+  const InodeView view(bytes);
+  const bool is_last = view.is_directory() || view.links() <= 1;
+  InodeEditor(bytes).links(is_last ? 0 : view.links() - 1);
+  core_.touch_inode(bytes, now);
+  if (is_last) orphans_.add(transaction, Orphan{OrphanKind::inode, view.number()});
+}
+
+void Links::after_link_drop(const BlockRef& child) {
   const InodeView view(child.bytes());
   const InodeNumber inode{view.number()};
-  drop.last = view.is_directory() || view.links() <= links;
-  if (!drop.last || view.is_directory() || view.xattr_block() != 0) return drop;
-  if (may_outlive_names(upcalls_, view)) return drop;
-  const FileState* file = core_.find_file(inode);
-  if ((file != nullptr && file->handles > 0) || !core_.never_shared.contains(inode)) return drop;
-  std::vector<std::uint64_t> alloc_groups = alloc_groups_to_free(child.bytes());
-  for (std::uint64_t alloc_group : alloc_groups) {
-    if (alloc_group != alloc_groups.front()) return drop;
-  }
-  drop.alloc_group = allocator_.try_pin(alloc_groups.front());
-  return drop;
-}
-
-void Links::drop_link(Transaction& transaction, LinkDrop& drop, std::uint32_t links,
-                      std::int64_t now) {
-  if (drop.alloc_group) {
-    std::vector<PinnedAllocGroup> alloc_groups;
-    alloc_groups.push_back(std::move(*drop.alloc_group));
-    drop.freed = free_inode_in(core_, transaction, drop.child, BlockRef(), alloc_groups);
-    drop.alloc_group = std::move(alloc_groups.front());
-    return;
-  }
-  MutableByteView bytes = transaction.edit(drop.child);
-  const InodeView view(bytes);
-  InodeEditor editor(bytes);
-  editor.links(drop.last ? 0 : view.links() - links);
-  core_.touch_inode(bytes, now);
-  if (drop.last) orphans_.add(transaction, Orphan{OrphanKind::inode, view.number()});
-}
-
-void Links::after_link_drop(LinkDrop& drop, LogPosition position) {
-  const InodeNumber inode{format::owner_of(drop.child.bytes())};
-  if (drop.alloc_group) {
-    after_free(core_, inode, drop.freed, position);
-    return;
-  }
-  if (!drop.last) {
-    upcalls_.lost_link(inode);
-    return;
-  }
-  FileState* file = core_.find_file(inode);
-  if (may_outlive_names(upcalls_, InodeView(drop.child.bytes()))) {
-    // It is reclaimed when the kernel drops its last reference.
-    core_.removed_directories.insert(inode);
-  } else if (file != nullptr && file->handles > 0) {
-    file->reclaim_on_close = true;
-  } else {
-    orphans_.look_at(Orphan{OrphanKind::inode, raw(inode)});
-  }
-}
-
-void Links::forget(InodeNumber inode) {
-  if (core_.removed_directories.erase(inode) > 0) {
-    orphans_.look_at(Orphan{OrphanKind::inode, raw(inode)});
-  }
+  if (view.links() > 0) return upcalls_.lost_link(inode);
+  orphans_.reclaim_when_unused(inode);
 }
 
 }  // namespace plumeria::fs

@@ -1,12 +1,11 @@
 // Operations that add or remove a link of an existing inode: link, unlink and rmdir.
 //
-// Invariant  The transaction that removes an inode's last link either frees the inode or puts it
-//            into the orphan list, from where it is reclaimed when nobody uses it any more.
+// Invariant  The transaction that removes an inode's last link puts it into the orphan list, from
+//            where it is reclaimed when no mount holds it any more.
 // Threads    The executor's.
 // Errors     As the methods of the same names in fs/operations.h.
 #pragma once
 
-#include <optional>
 #include <string>
 
 #include "fs/alloc/allocator.h"
@@ -43,22 +42,14 @@ class Links {
                                          std::uint64_t request);
   Task<Status> unlink(InodeNumber parent, std::string name, Caller caller);
   Task<Status> rmdir(InodeNumber parent, std::string name, Caller caller);
-  void forget(InodeNumber inode);
 
   // Errc::not_permitted if the directory's sticky bit forbids the caller to remove the child.
   Status check_sticky(const BlockRef& directory, const BlockRef& child, const Caller& caller) const;
 
-  // Removing a link takes three steps, which rename uses too: plan_link_drop() before the
-  // transaction, drop_link() inside it, and after_link_drop() after its commit.
-  struct LinkDrop {
-    BlockRef child;
-    bool last = false;                            // no link is left
-    std::optional<PinnedAllocGroup> alloc_group;  // set if the inode can be freed at once
-    FreedInode freed;
-  };
-  LinkDrop plan_link_drop(const BlockRef& child, std::uint32_t links);
-  void drop_link(Transaction& transaction, LinkDrop& drop, std::uint32_t links, std::int64_t now);
-  void after_link_drop(LinkDrop& drop, LogPosition position);
+  // Removing a link takes two steps, which rename uses too: drop_link() in the transaction, and
+  // after_link_drop() after its commit. Requires: the orphan list has a free entry.
+  void drop_link(Transaction& transaction, const BlockRef& child, std::int64_t now);
+  void after_link_drop(const BlockRef& child);
 
  private:
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);

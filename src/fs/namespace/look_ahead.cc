@@ -87,7 +87,7 @@ Task<void> LookAhead::follow_removal(InodeNumber directory, std::uint64_t cookie
 
 // Clerk::prefetch() would not do, because it does not upgrade a shared lock.
 Task<bool> LookAhead::take_exclusively(InodeNumber inode) {
-  const std::uint64_t request = *requests_.insert(++last_request_).first;
+  const std::uint64_t request = *requests_.insert(++core_.last_lock_request).first;
   const auto pin = co_await core_.clerk.acquire_until_cancelled(inode_lock(inode), Mode::exclusive,
                                                                 /*is_try=*/false, request);
   requests_.erase(request);

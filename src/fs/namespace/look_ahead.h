@@ -72,7 +72,6 @@ class LookAhead {
   std::deque<Walk> walks_;  // the newest last
   TimePoint removed_in_order_{};
   std::set<std::uint64_t> requests_;  // of take_exclusively(), at the clerk
-  std::uint64_t last_request_ = 0;
   bool stopped_ = false;
 };
 

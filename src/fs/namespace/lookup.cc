@@ -70,10 +70,9 @@ Task<Result<Operations::LookupReply>> NameLookup::lookup_by_number(InodeNumber i
     if (inode != root_inode) inode = InodeNumber{view.parent()};
   }
   CO_TRY(Covered<Attributes> found, co_await attributes_.getattr(inode));
-  // It may only be waiting to be freed.
+  // The kernel asks only if it does not have the inode, so a removed one is just waiting to be freed.
   const FileState* file = core_.find_file(inode);
-  if (S_ISREG(found.value.mode) && found.value.links == 0 &&
-      (file == nullptr || file->handles == 0)) {
+  if (found.value.links == 0 && (file == nullptr || file->handles == 0)) {
     co_return fail(Errc::stale);
   }
   Operations::LookupReply reply;

@@ -7,16 +7,20 @@
 #include "base/rare.h"
 #include "format/log_record.h"
 #include "fs/alloc/allocator.h"
-#include "fs/data/data_cache.h"
 #include "fs/namespace/directory.h"
+#include "fs/namespace/free_inode.h"
 #include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
 namespace {
 
-// How often orphans that somebody else has open, and lists of slots without owner, are looked at
-// again.
+// How often orphans that are held, and lists of slots without owner, are looked at again.
 constexpr Duration retry_interval = 5s;
+// A mount that merely caches a removed inode soon lets it go. So the first retries come early,
+// each after four times the pause of the one before.
+constexpr Duration retry_pause_min = 5ms, retry_pause_max = 320ms;
+// The kernel sends FORGET right after an unlink or a close, unless a process still holds the inode.
+constexpr Duration forget_timeout = 100ms;
 // This many segments share the two flushes that it takes to free one.
 constexpr std::size_t segments_together = disk::flushed_singly_max / 2;
 constexpr std::size_t inodes_together = 256, lists_at_once = 64;
@@ -36,7 +40,8 @@ void warn_unless_reclaimed(Orphan orphan, const Status& status) {
 
 }  // namespace
 
-Orphans::Orphans(Core& core) : core_(core), wake_(core.world.executor) {}
+Orphans::Orphans(Core& core, Upcalls& upcalls, HeldInodes& held)
+    : core_(core), upcalls_(upcalls), held_(held), wake_(core.world.executor) {}
 
 // A damaged block is logged once. Its entries wait until it has been repaired.
 Task<Result<std::optional<BlockRef>>> Orphans::load(std::uint32_t slot, std::uint64_t number) {
@@ -74,7 +79,7 @@ Task<Status> Orphans::start() {
       } else {
         // A pending segment that the former owner of the slot did not live to record has no owner.
         if (orphan.kind == OrphanKind::pending_segment) inherited_.push_back(orphan);
-        queue_.push_back(orphan);
+        look_at(orphan);
       }
     }
     if (last) break;
@@ -127,8 +132,40 @@ void Orphans::let_go(Transaction& transaction, std::uint64_t segment) {
   add(transaction, Orphan{OrphanKind::segment, segment});
 }
 
+void Orphans::reclaim_when_unused(InodeNumber inode) {
+  if (!is_held_here(inode)) return look_at(Orphan{OrphanKind::inode, raw(inode)});
+  if (!held_.is_open(inode)) forget_due_ = core_.world.clock.now() + forget_timeout;
+}
+
+void Orphans::use_ended(InodeNumber inode) {
+  held_.release_unless_held(inode);
+  if (held_here_.erase(inode) > 0 && !free_at_once(inode)) reclaim_when_unused(inode);
+}
+
+// A file that is open may stay so for long. This mount then frees it, so that its space comes back
+// at the close and not at the other mount's next retry.
+bool Orphans::may_take(InodeNumber inode) {
+  if (!held_.is_held(inode)) return true;
+  if (held_.is_open(inode)) held_here_.insert(inode);
+  upcalls_.prune(inode);
+  return false;
+}
+
+void Orphans::unmounted() {
+  held_.unmounted();
+  const std::vector<InodeNumber> inodes(held_here_.begin(), held_here_.end());
+  for (const InodeNumber inode : inodes) use_ended(inode);
+  forget_due_ = {};
+}
+
+bool Orphans::is_busy() const {
+  const TimePoint now = core_.world.clock.now();
+  if (reclaiming_since_) return now - *reclaiming_since_ < timeout;
+  return !queue_.empty() || !retries_.empty() || (!held_here_.empty() && now < forget_due_);
+}
+
 void Orphans::look_at(Orphan orphan) {
-  queue_.push_back(orphan);
+  queue_.push_back({orphan, retry_pause_min});
   wake_.notify_all();
 }
 
@@ -144,19 +181,24 @@ void Orphans::stop() {
 Task<void> Orphans::run() {
   TimePoint next_retry = core_.world.clock.now();
   while (!stopping_) {
+    while (!retries_.empty() && retries_.begin()->first <= core_.world.clock.now()) {
+      queue_.push_back(retries_.extract(retries_.begin()).mapped());
+    }
     while (!queue_.empty() && !stopping_) co_await reclaim_some();
     if (stopping_) break;
     if (core_.world.clock.now() >= next_retry) {
       next_retry = core_.world.clock.now() + retry_interval;
       for (const auto& [orphan, place] : places_) {
-        if (orphan.kind != OrphanKind::pending_segment) queue_.push_back(orphan);
+        if (orphan.kind != OrphanKind::pending_segment) queue_.push_back({orphan});
       }
-      queue_.insert(queue_.end(), inherited_.begin(), inherited_.end());
+      for (const Orphan orphan : inherited_) queue_.push_back({orphan});
       co_await adopt_foreign_lists();
       if (!queue_.empty()) continue;
     }
     if (stopping_) break;
-    const TimerId timer = core_.world.executor.at(next_retry, [this] { wake_.notify_all(); });
+    const TimePoint due =
+        retries_.empty() ? next_retry : std::min(next_retry, retries_.begin()->first);
+    const TimerId timer = core_.world.executor.at(due, [this] { wake_.notify_all(); });
     co_await wake_.next();
     core_.world.executor.cancel(timer);  // It must not outlive us.
   }
@@ -165,16 +207,13 @@ Task<void> Orphans::run() {
 // Reclaims the first entries of the queue together. Inodes share one message for their open locks,
 // and segments share their flushes.
 Task<void> Orphans::reclaim_some() {
-  std::vector<Orphan> inodes, segments;
-  std::vector<LockName> open_locks;
+  std::vector<Attempt> inodes;
+  std::vector<Orphan> segments;
   for (; !queue_.empty() && inodes.size() < inodes_together && segments.size() < segments_together;
        queue_.pop_front()) {
-    const Orphan next = queue_.front();
+    const Orphan next = queue_.front().orphan;
     if (next.kind == OrphanKind::inode) {
-      const InodeNumber inode{next.number};
-      if (is_in_use_here(inode)) continue;
-      inodes.push_back(next);
-      if (!core_.never_shared.contains(inode)) open_locks.push_back(open_lock(inode));
+      inodes.push_back(queue_.front());
     } else if (places_.contains(next)) {
       segments.push_back(next);
     } else {
@@ -186,15 +225,7 @@ Task<void> Orphans::reclaim_some() {
     const Status status = co_await reclaim_segments(segments);
     warn_unless_reclaimed(segments.front(), status);
   }
-  if (open_locks.size() > 1 && !stopping_) {
-    co_await core_.clerk.prefetch(std::move(open_locks), Mode::exclusive, /*is_try=*/true);
-  }
-  for (const Orphan inode : inodes) {
-    if (stopping_) break;
-    reclaiming_since_ = core_.world.clock.now();
-    const Status status = co_await reclaim_inode(InodeNumber{inode.number});
-    warn_unless_reclaimed(inode, status);
-  }
+  co_await reclaim_inodes(std::move(inodes));
   reclaiming_since_.reset();
 }
 
@@ -257,43 +288,98 @@ Task<Status> Orphans::discard_segment(Orphan segment) {
   co_return status;
 }
 
-// An inode that is in use here is looked at again when that use ends.
-bool Orphans::is_in_use_here(InodeNumber inode) {
-  if (core_.removed_directories.contains(inode)) return true;
-  FileState* file = core_.find_file(inode);
-  if (file == nullptr || file->handles == 0) return false;
-  file->reclaim_on_close = true;
+// An inode that is held here is looked at again when that ends.
+bool Orphans::is_held_here(InodeNumber inode) {
+  if (!held_.is_held(inode)) return false;
+  held_here_.insert(inode);
   return true;
 }
 
-// Errc::again if another mount has it open.
-Task<Result<Pin>> Orphans::keep_openers_out(InodeNumber inode) {
-  if (core_.never_shared.contains(inode)) co_return Pin();
-  auto open = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
-  if (!open) rarely<"fs: an orphan is open elsewhere">();
-  co_return open;
+// The open locks are tried before any inode's lock is taken exclusively. Otherwise a mount that
+// has the file open would lose its pages at every attempt.
+Task<void> Orphans::reclaim_inodes(std::vector<Attempt> attempts) {
+  std::vector<Attempt> confirmed;
+  for (const Attempt attempt : attempts) {
+    if (stopping_) co_return;
+    reclaiming_since_ = core_.world.clock.now();
+    const Result<bool> is_due = co_await confirm(InodeNumber{attempt.orphan.number});
+    if (!is_due) warn_unless_reclaimed(attempt.orphan, fail(is_due.error()));
+    if (is_due && *is_due) confirmed.push_back(attempt);
+  }
+  // A mount that has taken an inode's lock since may have freed the inode and reused its number.
+  std::erase_if(confirmed, [this](const Attempt& attempt) {
+    const LockName name = inode_lock(InodeNumber{attempt.orphan.number});
+    if (core_.clerk.held(name) != Mode::none) return false;
+    retry_later(attempt);
+    return true;
+  });
+  std::vector<Task<Status>> tries;
+  for (const Attempt attempt : confirmed) {
+    tries.push_back(exclude_holders(InodeNumber{attempt.orphan.number}));
+  }
+  const std::vector<Status> answers = co_await gather(core_.world.executor, std::move(tries));
+  for (std::size_t i = 0; i < confirmed.size() && !stopping_; ++i) {
+    const InodeNumber inode{confirmed[i].orphan.number};
+    reclaiming_since_ = core_.world.clock.now();
+    Status status = answers[i];
+    if (status) status = co_await reclaim_inode(inode);
+    if (!status && status.error().code == Errc::again) retry_later(confirmed[i]);
+    warn_unless_reclaimed(confirmed[i].orphan, status);
+    held_.release_unless_held(inode);
+  }
+}
+
+void Orphans::retry_later(Attempt attempt) {
+  if (attempt.pause == Duration::zero() || attempt.pause > retry_pause_max) return;
+  retries_.emplace(core_.world.clock.now() + attempt.pause,
+                   Attempt{attempt.orphan, 4 * attempt.pause});
+}
+
+// Whether the inode has no links, and is not held here.
+Task<Result<bool>> Orphans::confirm(InodeNumber inode) {
+  if (held_.is_open(inode) && is_held_here(inode)) co_return false;
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY(const BlockRef block, co_await load_orphan(inode));
+  if (!block) co_return false;
+  if (!is_held_here(inode)) co_return true;
+  // The kernel may have a dentry that another mount has removed or renamed.
+  upcalls_.prune(inode);
+  forget_due_ = core_.world.clock.now() + forget_timeout;
+  co_return false;
+}
+
+// If the inode is free or has links, this drops its entry and returns an empty reference. Requires:
+// the inode is pinned, or an operation that removes its last link meanwhile would rely on the entry.
+Task<Result<BlockRef>> Orphans::load_orphan(InodeNumber inode) {
+  CO_TRY(BlockRef block,
+         co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode)));
+  const format::InodeView view(block.bytes());
+  if (!block->never_written() && !view.is_free() && view.links() == 0) co_return block;
+  const Orphan orphan{OrphanKind::inode, raw(inode)};
+  CO_TRY_STATUS(co_await drop_entry(orphan, /*has_lock=*/true));
+  co_return BlockRef();
+}
+
+// Errc::again if a mount holds the inode. Success lasts only as long as the inode is pinned
+// exclusively, because a mount needs the inode's lock to begin holding it.
+Task<Status> Orphans::exclude_holders(InodeNumber inode) {
+  if (is_held_here(inode)) co_return fail(Errc::again);
+  if (core_.never_shared.contains(inode)) co_return Status();
+  const Result<Pin> pin = co_await core_.clerk.try_acquire(open_lock(inode), Mode::exclusive);
+  if (pin) co_return Status();
+  rarely<"fs: an orphan is held elsewhere">();
+  co_return fail(pin.error());
 }
 
 Task<Status> Orphans::reclaim_inode(InodeNumber inode) {
-  const Orphan orphan{OrphanKind::inode, raw(inode)};
-  if (is_in_use_here(inode)) co_return fail(Errc::again);
-  // This is only a hint so far. But without it, a mount that has the file open would lose its pages
-  // with the inode's lock at every attempt.
-  CO_TRY_STATUS(co_await keep_openers_out(inode));
-  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
-  if (!pin) co_return fail(std::move(pin).error());
-  auto block = co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode));
-  if (!block) co_return fail(std::move(block).error());
-  const format::InodeView view(block->bytes());
-  if ((*block)->never_written() || view.is_free() || view.links() > 0) {
-    // Drop the entry while the inode is pinned. Otherwise an operation that removes the last link
-    // meanwhile would rely on this entry.
-    co_return co_await drop_entry(orphan, /*has_lock=*/true);
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY(BlockRef block, co_await load_orphan(inode));
+  if (!block) co_return Status();
+  CO_TRY_STATUS(co_await exclude_holders(inode));
+  if (format::InodeView(block.bytes()).is_directory()) {
+    CO_TRY_STATUS(co_await take_directory_apart(inode));
   }
-  if (is_in_use_here(inode)) co_return fail(Errc::again);
-  CO_TRY(const Pin open_pin, co_await keep_openers_out(inode));
-  if (view.is_directory()) CO_TRY_STATUS(co_await take_directory_apart(inode));
-  co_return co_await free_inode(inode, std::move(*block));
+  co_return co_await free_inode(std::move(block));
 }
 
 // Frees the index block by block from the right, so that a valid index remains after each step.
@@ -331,9 +417,8 @@ Task<Result<BlockRef>> Orphans::take_xattrs_apart(BlockRef inode_block) {
   co_return all->blocks.front();
 }
 
-// Requires: the inode is pinned exclusively, has no links, and nobody has it open.
-Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
-  const Orphan orphan{OrphanKind::inode, raw(inode)};
+// Requires: the inode is pinned exclusively, has no links, and no mount holds it.
+Task<Status> Orphans::free_inode(BlockRef block) {
   CO_TRY(const BlockRef xattrs, co_await take_xattrs_apart(block));
   auto reservation = co_await core_.log.reserve(freeing_log_bytes, true);
   if (!reservation) co_return fail(std::move(reservation).error());
@@ -341,85 +426,43 @@ Task<Status> Orphans::free_inode(InodeNumber inode, BlockRef block) {
   auto alloc_groups = co_await core_.allocator->pin_numbers(std::move(numbers));
   if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
   CO_TRY_STATUS(co_await reserve_entries(2));
+  co_return commit_free(block, xattrs, *alloc_groups, *reservation);
+}
+
+// Frees a file that only this mount has known, if that needs no wait. The background task may be
+// busy for so long that the data of a short-lived file would be written meanwhile.
+bool Orphans::free_at_once(InodeNumber inode) {
+  if (!core_.never_shared.contains(inode) || held_.is_held(inode)) return false;
+  if (free_places_.size() < 2 || stopping_) return false;
+  const auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
+  const BlockRef block = pin ? core_.find_inode(inode) : BlockRef();
+  if (!block) return false;
+  const format::InodeView view(block.bytes());
+  if (view.links() > 0 || view.is_directory() || view.xattr_block() != 0) return false;
+  const std::vector<std::uint64_t> numbers = alloc_groups_to_free(block.bytes());
+  if (std::ranges::count(numbers, numbers.front()) != std::ssize(numbers)) return false;
+  auto alloc_group = core_.allocator->try_pin(numbers.front());
+  auto reservation = core_.log.try_reserve(freeing_log_bytes);
+  if (!alloc_group || !reservation) return false;
+  std::vector<PinnedAllocGroup> alloc_groups;
+  alloc_groups.push_back(std::move(*alloc_group));
+  return commit_free(block, BlockRef(), alloc_groups, *reservation).has_value();
+}
+
+// Requires: the list has two free entries, for the inode's segments.
+Status Orphans::commit_free(const BlockRef& block, const BlockRef& xattrs,
+                            const std::vector<PinnedAllocGroup>& alloc_groups,
+                            wal::Reservation& reservation) {
+  const InodeNumber inode{format::InodeView(block.bytes()).number()};
   Transaction transaction(core_.cache);
-  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, *alloc_groups);
-  remove(transaction, orphan);
-  auto position = commit_reclaiming(transaction, *reservation);
-  if (!position) co_return fail(std::move(position).error());
+  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, alloc_groups);
+  for (const std::uint64_t segment : freed.segments) let_go(transaction, segment);
+  remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
+  TRY(const LogPosition position, commit_reclaiming(transaction, reservation));
   if (xattrs) core_.allocator->block_freed(xattrs);
-  after_free(core_, inode, freed, *position);
-  co_return Status();
-}
-
-std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block) {
-  const format::InodeView view(inode_block);
-  std::vector<std::uint64_t> alloc_groups{format::alloc_group_of(Unit::inode, view.number())};
-  if (view.xattr_block() != 0) {
-    alloc_groups.push_back(format::alloc_group_of(Unit::directory_block, view.xattr_block()));
-  }
-  for (std::size_t page = 0; page < format::small_count; ++page) {
-    if (view.small(page) != 0) {
-      alloc_groups.push_back(format::alloc_group_of(Unit::small_block, view.small(page)));
-    }
-  }
-  return alloc_groups;
-}
-
-FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs,
-                         const std::vector<PinnedAllocGroup>& alloc_groups) {
-  const auto alloc_group_with = [&alloc_groups](std::uint64_t number) -> const PinnedAllocGroup& {
-    const auto found =
-        std::find_if(alloc_groups.begin(), alloc_groups.end(),
-                     [number](const PinnedAllocGroup& p) { return p.number == number; });
-    CHECK(found != alloc_groups.end());
-    return *found;
-  };
-  FreedInode freed;
-  MutableByteView bytes = transaction.edit(block);
-  const format::InodeView view(bytes);
-  const std::uint64_t number = view.number();
-  const std::uint64_t generation = view.generation();
-  const std::uint64_t version = format::version_of(bytes) + 1;
-  for (std::size_t page = 0; page < format::small_count; ++page) {
-    if (view.small(page) == 0) continue;
-    freed.small_blocks.push_back(view.small(page));
-    core.allocator->free(
-        transaction, alloc_group_with(format::alloc_group_of(Unit::small_block, view.small(page))),
-        Unit::small_block, view.small(page), 0);
-  }
-  if (xattrs) {
-    core.allocator->free(
-        transaction,
-        alloc_group_with(format::alloc_group_of(Unit::directory_block, view.xattr_block())),
-        Unit::directory_block, view.xattr_block(), xattrs->version() + 1);
-  }
-  if (view.data_segment() != 0) freed.segments.push_back(view.data_segment());
-  if (const FileState* file = core.find_file(InodeNumber{number});
-      file != nullptr && file->segment != 0) {
-    freed.segments.push_back(file->segment);
-  }
-  for (std::uint64_t segment : freed.segments) core.orphans->let_go(transaction, segment);
-  format::format_block(bytes, format::BlockType::inode, number, version);
-  format::InodeEditor(bytes).generation(generation);
-  core.allocator->free(transaction, alloc_group_with(format::alloc_group_of(Unit::inode, number)),
-                       Unit::inode, number, version);
-  return freed;
-}
-
-void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosition position) {
-  core.allocator->small_blocks_freed(freed.small_blocks, position);
-  for (std::uint64_t segment : freed.segments) {
-    core.orphans->look_at(Orphan{OrphanKind::segment, segment});
-  }
-  core.never_shared.erase(inode);
-  core.clean_tails.erase(inode);
-  core.data_cache->invalidate(inode);
-  if (FileState* file = core.find_file(inode)) {
-    file->dirty.clear();
-    core.count_dirty(*file);
-    core.files.erase(inode);
-  }
+  after_free(core_, inode, freed, position);
+  for (const std::uint64_t segment : freed.segments) look_at(Orphan{OrphanKind::segment, segment});
+  return {};
 }
 
 // Moves the entries of slots that nobody owns (their lock can be had) into our list.
@@ -474,7 +517,7 @@ Task<Status> Orphans::adopt_some(BlockRef block, std::size_t first) {
     if (orphan.kind == OrphanKind::pending_segment) orphan.kind = OrphanKind::segment;
     rarely<"fs: an orphan of a dead mount is adopted">();
     add(transaction, orphan);
-    queue_.push_back(orphan);
+    look_at(orphan);
   }
   CO_TRY_STATUS(commit_reclaiming(transaction, reservation));
   co_return Status();

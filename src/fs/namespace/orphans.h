@@ -1,15 +1,18 @@
 // The orphan list of this mount's slot, and the reclaiming of its entries (docs/format.md,
 // "Orphan lists").
 //
-// A background task frees the entries: an inode when its open lock can be had exclusively, and a
-// segment when the record that freed it is durable. It also adopts the lists of slots that no mount
-// owns.
+// A background task frees the entries: an inode when no mount holds it (docs/protocol.md, "Held
+// inodes"), and a segment when the record that freed it is durable. It also adopts the lists of
+// slots that no mount owns.
 //
-// Invariant  The transaction that removes the last link of an inode that may be open somewhere, or
-//            takes a data segment from its file, also puts the inode or segment into the list.
+// Invariant  The transaction that removes the last link of an inode, or takes a data segment from
+//            its file, also puts the inode or segment into the list. An open lock is tried only for
+//            an inode that was just seen without links, because the try makes its holders prune.
 // Threads    The executor's.
 // Errors     A damaged block of a list is logged and skipped.
 #pragma once
+
+#include <absl/container/btree_set.h>
 
 #include <cstdint>
 #include <deque>
@@ -21,34 +24,20 @@
 #include "format/alloc_group.h"
 #include "fs/alloc/allocator.h"
 #include "fs/core.h"
+#include "fs/namespace/held_inodes.h"
+#include "fs/upcalls.h"
 
 namespace plumeria::fs {
 
 using format::Orphan;
 using format::OrphanKind;
 
-// The blocks and segments that were freed together with an inode.
-struct FreedInode {
-  std::vector<std::uint64_t> small_blocks;
-  std::vector<std::uint64_t> segments;
-};
-// The allocation groups that must be pinned for free_inode_in().
-std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block);
-// In a transaction, frees the inode and its small blocks, and puts its segments into the orphan
-// list, which needs two free entries. Also frees `xattrs`, the one remaining block of extended
-// attributes, if it is not empty; pass that to Allocator::block_freed() afterwards. Requires: the
-// inode has no links, is not open anywhere, and has no directory index blocks.
-FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs, const std::vector<PinnedAllocGroup>& alloc_groups);
-// To be called after that transaction was committed at `position`.
-void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosition position);
-
 class Orphans {
  public:
   // How long it is worth waiting for the space of an orphan.
   static constexpr Duration timeout = 2s;
 
-  explicit Orphans(Core& core);
+  Orphans(Core& core, Upcalls& upcalls, HeldInodes& held);
 
   // Takes the slot's lock and reads what a former owner of the slot left.
   Task<Status> start();
@@ -63,6 +52,15 @@ class Orphans {
   // To be called in the transaction that takes the segment from its file.
   void let_go(Transaction& transaction, std::uint64_t segment);
 
+  // To be called after the commit that put the inode into the list.
+  void reclaim_when_unused(InodeNumber inode);
+  // To be called when an inode's last handle is closed, and when the kernel forgets it.
+  void use_ended(InodeNumber inode);
+  // Answers another mount's try of the open lock. If it refuses, the kernel prunes the inode.
+  bool may_take(InodeNumber inode);
+  // Reclaims what only the kernel has held. It sends no FORGET at an unmount.
+  void unmounted();
+
   // Lets the background task look at `orphan` now.
   void look_at(Orphan orphan);
   // Frees a pending segment whose file has lost its changes, so that no inode will name it.
@@ -70,12 +68,9 @@ class Orphans {
   // Runs until stop().
   Task<void> run();
   void stop();
-  // Whether the background task has work that it has not tried yet, and has not been at one orphan
-  // for longer than `timeout`.
-  bool is_busy() const {
-    if (!reclaiming_since_) return !queue_.empty();
-    return core_.world.clock.now() - *reclaiming_since_ < timeout;
-  }
+  // Whether space may come back soon: the background task has work that it has not tried yet and
+  // has not been at one orphan for longer than `timeout`, or a kernel is about to forget an orphan.
+  bool is_busy() const;
   std::size_t size() const { return places_.size(); }
   // The end of the log, not counting records at its end that only reclaim orphans. No application
   // needs those to be durable: after a crash the orphans are reclaimed again.
@@ -86,15 +81,27 @@ class Orphans {
     std::uint64_t block = 0;
     std::size_t index = 0;
   };
+  struct Attempt {
+    Orphan orphan;
+    Duration pause{};  // before the next attempt if another mount holds it; 0: no early retry
+  };
   Task<Result<std::optional<BlockRef>>> load(std::uint32_t slot, std::uint64_t number);
   Task<void> reclaim_some();
   Task<Status> reclaim_segments(std::vector<Orphan> segments);
   Task<Status> discard_segment(Orphan segment);
-  bool is_in_use_here(InodeNumber inode);
-  Task<Result<Pin>> keep_openers_out(InodeNumber inode);
+  bool is_held_here(InodeNumber inode);
+  Task<void> reclaim_inodes(std::vector<Attempt> attempts);
+  Task<Result<bool>> confirm(InodeNumber inode);
+  Task<Result<BlockRef>> load_orphan(InodeNumber inode);
+  Task<Status> exclude_holders(InodeNumber inode);
+  void retry_later(Attempt attempt);
   Task<Status> reclaim_inode(InodeNumber inode);
   Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
-  Task<Status> free_inode(InodeNumber inode, BlockRef block);
+  Task<Status> free_inode(BlockRef block);
+  bool free_at_once(InodeNumber inode);
+  Status commit_free(const BlockRef& block, const BlockRef& xattrs,
+                     const std::vector<PinnedAllocGroup>& alloc_groups,
+                     wal::Reservation& reservation);
   Task<Status> take_directory_apart(InodeNumber inode);
   Task<Status> drop_entry(Orphan orphan, bool has_lock);
   Task<void> adopt_foreign_lists();
@@ -109,6 +116,8 @@ class Orphans {
     }
   };
   Core& core_;
+  Upcalls& upcalls_;
+  HeldInodes& held_;
   Pin slot_pin_;
   std::vector<BlockRef> blocks_;       // all blocks of the list, kept in memory; empty: damaged
   std::set<format::BlockId> damaged_;  // of any list
@@ -117,8 +126,11 @@ class Orphans {
   std::map<std::uint32_t, std::uint64_t> empty_at_;
   std::map<Orphan, Place, Less> places_;
   std::vector<Place> free_places_;
-  std::deque<Orphan> queue_;
-  std::vector<Orphan> inherited_;  // pending segments of a former owner, or abandoned
+  std::deque<Attempt> queue_;
+  std::multimap<TimePoint, Attempt> retries_;  // of inodes that another mount's kernel is pruning
+  absl::btree_set<InodeNumber> held_here_;     // to be reclaimed when this mount stops holding them
+  TimePoint forget_due_{};                     // by when the kernel should have forgotten those
+  std::vector<Orphan> inherited_;              // pending segments of a former owner, or abandoned
   Event wake_;
   std::optional<TimePoint> reclaiming_since_;
   // The records after the first position, up to the second, are all from commit_reclaiming().

@@ -27,6 +27,10 @@ Status check_movable(const std::string& name) {
   return {};
 }
 
+bool names_directory(const std::optional<FoundName>& found) {
+  return found && std::uint32_t{found->type} << 12 == S_IFDIR;
+}
+
 }  // namespace
 
 struct Rename::RenamePeek {
@@ -55,13 +59,26 @@ Task<Status> Rename::rename(InodeNumber parent, std::string name, InodeNumber ne
   request.new_name = std::move(new_name);
   request.flags = flags;
   request.caller = std::move(caller);
+  CO_TRY(std::vector<InodeNumber> directories, co_await change_names(request));
+  if (!directories.empty()) co_await directory_renames_.announce(std::move(directories));
+  co_return Status();
+}
+
+// Returns the directories that have a new name.
+Task<Result<std::vector<InodeNumber>>> Rename::change_names(const RenameRequest& request) {
   CO_TRY(ChangeGate::Change change, co_await change_gate_.begin_change());
   for (;;) {
     auto peek = co_await peek_rename(request);
     if (!peek) co_return fail(std::move(peek).error());
     auto done = co_await try_rename(request, *peek, change);
     if (!done) co_return fail(std::move(done).error());
-    if (*done) co_return Status();
+    if (!*done) continue;
+    std::vector<InodeNumber> directories;
+    if (names_directory(peek->source)) directories.push_back(peek->source->inode);
+    if ((request.flags & RENAME_EXCHANGE) != 0 && names_directory(peek->target)) {
+      directories.push_back(peek->target->inode);
+    }
+    co_return directories;
   }
 }
 
@@ -90,12 +107,10 @@ Task<Result<Rename::RenamePeek>> Rename::peek_rename(const RenameRequest& reques
     if (!*source) co_return fail(Errc::no_entry);
     peek.source = *source;
     peek.target = *target;
-    const auto is_directory = [](const std::optional<FoundName>& found) {
-      return found && std::uint32_t{found->type} << 12 == S_IFDIR;
-    };
     const bool exchange = (request.flags & RENAME_EXCHANGE) != 0;
-    peek.moves_directory = request.parent != request.new_parent &&
-                           (is_directory(peek.source) || (exchange && is_directory(peek.target)));
+    peek.moves_directory =
+        request.parent != request.new_parent &&
+        (names_directory(peek.source) || (exchange && names_directory(peek.target)));
     if (!peek.moves_directory || with_rename_lock) break;
     auto pin = co_await core_.clerk.acquire(rename_lock, Mode::exclusive);
     if (!pin) co_return fail(std::move(pin).error());
@@ -219,7 +234,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
     if (!pinned) co_return fail(std::move(pinned).error());
     alloc_group = std::move(*pinned);
   }
-  CO_TRY_STATUS(co_await orphans_.reserve_entries(3));
+  CO_TRY_STATUS(co_await orphans_.reserve_entries(1));
   std::optional<Allocator::NewInode> whiteout;
   if (leaves_whiteout) whiteout = allocator_.pick_inode(*alloc_group);
   if (leaves_whiteout && !whiteout) {
@@ -231,8 +246,6 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (!upcalls_.may_take_effect(request.caller.request)) co_return fail(Errc::interrupted);
   const std::int64_t now = core_.now();
   const std::uint8_t source_type = old_place->found->type;
-  Links::LinkDrop drop;
-  if (target && !exchange) drop = links_.plan_link_drop(target, 1);
   Transaction transaction(core_.cache);
   if (exchange) {
     change_name(transaction, old_place->path, old_place->found->cookie, peek.target->inode,
@@ -280,10 +293,10 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
     core_.touch_inode(bytes, now);
     if (target_is_directory) editor.parent(raw(request.parent));
   }
-  if (target && !exchange) links_.drop_link(transaction, drop, 1, now);
+  if (target && !exchange) links_.drop_link(transaction, target, now);
   auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
-  if (target && !exchange) links_.after_link_drop(drop, *position);
+  if (target && !exchange) links_.after_link_drop(target);
   upcalls_.renamed(old_name, new_name, source_number,
                    exchange ? peek.target->inode : InodeNumber{});
   co_return true;

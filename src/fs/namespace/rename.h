@@ -1,6 +1,6 @@
 // rename(2). It peeks at both names to learn which inodes are involved, pins all their locks in
 // order, looks again, and makes the whole change in one transaction. If a name has changed since
-// the peek, it starts over.
+// the peek, it starts over. Other mounts then follow the directories that it has moved.
 //
 // Invariant  A directory moves to another parent only under the store-wide rename lock, so
 //            concurrent renames cannot form a cycle.
@@ -9,6 +9,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/free_space.h"
@@ -16,6 +17,7 @@
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
 #include "fs/namespace/creation.h"
+#include "fs/namespace/directory_renames.h"
 #include "fs/namespace/inode_loader.h"
 #include "fs/namespace/links.h"
 #include "fs/namespace/orphans.h"
@@ -27,7 +29,7 @@ class Rename {
  public:
   Rename(Core& core, Upcalls& upcalls, Allocator& allocator, Orphans& orphans, LostData& lost_data,
          InodeLoader& inodes, ChangeGate& change_gate, FreeSpace& free_space, Creation& creation,
-         Links& links)
+         Links& links, DirectoryRenames& directory_renames)
       : core_(core),
         upcalls_(upcalls),
         allocator_(allocator),
@@ -37,7 +39,8 @@ class Rename {
         change_gate_(change_gate),
         free_space_(free_space),
         creation_(creation),
-        links_(links) {}
+        links_(links),
+        directory_renames_(directory_renames) {}
 
   Task<Status> rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                       std::string new_name, std::uint32_t flags, Caller caller);
@@ -50,6 +53,7 @@ class Rename {
     Caller caller;
   };
   struct RenamePeek;
+  Task<Result<std::vector<InodeNumber>>> change_names(const RenameRequest& request);
   Task<Result<RenamePeek>> peek_rename(const RenameRequest& request);
   Task<Result<bool>> is_below(InodeNumber directory, InodeNumber ancestor);
   Task<Result<bool>> try_rename(const RenameRequest& request, const RenamePeek& peek,
@@ -65,6 +69,7 @@ class Rename {
   FreeSpace& free_space_;
   Creation& creation_;
   Links& links_;
+  DirectoryRenames& directory_renames_;
 };
 
 }  // namespace plumeria::fs

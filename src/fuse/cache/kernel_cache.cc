@@ -103,6 +103,14 @@ bool KernelCache::may_hold(fs::InodeNumber inode) const {
   return kernel.inodes.contains(inode) && kernel.names.is_complete(inode);
 }
 
+std::vector<fs::InodeNumber> KernelCache::cached_inodes() const {
+  return is_serving() ? parts_->kernel.inodes.all() : std::vector<fs::InodeNumber>();
+}
+
+bool KernelCache::is_directory(fs::InodeNumber inode) const {
+  return is_serving() && parts_->kernel.inodes.is_directory(inode);
+}
+
 void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving()) parts_->dentries.prune(inode);
 }

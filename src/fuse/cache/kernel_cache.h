@@ -68,11 +68,13 @@ class KernelCache final : public mount::KernelCache {
   Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
   void attributes_changed(fs::InodeNumber inode) override;
-  Task<void> follow_rename(fs::InodeNumber directory) override;
 
   std::uint64_t cached_generation(fs::InodeNumber inode) const override;
   bool may_hold(fs::InodeNumber inode) const override;
+  std::vector<fs::InodeNumber> cached_inodes() const override;
+  bool is_directory(fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
+  Task<void> follow_rename(fs::InodeNumber directory) override;
   bool caches_writes(fs::InodeNumber inode) const override;
   bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
   bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;

@@ -1,0 +1,50 @@
+// Keeps other mounts from freeing the inodes that this mount holds (docs/protocol.md, "Held
+// inodes"). An inode is held while it has a handle here, or the kernel has not forgotten it.
+//
+// Invariant  For each held inode this mount has the inode's lock or its open lock, except for a
+//            moment after a lost lease. A mount needs both exclusively to free an inode.
+// Memory     Open locks are kept without pins, so they take no more than any idle lock.
+// Threads    The executor's.
+// Errors     None. A lock is refused only when the lease is over.
+#pragma once
+
+#include <vector>
+
+#include "fs/core.h"
+#include "fs/upcalls.h"
+
+namespace plumeria::fs {
+
+class HeldInodes {
+ public:
+  HeldInodes(Core& core, TaskScope& tasks, Upcalls& upcalls)
+      : core_(core), tasks_(tasks), upcalls_(upcalls) {}
+
+  bool is_open(InodeNumber inode) const;
+  bool is_held(InodeNumber inode) const;
+
+  // Takes the open lock of a held inode, and the location lock too if it is a directory. To be
+  // called last before the inode's lock is released.
+  Task<void> protect(InodeNumber inode);
+  // Requests those locks in the background, so that protect() need not wait a round trip.
+  void prepare_to_protect(InodeNumber inode);
+  // Requests them in the background for all that is held. No lock protects it after a lost lease.
+  void protect_all();
+  // Releases them if the inode is no longer held.
+  void release_unless_held(InodeNumber inode);
+
+  // The kernel sends no FORGET at an unmount, so from now on only handles count.
+  void unmounted() { is_unmounted_ = true; }
+
+ private:
+  std::vector<LockName> missing_locks(InodeNumber inode) const;
+  Task<void> fetch(std::vector<LockName> names);
+  Task<void> fetch_all(std::vector<InodeNumber> inodes);
+
+  Core& core_;
+  TaskScope& tasks_;
+  Upcalls& upcalls_;
+  bool is_unmounted_ = false;
+};
+
+}  // namespace plumeria::fs
