@@ -9,11 +9,42 @@
 #include "base/fault.h"
 #include "base/rare.h"
 #include "fs/namespace/names.h"
+#include "fs/namespace/offsets.h"
 
 namespace plumeria::fs {
 namespace {
 
 using format::InodeView;
+
+static_assert(format::cookie_dotdot <= reserved_offset_max);
+
+// Returns at most `max` entries after `offset`, with their offsets in place of their cookies.
+Task<Result<std::vector<ListedName>>> list_after_offset(Core& core, BlockRef directory,
+                                                        std::uint64_t offset, std::size_t max) {
+  // Some more are read, because the first bucket may be listed already and the last incomplete.
+  constexpr std::size_t spare = 8;
+  const std::uint64_t after = std::max<std::uint64_t>(first_cookie_at(offset), 1) - 1;
+  for (std::size_t count = max + spare;; count *= 2) {
+    CO_TRY(std::vector<ListedName> names, co_await list_names(core, directory, after, count));
+    const bool is_all = names.size() < count;
+    std::vector<std::uint64_t> cookies;
+    cookies.reserve(names.size());
+    for (const ListedName& name : names) {
+      const std::uint64_t bucket = bucket_of_cookie(name.found.cookie);
+      if (!is_all && bucket == bucket_of_cookie(names.back().found.cookie)) break;
+      cookies.push_back(name.found.cookie);
+    }
+    std::vector<PlacedEntry> placed = place_entries(cookies, offset);
+    if (!is_all && placed.size() < max) continue;
+    placed.resize(std::min(placed.size(), max));
+    std::vector<ListedName> listed;
+    listed.reserve(placed.size());
+    for (const PlacedEntry& entry : placed) {
+      listed.emplace_back(std::move(names[entry.index])).found.cookie = entry.offset;
+    }
+    co_return listed;
+  }
+}
 
 }  // namespace
 
@@ -168,8 +199,7 @@ Task<Result<Covered<std::vector<DirectoryEntry>>>> NameLookup::readdir(InodeNumb
   if (cookie < format::cookie_dotdot && reply.value.size() < max) {
     add("..", InodeNumber{view.parent()}, S_IFDIR, format::cookie_dotdot);
   }
-  auto names = co_await list_names(core_, *directory, std::max(cookie, format::cookie_dotdot),
-                                   max - reply.value.size());
+  auto names = co_await list_after_offset(core_, *directory, cookie, max - reply.value.size());
   if (!names) co_return fail(std::move(names).error());
   for (ListedName& name : *names) {
     add(std::move(name.name), name.found.inode, std::uint32_t{name.found.type} << 12,
