@@ -2,11 +2,11 @@
 
 # What README.md promises. Single tests of these programs are marked as slow or timed (see harness/).
 set(quick applications/git applications/renamed_directory applications/sqlite applications/tools
-  coherence/data coherence/dentries coherence/handle_kinds coherence/locks coherence/model
-  coherence/names coherence/order commands/errors commands/lock_command commands/lock_library
-  commands/operations commands/snapshot crash/crash crash/durability crash/lease crash/power_cut
-  crash/rollback crash/slow_disk crash/standby crash/syncfs posix/basic posix/posix posix/space
-  posix/xattrs security/local_users security/security)
+  coherence/data coherence/dentries coherence/handle_kinds coherence/held coherence/locks
+  coherence/model coherence/names coherence/order commands/errors commands/lock_command
+  commands/lock_library commands/operations commands/snapshot crash/crash crash/durability
+  crash/lease crash/power_cut crash/rollback crash/slow_disk crash/standby crash/syncfs posix/basic
+  posix/offsets posix/posix posix/space posix/xattrs security/local_users security/security)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
   coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share

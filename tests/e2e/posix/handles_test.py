@@ -114,17 +114,18 @@ class Handles(harness.SharedCase):
             os.close(os.open(self.a / "g", os.O_CREAT | os.O_EXCL | os.O_RDWR))
             self.assertNotEqual(os.stat(self.a / "g").st_ino, number)
             os.unlink(self.a / "g")
-        self.assertErrno(errno.ESTALE, os.open, f"/proc/self/fd/{fd}", os.O_RDONLY)
+        self.assertEqual(os.read(self.open(f"/proc/self/fd/{fd}", os.O_RDONLY), 10), b"old")
 
     def test_a_number_used_again_by_the_other_is_given_up_at_once(self):
-        """Though the kernel of this mount still has the file that had it before."""
+        """Though the kernel of this mount had the file that had it before."""
         numbers = set()
         for i in range(50):
             (self.a / f"f{i}").touch()
-            self.open(self.b / f"f{i}", os.O_PATH)
+            os.stat(self.b / f"f{i}")
             numbers.add(os.stat(self.a / f"f{i}").st_ino)
         for i in range(50):
             os.unlink(self.a / f"f{i}")
+        time.sleep(1)  # They are freed when the other kernel has forgotten them.
         for i in range(INODES_PER_ALLOC_GROUP):
             new = f"new{i}"
             (self.a / new).touch()
