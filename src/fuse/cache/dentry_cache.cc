@@ -32,6 +32,7 @@ void DentryCache::heard_from(const Request& request) {
     case FUSE_READLINK:
       return;
     default:
+      moves_.call_ends(request.thread);
       return races_.call_ends(request.thread);
   }
 }
@@ -45,12 +46,7 @@ Task<Status> DentryCache::wait_until_passable(const Request& request) {
 
 Task<Status> DentryCache::wait_for_moves_and_check(Request request) {
   const bool follows_lookup = races_.has_just_looked_up_in(request.thread, request.inode);
-  // A caller that may have locked a parent must go on, or the move would wait for it. The second
-  // try of one that has met the moved directory must not.
-  const bool may_hold_parent = follows_lookup && !moves_.is_following(request.inode) &&
-                               !races_.is_second_try(kernel_.now(), request.thread) &&
-                               !moves_.is_following(races_.last_found_by(request.thread));
-  if (!may_hold_parent) co_await moves_.wait(request.inode);
+  if (moves_.concerns(request.inode)) co_await moves_.delay(request);
   co_return co_await checks_.wait(request, follows_lookup);
 }
 
@@ -75,17 +71,19 @@ bool DentryCache::has_cached_alias(fs::Dentry dentry, const fs::Attributes& file
 }
 
 RenameRaces::Decision DentryCache::judge(const Request& request, fs::Dentry dentry,
-                                         const fs::Attributes& file) {
+                                         const fs::Attributes& file, bool is_parent_cached) {
   if (kernel_.is_alone() || is_dot(dentry.name) || !has_one_name(file)) return {};
   if (moves_.is_mover(request.thread)) return {};
-  // The caller may hold locks that keep the kernel from moving the directory. Its second try then
-  // waits for the move.
-  const bool has_moved = notices_move(request, file);
-  const RenameRaces::Decision decision = races_.decide(kernel_.now(), request.thread, dentry,
-                                                       file.inode, has_cached_alias(dentry, file));
-  const bool is_refused = decision.verdict == RenameRaces::Verdict::refuse;
-  if (is_refused) ++kernel_.statistics.refused_lookups;
-  if (is_refused || has_moved) kernel_.invalidate_attributes(dentry.parent);
+  const bool is_moving = notices_move(request, file) || moves_.changes_parent(file.inode);
+  const RenameRaces::Decision decision =
+      races_.decide(kernel_.now(), request.thread, dentry, file.inode,
+                    has_cached_alias(dentry, file), is_moving, is_parent_cached);
+  if (decision.verdict != RenameRaces::Verdict::refuse) return decision;
+  ++kernel_.statistics.refused_lookups;
+  if (moves_.is_following(file.inode)) moves_.met_by(request.thread, file.inode);
+  // No other caller may have a name cached that the second try would find stale.
+  table_.set_contended(kernel_.now(), dentry.parent);
+  kernel_.invalidate_attributes(dentry.parent);
   return decision;
 }
 

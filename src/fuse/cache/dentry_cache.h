@@ -33,8 +33,8 @@ class DentryCache {
   bool lets_paths_pass(const fs::Attributes& attributes) const;
 
   // What to do with a LOOKUP that has found this file.
-  RenameRaces::Decision judge(const Request& request, fs::Dentry dentry,
-                              const fs::Attributes& file);
+  RenameRaces::Decision judge(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
+                              bool is_parent_cached);
   // Whether a listing may give the kernel this file under this name.
   bool may_list(fs::Dentry dentry, const fs::Attributes& file) const;
   // A reply is about to tell the kernel what a name leads to (null: nothing). Returns the name's

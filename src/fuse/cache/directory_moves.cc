@@ -21,7 +21,7 @@ void DirectoryMoves::start(fs::InodeNumber directory, fs::InodeNumber parent) {
   const auto [move, is_new] = moves_.try_emplace(directory);
   const std::optional<Name> place = kernel_.names.last_name(directory);
   if (is_new && place) move->second.old_parent = place->parent;
-  if (parent != no_inode) move->second.parent = parent;
+  if (parent != no_inode) set_parent(move->second, parent);
   move->second.is_outdated = true;
   if (is_new) tasks_.spawn(follow(directory));
 }
@@ -34,6 +34,16 @@ bool DirectoryMoves::concerns(fs::InodeNumber directory) const {
   });
 }
 
+void DirectoryMoves::set_parent(Move& move, fs::InodeNumber parent) {
+  if (std::exchange(move.parent, parent) != parent) kernel_.invalidate_attributes(parent);
+}
+
+bool DirectoryMoves::changes_parent(fs::InodeNumber directory) const {
+  const auto move = moves_.find(directory);
+  return move != moves_.end() && move->second.parent != no_inode &&
+         move->second.parent != move->second.old_parent;
+}
+
 Duration DirectoryMoves::blocked_for(fs::InodeNumber directory, fs::InodeNumber parent) {
   const auto found = moves_.find(directory);
   if (found == moves_.end() || found->second.call == nullptr) return {};
@@ -43,8 +53,47 @@ Duration DirectoryMoves::blocked_for(fs::InodeNumber directory, fs::InodeNumber 
 }
 
 Task<void> DirectoryMoves::wait(fs::InodeNumber directory) {
-  const auto is_over = [this, directory] { return !concerns(directory); };
+  const auto is_over = [this, directory] { return !is_following(directory); };
   const bool has_ended = co_await kernel_.connection.poll(follow_timeout, is_over, &ended_);
+  if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
+}
+
+void DirectoryMoves::met_by(std::uint32_t thread, fs::InodeNumber directory) {
+  moves_.at(directory).met_by.insert(thread);
+}
+
+void DirectoryMoves::call_ends(std::uint32_t thread) {
+  for (auto& [directory, move] : moves_) move.delayed.erase(thread);
+}
+
+// Any other caller may have locked the parent, and then the move waits for it. So it is delayed
+// briefly and only once, which is enough to leave the parent unlocked for most of the time.
+Task<void> DirectoryMoves::delay(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  bool is_first = false;
+  for (auto& [directory, move] : moves_) {
+    if (move.parent == inode && move.met_by.contains(request.thread)) {
+      if (request.thread != 0) move.met_by.erase(request.thread);
+      co_return co_await wait_for_second_try(directory, inode);
+    }
+    const bool is_parent = move.parent == inode || (move.refused_since && move.old_parent == inode);
+    if (is_parent && (move.delayed.insert(request.thread).second || request.thread == 0)) {
+      is_first = true;
+    }
+  }
+  if (is_following(inode)) co_return co_await wait(inode);
+  const auto is_over = [this, inode] { return !concerns(inode); };
+  if (is_first) (void)co_await kernel_.connection.poll(stuck_timeout, is_over, &ended_);
+}
+
+// If the move sleeps on the new parent's lock, the caller either holds that lock or will get it
+// after the move.
+Task<void> DirectoryMoves::wait_for_second_try(fs::InodeNumber directory, fs::InodeNumber parent) {
+  const auto is_over = [=, this] {
+    return !is_following(directory) || (blocked_for(directory, parent) >= stuck_timeout &&
+                                        !kernel_.connection.replies().may_lock(parent));
+  };
+  const bool has_ended = co_await kernel_.connection.poll(cache_timeout_max, is_over, &ended_);
   if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
 }
 
@@ -68,7 +117,7 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
     const Result<std::vector<PathStep>> path = co_await path_to(directory);
     error = path ? 0 : errno_of(path.error().code);
     if (path && !path->empty()) {
-      move.parent = fs::InodeNumber{path->back().parent};
+      set_parent(move, fs::InodeNumber{path->back().parent});
       move.call = connection.threads().start(
           [&device = connection.device(), steps = *path] { return walk_path(device, steps); });
       error = co_await ThreadPool::finish(move.call);

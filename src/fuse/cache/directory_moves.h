@@ -14,6 +14,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <vector>
 
 #include "fuse/cache/kernel_state.h"
@@ -30,13 +31,24 @@ class DirectoryMoves {
   // Starts to follow the directory. `parent`: where it is now, if that is known.
   void start(fs::InodeNumber directory, fs::InodeNumber parent = no_inode);
   bool is_following(fs::InodeNumber directory) const { return moves_.contains(directory); }
-  // Whether this directory is being followed, or is a parent that a move needs.
+  // Whether this directory is being followed, or is a parent that a move needs. Its attributes must
+  // not be cached then.
   bool concerns(fs::InodeNumber directory) const;
+  // Whether the kernel is still to move this directory to another parent.
+  bool changes_parent(fs::InodeNumber directory) const;
   // For how long the move of `directory` seems to have waited for a caller that has locked
   // `parent`.
   Duration blocked_for(fs::InodeNumber directory, fs::InodeNumber parent);
-  // Waits until that is over, for follow_timeout at most. Requires: nothing is pinned.
+  // Waits until the directory has been followed, for follow_timeout at most.
   Task<void> wait(fs::InodeNumber directory);
+  // A LOOKUP of the thread has found the directory. Its next GETATTR of the parent waits for the
+  // move.
+  void met_by(std::uint32_t thread, fs::InodeNumber directory);
+  // The thread has sent the last request of a call.
+  void call_ends(std::uint32_t thread);
+  // For a GETATTR of a directory that concerns() a move: waits as long as that helps the move or
+  // the caller. Requires: nothing is pinned.
+  Task<void> delay(Request request);
   Event& ended() { return ended_; }  // of any move
   // Whether the kernel has the directory in another parent than these attributes say.
   bool is_misplaced(const fs::Attributes& directory) const;
@@ -48,10 +60,14 @@ class DirectoryMoves {
     fs::InodeNumber parent{}, old_parent{};
     std::optional<TimePoint> refused_since;
     std::shared_ptr<BlockingCall> call;
-    bool is_outdated = false;  // The directory may have been renamed again.
+    std::set<std::uint32_t> met_by;
+    std::set<std::uint32_t> delayed;  // the threads whose present call has waited in a parent
+    bool is_outdated = false;         // The directory may have been renamed again.
   };
 
   Task<void> follow(fs::InodeNumber directory);
+  void set_parent(Move& move, fs::InodeNumber parent);
+  Task<void> wait_for_second_try(fs::InodeNumber directory, fs::InodeNumber parent);
   // Empty if the directory has been removed. Errc::stale: it was renamed meanwhile.
   Task<Result<std::vector<PathStep>>> path_to(fs::InodeNumber directory);
   Task<Result<std::string>> name_in_parent(fs::InodeNumber directory, fs::InodeNumber parent);

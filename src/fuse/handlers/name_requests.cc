@@ -49,8 +49,8 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   auto found = co_await operations_.lookup(request.inode, name);
   bool is_own_name = true;
   while (found && found->attributes) {
-    const RenameRaces::Decision decision =
-        cache_.dentries.judge(request, dentry, *found->attributes);
+    const RenameRaces::Decision decision = cache_.dentries.judge(
+        request, dentry, *found->attributes, cache_.attributes.may_be_cached(request.inode));
     if (decision.verdict == RenameRaces::Verdict::reply) break;
     if (decision.verdict == RenameRaces::Verdict::refuse)
       co_return replies_.failed(request, ESTALE);

@@ -12,6 +12,11 @@ constexpr std::size_t lookups_kept = 2, lookups_kept_of_unseen = 16;
 // The kernel swallows the first error if it was revalidating a dentry, and asks again.
 constexpr std::uint32_t refusals_max = 2;
 
+// A second try may have to wait until dentries have timed out. That of thread 0 has no visible end.
+Duration lifetime_of_refusal(std::uint32_t thread) {
+  return thread == 0 ? cache_timeout_max : history_timeout;
+}
+
 }  // namespace
 
 const RenameRaces::Lookup* RenameRaces::other_name(TimePoint now, std::uint32_t thread,
@@ -34,21 +39,28 @@ RenameRaces::Refusal* RenameRaces::refusal_of(std::uint32_t thread, fs::Dentry d
 }
 
 RenameRaces::Decision RenameRaces::decide(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
-                                          fs::InodeNumber inode, bool has_cached_alias) {
+                                          fs::InodeNumber inode, bool has_cached_alias,
+                                          bool is_moving, bool is_parent_cached) {
   const Lookup* source = other_name(now, thread, dentry, inode);
-  if (source == nullptr && !has_cached_alias) return {};
+  if (source == nullptr && !has_cached_alias && !is_moving) return {};
   std::erase_if(refusals_, [now](const Refusal& refusal) { return refusal.ends <= now; });
   Refusal* earlier = refusal_of(thread, dentry);
   if (earlier != nullptr && earlier->is_retried) {
+    // The directory had the refused name during the first try, and has moved on since.
+    if (is_moving && earlier->moving == inode && !earlier->is_settled &&
+        !earlier->name.is(dentry)) {
+      return {Verdict::reply_with_source, earlier->name};
+    }
     if (source == nullptr || thread == 0) return {};
     // No path has led into this directory since the source was looked up, or there would have been
     // a GETATTR. So both LOOKUPs belong to one call.
-    if (earlier->name.parent == dentry.parent) return {Verdict::reply_with_source, source->name};
+    if (!is_parent_cached) return {Verdict::reply_with_source, source->name};
   } else if (earlier != nullptr && earlier->name.is(dentry)) {
     return {earlier->count++ < refusals_max ? Verdict::refuse : Verdict::reply};
   }
   if (earlier == nullptr) earlier = &refusals_.emplace_back();
-  *earlier = {thread, Name(dentry), now + cache_timeout_max};
+  *earlier = {thread, Name(dentry), now + lifetime_of_refusal(thread)};
+  if (is_moving) earlier->moving = inode;
   return {Verdict::refuse};
 }
 
@@ -58,6 +70,7 @@ void RenameRaces::looked_up(TimePoint now, std::uint32_t thread, fs::Dentry dent
   if (refusal != nullptr && refusal->is_retried &&
       (inode == no_inode || refusal->name.is(dentry))) {
     refusal->is_settled = true;
+    refusal->ends = std::min(refusal->ends, now + cache_timeout_max);
   }
   if (now >= next_sweep_) {  // Nothing tells that a thread has ended.
     next_sweep_ = now + cache_timeout_max;
@@ -81,7 +94,9 @@ void RenameRaces::getattr(TimePoint now, std::uint32_t thread, fs::InodeNumber i
   }
   for (auto at = refusals_.begin(); at != refusals_.end();) {
     const bool is_its = at->thread == thread && at->name.parent == inode;
-    const bool is_over = at->ends <= now || (is_its && at->is_settled && thread != 0);
+    // The path of a second try may go on below a directory.
+    const bool is_next_call = is_its || (at->thread == thread && at->moving == no_inode);
+    const bool is_over = at->ends <= now || (is_next_call && at->is_settled && thread != 0);
     at->is_retried = at->is_retried || is_its;
     at = is_over ? refusals_.erase(at) : std::next(at);
   }
@@ -94,7 +109,8 @@ void RenameRaces::call_ends(std::uint32_t thread) {
 }
 
 void RenameRaces::rename_refused(TimePoint now, std::uint32_t thread, fs::Dentry target) {
-  refusals_.push_back({thread, Name(target), now + cache_timeout_max, 1, /*is_retried=*/true});
+  refusals_.push_back(
+      {thread, Name(target), now + lifetime_of_refusal(thread), 1, /*is_retried=*/true});
 }
 
 bool RenameRaces::is_second_try(TimePoint now, std::uint32_t thread) const {
@@ -114,11 +130,6 @@ bool RenameRaces::has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber di
   return found != lookups_.end() && std::ranges::any_of(found->second, [&](const Lookup& lookup) {
            return lookup.name.parent == directory;
          });
-}
-
-fs::InodeNumber RenameRaces::last_found_by(std::uint32_t thread) const {
-  const auto found = lookups_.find(thread);
-  return found == lookups_.end() || found->second.empty() ? no_inode : found->second.back().inode;
 }
 
 }  // namespace plumeria::fuse

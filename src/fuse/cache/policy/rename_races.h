@@ -35,10 +35,14 @@ class RenameRaces {
     Name source;
   };
 
-  // A LOOKUP has found a directory, or a file with one link. `has_cached_alias`: the kernel may use
-  // another name for it without asking.
+  // A LOOKUP has found a directory, or a file with one link.
+  //   has_cached_alias   The kernel may use another name for it without asking.
+  //   is_moving          It is a directory that the kernel still has in another parent. The kernel
+  //                      cannot move it for a caller that holds locks, and fails with ESTALE.
+  //   is_parent_cached   The kernel may have the attributes of the dentry's directory, so that a
+  //                      path can lead there without a GETATTR.
   Decision decide(TimePoint now, std::uint32_t thread, fs::Dentry dentry, fs::InodeNumber inode,
-                  bool has_cached_alias);
+                  bool has_cached_alias, bool is_moving = false, bool is_parent_cached = false);
   // A LOOKUP is answered with this inode, or with no_inode.
   void looked_up(TimePoint now, std::uint32_t thread, fs::Dentry dentry, fs::InodeNumber inode);
   // A GETATTR has arrived. A second try begins with one.
@@ -55,8 +59,6 @@ class RenameRaces {
   // Whether the thread's last request before its GETATTRs was a LOOKUP in this directory, as it is
   // for a caller that has locked the directory in order to change it.
   bool has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber directory) const;
-  // What the last of those LOOKUPs, in whichever directory, was answered with.
-  fs::InodeNumber last_found_by(std::uint32_t thread) const;
 
  private:
   struct Lookup {
@@ -70,8 +72,9 @@ class RenameRaces {
     Name name;
     TimePoint ends{};
     std::uint32_t count = 1;
-    bool is_retried = false;  // The second try has begun.
-    bool is_settled = false;  // It has got past this name, or found a name absent.
+    bool is_retried = false;   // The second try has begun.
+    bool is_settled = false;   // It has got past this name, or found a name absent.
+    fs::InodeNumber moving{};  // what the name led to, if that was a moving directory
   };
 
   const Lookup* other_name(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
