@@ -27,13 +27,14 @@ endif()
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
   SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
-    cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_files.cc cluster/kernel_model.cc
-    cluster/kernel_names.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
+    cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_dentries.cc
+    cluster/kernel_files.cc cluster/kernel_gate.cc cluster/kernel_model.cc cluster/kernel_names.cc
+    cluster/kernel_revokes.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
     cluster/rollback_run.cc cluster/run.cc cluster/snapshot_look.cc cluster/trouble.cc
     workloads/ace_run.cc workloads/ace_sequence.cc workloads/file_workload.cc
     workloads/name_workload.cc workloads/operation_workload.cc workloads/tree_run.cc
     workloads/workload.cc
-  LINKS sim fsck clerk fs lockd mount net object_disk recovery serve wal)
+  LINKS sim fsck clerk fs fuse_policy lockd mount net object_disk recovery serve wal)
 
 add_executable(plumeria-sim main.cc)
 target_link_libraries(plumeria-sim PRIVATE planted_faults sim_cluster)
@@ -108,7 +109,8 @@ add_program_test(NAME sim.ace
 foreach(fault no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
-    live_logs_replayed neighbour_expired_at_once snapshot_without_freeze)
+    live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
+    fuse_dentries_not_checked)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
     $<TARGET_FILE:plumeria-sim> ${fault}

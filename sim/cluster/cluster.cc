@@ -21,6 +21,13 @@ SimulationOptions simulation_options(const ClusterOptions& options) {
   return simulation;
 }
 
+KernelOptions kernel_options(const ClusterOptions& options) {
+  KernelOptions kernel = options.kernel;
+  kernel.cache_timeout =
+      options.embedded ? fuse::for_ever : std::min(fuse::cache_timeout_max, options.lease / 5);
+  return kernel;
+}
+
 Task<Status> format_disk(disk::VirtualDisk* disk, mount::FormatOptions options) {
   CO_TRY_STATUS(co_await disk->admit(maker));
   CO_TRY_STATUS(co_await mount::format_store(*disk, std::move(options)));
@@ -167,8 +174,8 @@ void Cluster::start_mount(std::size_t mount) {
   MountSlot& slot = mounts_[mount];
   CHECK(!slot.process || !slot.node->alive());
   bury_mount(mount);
-  slot.process = std::make_unique<MountProcess>(backend_->link(mount), *slot.node, options_.kernel,
-                                                random_.next());
+  slot.process = std::make_unique<MountProcess>(backend_->link(mount), *slot.node,
+                                                kernel_options(options_), random_.next());
   slot.process->tasks.spawn(run_mount(mount, slot.process.get()));
 }
 

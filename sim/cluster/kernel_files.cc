@@ -1,6 +1,8 @@
 // What the model of the kernel does with open files: their pages, mappings and locks.
 #include <absl/strings/str_cat.h>
+#include <fcntl.h>
 #include <linux/falloc.h>
+#include <linux/fuse.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -11,10 +13,20 @@
 namespace plumeria::sim {
 namespace {
 
-// Numbers of the interface between kernel and daemon.
-constexpr std::uint32_t open_read_write = 2, open_append = 02000, open_exclusive = 0200,
-                        open_truncate = 01000, open_durable = 010000;
 constexpr int retries_max = 40;  // of an open that races with others
+
+// The flags that stay with a handle.
+std::uint32_t host_flags_of(OpenFlags flags) {
+  const std::uint32_t writes = flags.write_only ? O_WRONLY : O_RDWR;
+  return (flags.writable ? writes : O_RDONLY) | (flags.durable ? O_DSYNC : 0) |
+         (flags.append ? O_APPEND : 0);
+}
+
+// Whether one of these pages has a byte of the range.
+bool touches(const std::set<std::uint64_t>& pages, fuse::Range range) {
+  const auto page = pages.lower_bound(range.begin / Kernel::page_size);
+  return page != pages.end() && *page * Kernel::page_size < range.end;
+}
 
 }  // namespace
 
@@ -33,7 +45,6 @@ std::string Kernel::what_is_cached(InodeNumber number) const {
   if (found == inodes_.end()) return "";
   const Inode& inode = *found->second;
   if (inode.attributes || inode.size_valid) return "attributes";
-  if (!inode.entries.empty() || inode.listing) return "names";
   // A write(2) puts its bytes into the cache before the mount orders it.
   if (!inode.pages.empty() && !inode.changing.is_locked()) return "pages";
   return "";
@@ -58,14 +69,14 @@ Task<Result<Descriptor>> Kernel::open(std::string path, OpenFlags flags, std::ui
       if (found->type != S_IFREG) co_return fail(Errc::no_device);
       auto opened = co_await open_found(*found->inode, flags);
       if (opened || opened.error().code != Errc::stale) co_return opened;
-      inode_at(at->parent).entries.erase(at->name);  // Removed meanwhile: look again.
+      expire_entry({at->parent, at->name});  // Removed meanwhile: look again.
       continue;
     }
     if (!flags.create) co_return fail(Errc::no_entry);
     auto created = co_await create(at->parent, at->name, flags, mode);
     const bool lost_race = !created && created.error().code == Errc::exist && !flags.exclusive;
     if (!lost_race) co_return created;
-    inode_at(at->parent).entries.erase(at->name);
+    expire_entry({at->parent, at->name});
   }
   co_return fail(Errc::stale, path);
 }
@@ -78,35 +89,34 @@ Task<Result<Descriptor>> Kernel::create(InodeNumber parent, std::string name, Op
     if (found.inode) co_return fail(Errc::exist);
   }
   co_await request_time();
-  std::uint32_t number = open_read_write;
-  if (flags.durable) number |= open_durable;
-  if (flags.append) number |= open_append;
-  if (flags.exclusive) number |= open_exclusive;
-  if (flags.truncate) number |= open_truncate;
-  auto made = co_await operations_->create(parent, name, mode, number, caller());
-  if (!made) co_return fail(std::move(made).error());
-  if (flags.nameless) {
-    take_attributes(made->entry.value, covered(made->entry.pins, made->entry.value.inode));
-  } else {
-    entry_made(parent, name, made->entry);
-  }
-  co_return add_file(File{made->entry.value.inode, made->handle, flags});
+  OpenFlags writing = flags;
+  writing.writable = true;
+  const std::uint32_t host_flags =
+      host_flags_of(writing) | (flags.exclusive ? O_EXCL : 0) | (flags.truncate ? O_TRUNC : 0);
+  CO_TRY(const auto made, co_await operations_->create(parent, name, mode, host_flags, caller()));
+  const Found found = flags.nameless ? take_inode(made.entry.value, made.entry.pins)
+                                     : entry_made({parent, name}, made.entry);
+  co_return add_file(*found.inode, made.handle, flags, host_flags);
 }
 
-Descriptor Kernel::add_file(File file) {
+Descriptor Kernel::add_file(InodeNumber inode, fs::HandleId handle, OpenFlags flags,
+                            std::uint32_t host_flags) {
+  if (!handles_.has_writer(inode)) {
+    inode_at(inode).gate.policy().no_write_has_begun(/*drops_pages=*/options_.direct_may_map);
+  }
+  handles_.opening(inode);
+  handles_.opened(inode, handle, host_flags);
+  const bool is_direct = (handles_.reply_flags(host_flags) & FOPEN_DIRECT_IO) != 0;
   const Descriptor descriptor{++last_descriptor_};
-  files_.emplace(descriptor, file);
+  files_.emplace(descriptor, File{inode, use_of(inode), handle, flags, is_direct});
   return descriptor;
 }
 
 Task<Result<Descriptor>> Kernel::open_found(InodeNumber inode, OpenFlags flags) {
   co_await request_time();
-  std::uint32_t number = flags.writable ? open_read_write : 0;
-  if (flags.durable) number |= open_durable;
-  if (flags.append) number |= open_append;
-  auto handle = co_await operations_->open(inode, number);
-  if (!handle) co_return fail(std::move(handle).error());
-  const Descriptor descriptor = add_file(File{inode, *handle, flags});
+  const std::uint32_t host_flags = host_flags_of(flags);
+  CO_TRY(const fs::HandleId handle, co_await operations_->open(inode, host_flags));
+  const Descriptor descriptor = add_file(inode, handle, flags, host_flags);
   if (!flags.truncate) co_return descriptor;
   auto emptied = co_await set_size(inode, 0);
   if (emptied) co_return descriptor;
@@ -123,6 +133,7 @@ Task<Status> Kernel::close(Descriptor descriptor) {
   const bool locked = files_.at(descriptor).has_file_lock;
   files_.erase(descriptor);
   co_await request_time();
+  handles_.closed(file->inode, file->handle);
   if (locked) {
     (void)co_await operations_->drop_file_locks(file->inode, true, raw(descriptor));
   }
@@ -133,10 +144,18 @@ Task<Status> Kernel::close(Descriptor descriptor) {
   co_return written ? released : written;
 }
 
+// --- Reading and writing -------------------------------------------------------------------------
+
+Gate::Turn Kernel::new_turn(fuse::DataKind kind, fuse::Range range) {
+  return {fuse::DataRequest{++last_unique_, kind, range}};
+}
+
 Task<Result<Bytes>> Kernel::pread(Descriptor descriptor, std::uint64_t offset, std::uint32_t size) {
   ++count_.calls;
   auto file = file_of(descriptor);
   if (!file) co_return fail(std::move(file).error());
+  if (file->flags.write_only) co_return fail(Errc::bad_handle);
+  if (file->is_direct) co_return co_await read_directly(file->inode, offset, size);
   Bytes result;
   while (size > 0) {
     const std::uint64_t inside = offset % page_size;
@@ -151,76 +170,80 @@ Task<Result<Bytes>> Kernel::pread(Descriptor descriptor, std::uint64_t offset, s
   co_return result;
 }
 
+Task<Result<Bytes>> Kernel::read_directly(InodeNumber number, std::uint64_t offset,
+                                          std::uint32_t size) {
+  CO_TRY_STATUS(co_await write_back(number, fuse::Range::of(offset, size)));
+  Bytes result;
+  while (result.size() < size) {
+    const auto part =
+        static_cast<std::uint32_t>(std::min<std::uint64_t>(size - result.size(), fs::io_size_max));
+    co_await request_time();
+    ++count_.direct_reads;
+    CO_TRY(const Bytes bytes,
+           co_await operations_->read_direct(number, offset + result.size(), part));
+    trace("direct READ", number, offset + result.size());
+    result.insert(result.end(), bytes.begin(), bytes.end());
+    if (bytes.size() < part) break;
+  }
+  co_return result;
+}
+
 // Of one page; what it has is decided at one moment.
 Task<Result<Bytes>> Kernel::read_in_page(InodeNumber number, std::uint64_t offset,
                                          std::uint32_t size) {
   Inode& inode = inode_at(number);
-  if (offset + size > inode.size) {
-    auto refreshed = co_await refresh_size(number);
-    if (!refreshed) co_return fail(std::move(refreshed).error());
+  const std::uint64_t index = offset / page_size;
+  for (;;) {
+    if (offset + size > inode.size) {
+      CO_TRY_STATUS(co_await refresh_size(number));
+    }
+    if (offset >= inode.size) co_return Bytes{};
+    if (inode.pages.contains(index)) break;
+    // A page's WRITE can be under way longer than the page is in the cache (fuse_readahead waits).
+    if (!inode.is_busy(index)) co_return co_await fill_page(number, offset, size);
+    co_await inode.gate.changed().next();
   }
-  if (offset >= inode.size) co_return Bytes{};
-  const auto page = inode.pages.find(offset / page_size);
-  if (page == inode.pages.end()) co_return co_await fill_page(number, offset, size);
   ++count_.served_pages;
   const std::uint64_t length = std::min<std::uint64_t>(size, inode.size - offset);
-  const auto from = page->second.bytes.begin() + static_cast<std::ptrdiff_t>(offset % page_size);
+  const auto from =
+      inode.pages.at(index).bytes.begin() + static_cast<std::ptrdiff_t>(offset % page_size);
   co_return Bytes(from, from + static_cast<std::ptrdiff_t>(length));
 }
 
-// Sends a READ for the page of `offset` and some after it. What the reply has for the caller is
-// returned: the page may be dropped again before the caller looks at the cache.
+// Sends a READ for the page of `offset` and some after it, and returns what the reply has for the
+// caller. Requires: that page is neither cached nor busy.
 Task<Result<Bytes>> Kernel::fill_page(InodeNumber number, std::uint64_t offset,
                                       std::uint32_t size) {
   Inode& inode = inode_at(number);
-  const std::uint64_t first = offset / page_size;
+  const std::uint64_t first = offset / page_size, start = first * page_size;
   const std::uint64_t wanted = random_.between(1, options_.read_ahead_pages);
-  const std::uint64_t start = first * page_size;
+  // It ends before the next page that is there (page_cache_ra_unbounded in Linux).
+  std::uint64_t pages = 0;
+  while (pages < wanted && !inode.pages.contains(first + pages) && !inode.is_busy(first + pages)) {
+    inode.reading.insert(first + pages++);
+  }
+  const auto length = static_cast<std::uint32_t>(pages * page_size);
+  Gate::Turn turn = new_turn(fuse::DataKind::read, fuse::Range::of(start, length));
   co_await request_time();
-  std::shared_ptr<Kept> kept;
-  std::uint64_t pages = 0, length = 0, writes_before = 0;
-  Result<Bytes> reply;
-  for (;;) {
-    // A page's WRITE can be under way longer than the page is in the cache (fuse_readahead waits).
-    const auto is_written = [&] {
-      const auto written = inode.writing.lower_bound(first);
-      return written != inode.writing.end() && *written < first + wanted;
-    };
-    while (is_written()) co_await inode.answered.next();
-    const fs::Access access = co_await turn(number, RequestKind::read, &kept);
-    if (access == fs::Access::normal) ++inode.reading;
-    trace("sends READ", number, start);
-    // It ends before the next page that is there (page_cache_ra_unbounded in Linux).
-    for (pages = 1; pages < wanted && !inode.pages.contains(first + pages);) ++pages;
-    length = pages * page_size;
-    writes_before = inode.writes_sent;
-    reply = co_await operations_->read(number, start, static_cast<std::uint32_t>(length), access);
-    if (access == fs::Access::normal && --inode.reading == 0) inode.answered.notify_all();
-    trace(access == fs::Access::normal ? "READ" : "READ under revoke", number, start);
-    if (reply || reply.error().code != Errc::again) break;
-    turn_over(kept);
-    kept.reset();
-    co_await repeat_later();
-  }
-  if (!reply) {
-    turn_over(kept);
-    co_return fail(std::move(reply).error());
-  }
+  trace("sends READ", number, start);
+  const auto call = [&](fs::Access access) {
+    return operations_->read(number, start, length, access);
+  };
+  const Result<Bytes> reply = co_await inode.gate.run(&turn, call);
+  trace(turn.access == fs::Access::normal ? "READ" : "READ under revoke", number, start);
+  inode.reading.erase(inode.reading.find(first), inode.reading.lower_bound(first + pages));
+  inode.gate.replied(turn);
+  if (!reply) co_return fail(reply.error());
   const std::uint64_t end = start + reply->size();
   if (reply->size() < length && end < inode.size && !inode.changing.is_locked()) {
     inode.size = end;
     inode.size_valid = false;
   }
-  // Linux keeps the pages locked while they are read, so that nobody has written to them since.
-  const bool may_fill = inode.writes_sent == writes_before;
-  for (std::uint64_t i = 0; may_fill && i < pages && i * page_size < reply->size(); ++i) {
-    const auto [page, is_new] = inode.pages.try_emplace(first + i);
-    if (!is_new) continue;  // A mapping or a WRITE was faster.
-    const std::uint64_t part = std::min<std::uint64_t>(page_size, reply->size() - i * page_size);
-    std::copy_n(reply->begin() + static_cast<std::ptrdiff_t>(i * page_size), part,
-                page->second.bytes.begin());
+  for (std::uint64_t at = 0; at < reply->size(); at += page_size) {
+    std::copy_n(reply->begin() + static_cast<std::ptrdiff_t>(at),
+                std::min<std::uint64_t>(page_size, reply->size() - at),
+                inode.pages[first + at / page_size].bytes.begin());
   }
-  turn_over(kept);
   const std::uint64_t stop = std::min(offset + size, end);
   if (stop <= offset) co_return Bytes{};
   const auto from = reply->begin() + static_cast<std::ptrdiff_t>(offset - start);
@@ -230,93 +253,88 @@ Task<Result<Bytes>> Kernel::fill_page(InodeNumber number, std::uint64_t offset,
 Task<Result<std::uint64_t>> Kernel::pwrite(Descriptor descriptor, std::uint64_t offset,
                                            Bytes data) {
   ++count_.calls;
-  auto file = file_of(descriptor);
-  if (!file) co_return fail(std::move(file).error());
-  if (!file->flags.writable) co_return fail(Errc::bad_handle);
-  auto guard = co_await inode_at(file->inode).changing.lock();
-  const std::uint64_t size = data.size();
-  auto written = co_await write_through(file->inode, offset, std::move(data), file->flags);
-  if (!written) co_return fail(std::move(written).error());
-  co_return size;
-}
-
-Task<Status> Kernel::write_through(InodeNumber number, std::uint64_t offset, Bytes data,
-                                   OpenFlags flags) {
-  const bool append = flags.append;
-  Inode& inode = inode_at(number);
+  CO_TRY(const File file, file_of(descriptor));
+  if (!file.flags.writable) co_return fail(Errc::bad_handle);
+  auto guard = co_await inode_at(file.inode).changing.lock();
   const SharedBytes bytes(std::move(data));
-  const auto is_touched = [&](std::uint64_t page) {
-    return page >= offset / page_size && page * page_size < offset + bytes.size();
+  Task<Status> writing = file.is_direct ? write_directly(file, offset, bytes)
+                                        : write_through_pages(file, offset, bytes);
+  CO_TRY_STATUS(co_await writing);
+  co_return bytes.size();
+}
+
+// Linux 6.6 invalidates the pages where it expects the bytes to go.
+Task<Status> Kernel::write_directly(File file, std::uint64_t offset, SharedBytes bytes) {
+  // A dirty page around the true end would be written over an append. The daemon finds that page;
+  // the model writes them all.
+  if (file.flags.append) (void)co_await write_back(file.inode);
+  const fuse::Range range =
+      fuse::Range::of(file.flags.append ? inode_at(file.inode).size : offset, bytes.size());
+  const std::vector<fuse::Range> pages(1, range);
+  if (options_.direct_may_map) co_await invalidate_pages(file.inode, pages, /*unblocks=*/false);
+  co_await request_time();
+  const Gate::Turn turn = new_turn(fuse::DataKind::direct_write, range);
+  co_return co_await send_write(file, turn, bytes);
+}
+
+// The WRITE reaches the gate as soon as the bytes are in the pages. Linux has the same effect by
+// keeping a page locked that it could not fill.
+Task<Status> Kernel::write_through_pages(File file, std::uint64_t offset, SharedBytes bytes) {
+  Inode& inode = inode_at(file.inode);
+  const fuse::Range range = fuse::Range::of(offset, bytes.size());
+  co_await request_time();
+  while (touches(inode.reading, range) || touches(inode.writing, range)) {
+    co_await inode.gate.changed().next();
+  }
+  ++count_.cached_writes;
+  inode.copy_into_pages(offset, bytes.view());
+  const Gate::Turn turn = new_turn(fuse::DataKind::write, range);
+  co_return co_await send_write(file, turn, bytes);
+}
+
+Task<Result<fs::WriteReply>> Kernel::write_once(File file, fuse::DataRequest request,
+                                                SharedBytes bytes, fs::Access access) {
+  if (file.is_direct && !file.flags.append) {
+    pending_writes_.add(request.unique, file.inode, request.range, bytes);
+  }
+  trace("sends WRITE", file.inode, request.range.begin);
+  auto reply = co_await operations_->write(file.inode, request.range.begin, bytes,
+                                           file.flags.append, &user_, file.flags.durable, access);
+  trace(access == fs::Access::normal ? "WRITE" : "WRITE under revoke", file.inode);
+  if (!reply) pending_writes_.remove(request.unique);
+  co_return reply;
+}
+
+Task<Status> Kernel::send_write(File file, Gate::Turn turn, SharedBytes bytes) {
+  Inode& inode = inode_at(file.inode);
+  const auto call = [&](fs::Access access) {
+    return write_once(file, turn.request, bytes, access);
   };
-  std::uint64_t drops_before = 0;
-  for (;;) {
-    if (!append) copy_into_pages(inode, offset, bytes.view(), PagesMissing::made);
-    drops_before = inode.pages_dropped;
-    co_await request_time();
-    // It does not overtake a mapping's page that is on its way (fuse_send_write_pages() in Linux).
-    while (!append && std::ranges::any_of(inode.writing, is_touched)) {
-      co_await inode.answered.next();
-    }
-    std::shared_ptr<Kept> kept;
-    const fs::Access access = co_await turn(number, RequestKind::write, &kept);
-    trace("sends WRITE", number, offset);
-    ++inode.writes_sent;
-    auto reply =
-        co_await operations_->write(number, offset, bytes, append, &user_, flags.durable, access);
-    trace(access == fs::Access::normal ? "WRITE" : "WRITE under revoke", number, offset);
-    if (!reply && reply.error().code == Errc::again) {
-      turn_over(kept);
-      co_await repeat_later();
-      continue;
-    }
-    if (!reply) {
-      erase_pages(inode, offset, bytes.size());
-      turn_over(kept);
-      co_return fail(std::move(reply).error());
-    }
-    inode.attributes.reset();
-    if (append) {
-      erase_pages(inode, reply->offset, bytes.size());
-      // Those that a mapping has changed stay, and would be written without what was appended.
-      if (drops_before == inode.pages_dropped) {
-        copy_into_pages(inode, reply->offset, bytes.view(), PagesMissing::left_out);
-      }
-      inode.size_valid = false;
-    } else {
-      // The range's pages may be those of somebody else by now.
-      if (drops_before != inode.pages_dropped) erase_pages(inode, offset, bytes.size());
-      inode.size = std::max(inode.size, offset + bytes.size());
-    }
-    turn_over(kept);
-    co_return Status{};
+  const Result<fs::WriteReply> reply = co_await inode.gate.run(&turn, call);
+  inode.gate.written(turn);
+  if (!reply) {
+    inode.erase_clean_pages(turn.request.range);
+    inode.gate.replied(turn);
+    co_return fail(reply.error());
   }
-}
-
-// What a WRITE changes in the cache before it is sent: pages that are there, and whole ones.
-void Kernel::copy_into_pages(Inode& inode, std::uint64_t offset, ByteView data,
-                             PagesMissing missing) {
-  while (!data.empty()) {
-    const std::uint64_t inside = offset % page_size;
-    const std::uint64_t part = std::min<std::uint64_t>(data.size(), page_size - inside);
-    auto page = inode.pages.find(offset / page_size);
-    if (page == inode.pages.end() && part == page_size && missing == PagesMissing::made) {
-      page = inode.pages.try_emplace(offset / page_size).first;
-    }
-    if (page != inode.pages.end()) {
-      std::copy_n(data.begin(), part,
-                  page->second.bytes.begin() + static_cast<std::ptrdiff_t>(inside));
-    }
-    data = data.subspan(part);
-    offset += part;
+  const fuse::Range where = fuse::Range::of(reply->offset, bytes.size());
+  inode.attributes.reset();
+  if (file.flags.append) {
+    inode.size_valid = false;
+  } else {
+    inode.size = std::max(inode.size, where.end);
   }
-}
-
-void Kernel::erase_pages(Inode& inode, std::uint64_t offset, std::uint64_t size) {
-  const std::uint64_t first = offset / page_size, last = (offset + size - 1) / page_size;
-  for (auto page = inode.pages.lower_bound(first);
-       page != inode.pages.end() && page->first <= last;) {
-    page = page->second.dirty ? std::next(page) : inode.pages.erase(page);
+  std::vector<fuse::Range> own;
+  for (const auto& stale : inode.gate.policy().invalidate_before_reply(turn.request, where)) {
+    own.push_back(stale.range);
   }
+  if (!own.empty()) {
+    pending_writes_.add(turn.request.unique, file.inode, where, bytes);
+    co_await invalidate_pages(file.inode, std::move(own), /*unblocks=*/false);
+  }
+  pending_writes_.remove(turn.request.unique);
+  inode.gate.replied(turn);
+  co_return Status{};
 }
 
 Task<Status> Kernel::set_size(InodeNumber number, std::uint64_t size) {
@@ -324,31 +342,20 @@ Task<Status> Kernel::set_size(InodeNumber number, std::uint64_t size) {
   auto guard = co_await inode.changing.lock();
   // No dirty page is sent from here until the answer; those under way are awaited.
   inode.truncating = true;
-  while (!inode.writing.empty()) co_await inode.answered.next();
-  fs::Changes changes;
-  changes.size = size;
-  changes.kill_suid = true;
-  for (;;) {
-    co_await request_time();
-    std::shared_ptr<Kept> kept;
-    const fs::Access access = co_await turn(number, RequestKind::truncate, &kept);
-    auto reply = co_await operations_->setattr(number, changes, caller(), access);
-    trace(access == fs::Access::normal ? "truncate" : "truncate under revoke", number, size);
-    const bool again = !reply && reply.error().code == Errc::again;
-    if (reply) {
-      truncate_pages(inode, size);
-      take_attributes(reply->value, covered(reply->pins, number));
-    }
-    if (!again) inode.truncating = false;
-    turn_over(kept);
-    inode.answered.notify_all();
-    if (again) {
-      co_await repeat_later();
-      continue;
-    }
-    if (!reply) co_return fail(std::move(reply).error());
-    co_return Status{};
-  }
+  while (!inode.writing.empty()) co_await inode.gate.changed().next();
+  co_await request_time();
+  Gate::Turn turn = new_turn(fuse::DataKind::truncate, {size, fuse::Range::no_end});
+  const auto call = [&](fs::Access access) {
+    return operations_->setattr(number, {.size = size, .kill_suid = true}, caller(), access);
+  };
+  const auto reply = co_await inode.gate.run(&turn, call);
+  trace(turn.access == fs::Access::normal ? "truncate" : "truncate under revoke", number, size);
+  inode.truncating = false;
+  inode.gate.replied(turn);
+  if (!reply) co_return fail(reply.error());
+  inode.cut_pages(size);
+  take_attributes(reply->value, covered(reply->pins, number));
+  co_return Status{};
 }
 
 // As set_size(): what is dirty goes out first, what is zeroed is forgotten afterwards.
@@ -357,24 +364,20 @@ Task<Status> Kernel::change_space(InodeNumber number, std::uint64_t offset, std:
   Inode& inode = inode_at(number);
   auto guard = co_await inode.changing.lock();
   CO_TRY_STATUS(co_await write_back(number));
-  for (;;) {
-    co_await request_time();
-    std::shared_ptr<Kept> kept;
-    const fs::Access access = co_await turn(number, RequestKind::truncate, &kept);
-    auto done = co_await operations_->fallocate(number, offset, length, mode, &user_, access);
-    trace(access == fs::Access::normal ? "fallocate" : "fallocate under revoke", number, offset);
-    const bool again = !done && done.error().code == Errc::again;
-    if (done) {
-      const bool zeroes = (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
-      if (zeroes) erase_pages(inode, offset, length);
-      if ((mode & FALLOC_FL_KEEP_SIZE) == 0) inode.size = std::max(inode.size, offset + length);
-      forget_attributes(number);
-    }
-    turn_over(kept);
-    inode.answered.notify_all();
-    if (!again) co_return done;
-    co_await repeat_later();
-  }
+  co_await request_time();
+  const fuse::Range range = fuse::Range::of(offset, length);
+  Gate::Turn turn = new_turn(fuse::DataKind::truncate, range);
+  const auto call = [&](fs::Access access) {
+    return operations_->fallocate(number, offset, length, mode, &user_, access);
+  };
+  const Status done = co_await inode.gate.run(&turn, call);
+  trace(turn.access == fs::Access::normal ? "fallocate" : "fallocate under revoke", number, offset);
+  inode.gate.replied(turn);
+  if (!done) co_return done;
+  if ((mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) inode.erase_clean_pages(range);
+  if ((mode & FALLOC_FL_KEEP_SIZE) == 0) inode.size = std::max(inode.size, range.end);
+  forget_attributes(number);
+  co_return done;
 }
 
 Task<Status> Kernel::fallocate(Descriptor descriptor, std::uint64_t offset, std::uint64_t length,
@@ -411,7 +414,7 @@ Task<Result<std::uint64_t>> Kernel::seek(Descriptor descriptor, std::uint64_t of
     co_await request_time();
     auto found = co_await operations_->seek(file.inode, offset, hole, fs::Access::normal);
     if (found || found.error().code != Errc::again) co_return found;
-    co_await repeat_later();
+    co_await sleep_for(world_, fuse::poll_interval);
   }
 }
 
@@ -447,6 +450,7 @@ Task<Result<Bytes>> Kernel::load(Descriptor descriptor, std::uint64_t offset, st
   CHECK(offset / page_size == (offset + size - 1) / page_size);
   auto file = file_of(descriptor);
   if (!file) co_return fail(std::move(file).error());
+  if (file->flags.write_only) co_return fail(Errc::bad_handle);
   auto bytes = co_await read_in_page(file->inode, offset, size);
   if (!bytes) co_return fail(std::move(bytes).error());
   if (bytes->empty()) co_return fail(Errc::range);
@@ -459,7 +463,7 @@ Task<Status> Kernel::store(Descriptor descriptor, std::uint64_t offset, Bytes da
   CHECK(offset / page_size == (offset + data.size() - 1) / page_size);
   auto file = file_of(descriptor);
   if (!file) co_return fail(std::move(file).error());
-  if (!file->flags.writable) co_return fail(Errc::bad_handle);
+  if (!file->flags.writable || file->flags.write_only) co_return fail(Errc::bad_handle);
   Inode& inode = inode_at(file->inode);
   for (;;) {
     auto refreshed = co_await refresh_size(file->inode);
@@ -470,13 +474,13 @@ Task<Status> Kernel::store(Descriptor descriptor, std::uint64_t offset, Bytes da
       // Bytes behind the end are no part of the file. Whether they show when it grows POSIX leaves
       // open (mmap); here they never do.
       const std::uint64_t within = std::min<std::uint64_t>(data.size(), inode.size - offset);
-      copy_into_pages(inode, offset, ByteView(data).first(within), PagesMissing::made);
+      inode.copy_into_pages(offset, ByteView(data).first(within));
       page->second.dirty = true;
       const Duration delay = random_.between(Duration{0}, options_.write_back_max);
       tasks_.spawn(write_back_later(file->inode, delay));
       co_return Status{};
     }
-    auto filled = co_await fill_page(file->inode, offset, 1);
+    auto filled = co_await read_in_page(file->inode, offset, 1);
     if (!filled) co_return fail(std::move(filled).error());
   }
 }
@@ -488,28 +492,25 @@ Task<void> Kernel::write_back_later(InodeNumber number, Duration delay) {
   (void)co_await write_back(number);
 }
 
-Task<Status> Kernel::write_back(InodeNumber number) {
+Task<Status> Kernel::write_back(InodeNumber number, fuse::Range range) {
   Inode& inode = inode_at(number);
   std::vector<std::uint64_t> dirty;
   for (const auto& [index, page] : inode.pages) {
-    if (page.dirty) dirty.push_back(index);
+    const bool is_meant = range.overlaps(fuse::Range::of(index * page_size, page_size));
+    if (page.dirty && is_meant) dirty.push_back(index);
   }
   Status status;
   for (const std::uint64_t index : dirty) {
     auto written = co_await write_back_page(number, index);
     if (!written) status = written;
   }
-  while (!inode.writing.empty()) co_await inode.answered.next();
+  while (touches(inode.writing, range)) co_await inode.gate.changed().next();
   co_return status;
 }
 
 Task<Status> Kernel::write_back_page(InodeNumber number, std::uint64_t index) {
   Inode& inode = inode_at(number);
-  while (inode.writing.contains(index) || inode.truncating) {
-    // A kept truncation holds the page up, and a drop waits for the page: it goes first.
-    if (inode.truncating && inode.drops > 0) co_await answer_kept(number, RequestKind::truncate);
-    if (inode.writing.contains(index) || inode.truncating) co_await inode.answered.next();
-  }
+  while (inode.writing.contains(index) || inode.truncating) co_await inode.gate.changed().next();
   const auto page = inode.pages.find(index);
   if (page == inode.pages.end() || !page->second.dirty) co_return Status{};
   page->second.dirty = false;
@@ -519,26 +520,21 @@ Task<Status> Kernel::write_back_page(InodeNumber number, std::uint64_t index) {
   const SharedBytes bytes =
       SharedBytes::copy_of(ByteView(page->second.bytes).first(static_cast<std::size_t>(length)));
   inode.writing.insert(index);
-  for (;;) {
-    std::shared_ptr<Kept> kept;
-    const fs::Access access = co_await turn(number, RequestKind::write_page, &kept);
-    ++inode.writes_sent;
-    trace("sends page", number, start);
-    auto reply = co_await operations_->write_mapped(number, start, bytes, access);
-    trace(access == fs::Access::normal ? "page written" : "page written under revoke", number,
-          start);
-    turn_over(kept);
-    if (!reply && reply.error().code == Errc::again) {
-      co_await repeat_later();
-      continue;
-    }
-    inode.writing.erase(index);
-    inode.attributes.reset();
-    if (!reply) inode.pages.erase(index);
-    inode.answered.notify_all();
-    if (!reply) co_return fail(std::move(reply).error());
-    co_return Status{};
-  }
+  Gate::Turn turn = new_turn(fuse::DataKind::writepage, fuse::Range::of(start, length));
+  trace("sends page", number, start);
+  const auto call = [&](fs::Access access) {
+    return operations_->write_mapped(number, start, pending_writes_.lay_over(number, start, bytes),
+                                     access);
+  };
+  const auto reply = co_await inode.gate.run(&turn, call);
+  trace(turn.access == fs::Access::normal ? "page written" : "page written under revoke", number,
+        start);
+  inode.writing.erase(index);
+  inode.attributes.reset();
+  inode.gate.replied(turn);
+  if (reply) co_return Status{};
+  inode.pages.erase(index);
+  co_return fail(reply.error());
 }
 
 // --- File locks ----------------------------------------------------------------------------------

@@ -6,6 +6,9 @@
 #include <utility>
 
 #include "base/number.h"
+#include "fuse/page_size.h"
+
+const std::uint64_t plumeria::fuse::page_size = plumeria::sim::Kernel::page_size;
 
 namespace plumeria::sim {
 
@@ -15,18 +18,26 @@ Kernel::Kernel(Node& node, KernelOptions options, std::uint64_t seed, TaskScope&
       options_(options),
       random_(seed),
       renaming_(world_.executor),
-      tasks_(tasks) {}
+      dentries_({.timeout = options.cache_timeout}),
+      handles_({.is_alone = is_alone(), .direct_may_map = options.direct_may_map}),
+      tasks_(tasks) {
+  CHECK(options.direct_may_map || !is_alone());  // An append through the pages is not modelled.
+}
 Kernel::~Kernel() = default;
 
 // --- Caches --------------------------------------------------------------------------------------
 
 Kernel::Inode& Kernel::inode_at(InodeNumber number) {
   auto& inode = inodes_[number];
-  if (!inode) inode = std::make_unique<Inode>(world_, number);
+  if (!inode) inode = std::make_unique<Inode>(world_, number, count_.gates);
   return *inode;
 }
 
-bool Kernel::covered(const std::vector<clerk::Pin>& pins, InodeNumber inode) {
+TimePoint Kernel::valid_until(Duration timeout) const {
+  return timeout == fuse::for_ever ? TimePoint::max() : now() + timeout;
+}
+
+bool Kernel::covered(const Pins& pins, InodeNumber inode) {
   const lock::LockName name{lock::LockClass::inode, raw(inode)};
   return std::any_of(pins.begin(), pins.end(),
                      [&](const clerk::Pin& pin) { return pin.holds() && pin.name() == name; });
@@ -45,79 +56,81 @@ void Kernel::trace(const char* what, InodeNumber inode, std::uint64_t number) {
                    absl::StrCat("kernel: ", what, ", inode ", raw(inode), ", ", number));
 }
 
-// The mount is about to give the lock up and has done nothing for a request.
-Task<void> Kernel::repeat_later() {
-  ++count_.repeated;
-  co_await sleep_for(world_, 100us);
-}
-
 void Kernel::take_attributes(const Attributes& attributes, bool is_covered) {
   Inode& inode = inode_at(attributes.inode);
   if (!is_covered && inode.size_valid) return;  // What is cached under a lock is not older.
   // The number is used again. Linux has another inode for it, and nobody finds what the old one
   // has.
   if (std::exchange(inode.generation, attributes.generation) != attributes.generation) {
-    truncate_pages(inode, 0);
+    inode.cut_pages(0);
     inode.entries.clear();
-    inode.listing.reset();
   }
   if (attributes.size < inode.size) {
     trace("cuts pages", attributes.inode, attributes.size);
-    truncate_pages(inode, attributes.size);
-    ++inode.pages_dropped;  // A WRITE that is under way drops its own then: PageGate::disturb().
+    inode.cut_pages(attributes.size);
+    // The last page may have lost the bytes of a WRITE that is under way.
+    inode.erase_clean_pages(fuse::Range::of(attributes.size, 1));
+    inode.gate.policy().disturb();
   }
   inode.size = attributes.size;
-  inode.size_valid = is_covered;
-  inode.attributes.reset();
-  if (is_covered) inode.attributes = attributes;
+  inode.invalidate_attributes();
+  // Every path through a directory whose dentries are unchecked has to begin with a GETATTR.
+  if (!is_covered || !dentries_.is_checked(now(), inode.number, dentries_.stamp())) return;
+  inode.size_valid = true;
+  inode.attributes = attributes;
+  inode.attributes_valid_until = valid_until(options_.cache_timeout);
 }
 
 void Kernel::forget_attributes(InodeNumber inode) { inode_at(inode).attributes.reset(); }
 
-void Kernel::directory_changed(InodeNumber directory) {
-  forget_attributes(directory);
-  inode_at(directory).listing.reset();
-  ++inode_at(directory).changes;
+void Kernel::Inode::invalidate_attributes() {
+  attributes.reset();
+  size_valid = false;
 }
 
-// Linux drops what it has cached below a directory that it removes, and looks nothing up in it.
-void Kernel::directory_removed(InodeNumber directory) {
-  forget_attributes(directory);
-  inode_at(directory).entries.clear();
-  inode_at(directory).listing.reset();
-  removed_directories_.push_back(directory);
+bool Kernel::Inode::is_dirty(std::uint64_t page) const {
+  const auto found = pages.find(page);
+  return found != pages.end() && found->second.dirty;
 }
 
-void Kernel::forget_removed_directories() {
-  std::erase_if(removed_directories_, [this](InodeNumber directory) {
-    const bool is_used = inode_at(directory).use.use_count() > 1;
-    if (!is_used) operations_->forget(directory);
-    return !is_used;
-  });
+bool Kernel::Inode::has_dirty_pages() const {
+  return std::ranges::any_of(pages, [](const auto& page) { return page.second.dirty; });
 }
 
-std::uint64_t Kernel::cached_generation(InodeNumber number) const {
-  const auto found = inodes_.find(number);
-  if (found == inodes_.end() || found->second->use.use_count() == 1) return 0;
-  return found->second->generation;
+void Kernel::Inode::erase_clean_pages(fuse::Range range) {
+  if (range.empty()) return;
+  for (auto page = pages.lower_bound(range.begin / page_size);
+       page != pages.end() && page->first * page_size < range.end;) {
+    page = page->second.dirty ? std::next(page) : pages.erase(page);
+  }
 }
 
-// The pages beyond `size` go, the last one is zero from there on.
-void Kernel::truncate_pages(Inode& inode, std::uint64_t size) {
-  const std::uint64_t first_gone = (size + page_size - 1) / page_size;
-  inode.pages.erase(inode.pages.lower_bound(first_gone), inode.pages.end());
-  const auto last = inode.pages.find(size / page_size);
-  if (last == inode.pages.end()) return;
+void Kernel::Inode::cut_pages(std::uint64_t end) {
+  pages.erase(pages.lower_bound((end + page_size - 1) / page_size), pages.end());
+  const auto last = pages.find(end / page_size);
+  if (last == pages.end()) return;
   auto& bytes = last->second.bytes;
-  std::fill(bytes.begin() + static_cast<std::ptrdiff_t>(size % page_size), bytes.end(),
+  std::fill(bytes.begin() + static_cast<std::ptrdiff_t>(end % page_size), bytes.end(),
             std::byte{0});
+}
+
+void Kernel::Inode::copy_into_pages(std::uint64_t offset, ByteView data) {
+  while (!data.empty()) {
+    const std::uint64_t inside = offset % page_size;
+    const std::uint64_t part = std::min<std::uint64_t>(data.size(), page_size - inside);
+    if (part == page_size || pages.contains(offset / page_size)) {
+      std::copy_n(data.begin(), part,
+                  pages[offset / page_size].bytes.begin() + static_cast<std::ptrdiff_t>(inside));
+    }
+    data = data.subspan(part);
+    offset += part;
+  }
 }
 
 void Kernel::shrink() {
   for (auto& [number, inode] : inodes_) {
     if (random_.with_probability(1, 2)) inode->attributes.reset();
     if (random_.with_probability(1, 2)) inode->entries.clear();
-    if (random_.with_probability(1, 2)) inode->listing.reset();
     std::erase_if(inode->pages, [&](const auto& page) {
       return !page.second.dirty && random_.with_probability(1, 2);
     });
@@ -127,12 +140,14 @@ void Kernel::shrink() {
 // --- Attributes ----------------------------------------------------------------------------------
 
 Task<Result<Attributes>> Kernel::attributes_of(InodeNumber number) {
-  if (const auto& cached = inode_at(number).attributes) {
+  if (const Inode& inode = inode_at(number);
+      inode.attributes && now() < inode.attributes_valid_until) {
     ++count_.served_attributes;
-    co_return *cached;
+    co_return *inode.attributes;
   }
   co_await request_time();
   trace("sends GETATTR", number);
+  CO_TRY_STATUS(co_await check_entries(number));
   auto reply = co_await operations_->getattr(number);
   if (!reply) co_return fail(std::move(reply).error());
   take_attributes(reply->value, covered(reply->pins, number));
@@ -215,146 +230,6 @@ Task<Status> Kernel::removexattr(std::string path, std::string name) {
   auto done = co_await operations_->removexattr(inode, name, {});
   forget_attributes(inode);
   co_return done;
-}
-
-// --- Requests that may be kept back --------------------------------------------------------------
-
-Task<fs::Access> Kernel::turn(InodeNumber number, RequestKind kind, std::shared_ptr<Kept>* kept) {
-  for (;;) {
-    Inode& inode = inode_at(number);
-    if (inode.holds == 0) co_return fs::Access::normal;
-    if (kind == RequestKind::write_page && inode.drops > 0) co_return fs::Access::under_revoke;
-    const auto request = std::make_shared<Kept>(world_.executor, kind);
-    inode.kept.push_back(request);
-    ++count_.kept;
-    // A drop may wait for a page that this holds up.
-    if (kind == RequestKind::truncate && inode.drops > 0) inode.answered.notify_all();
-    while (!request->over && !request->under_revoke) co_await request->changed.next();
-    if (!request->under_revoke) continue;
-    ++count_.answered_under_revoke;
-    *kept = request;
-    co_return fs::Access::under_revoke;
-  }
-}
-
-// The request that had its turn under a revoke is answered.
-void Kernel::turn_over(const std::shared_ptr<Kept>& kept) {
-  if (!kept) return;
-  kept->over = true;
-  kept->changed.notify_all();
-}
-
-Task<void> Kernel::answer_kept(InodeNumber number, RequestKind kind) {
-  for (;;) {
-    auto& kept = inode_at(number).kept;
-    const auto found = std::find_if(kept.begin(), kept.end(),
-                                    [&](const auto& request) { return request->kind == kind; });
-    if (found == kept.end()) co_return;
-    const std::shared_ptr<Kept> request = *found;
-    kept.erase(found);
-    request->under_revoke = true;
-    request->changed.notify_all();
-    while (!request->over) co_await request->changed.next();
-  }
-}
-
-void Kernel::hold(InodeNumber number) {
-  trace("hold", number);
-  ++inode_at(number).holds;
-}
-
-void Kernel::release(InodeNumber number) {
-  trace("release", number);
-  Inode& inode = inode_at(number);
-  CHECK(inode.holds > 0);
-  if (--inode.holds > 0) return;
-  for (const auto& request : std::exchange(inode.kept, {})) {
-    request->over = true;
-    request->changed.notify_all();
-  }
-}
-
-Task<void> Kernel::drop(InodeNumber number, mount::Invalidation what) {
-  trace("drop", number, (what.attributes ? 1 : 0) + (what.pages ? 2 : 0) + (what.names ? 4 : 0));
-  Inode& inode = inode_at(number);
-  ++count_.drops;
-  if (what.names) {
-    inode.entries.clear();
-    inode.listing.reset();
-    ++inode.names_dropped;
-  }
-  if (what.pages) co_await drop_pages(number);
-  if (what.attributes) {
-    inode.attributes.reset();
-    inode.size_valid = false;
-  }
-  trace("dropped", number);
-  co_await sleep_for(world_, random_.between(Duration{0}, options_.request_time_max));
-}
-
-Task<void> Kernel::drop_pages(InodeNumber number) {
-  Inode& inode = inode_at(number);
-  ++inode.drops;
-  ++inode.pages_dropped;
-  co_await answer_kept(number, RequestKind::write_page);
-  for (;;) {
-    std::erase_if(inode.pages, [](const auto& page) { return !page.second.dirty; });
-    if (inode.pages.empty() && inode.writing.empty() && inode.reading == 0) break;
-    if (inode.truncating) co_await answer_kept(number, RequestKind::truncate);
-    // Also requests that block nothing may be answered under the lock.
-    if (random_.with_probability(1, 4)) co_await answer_kept(number, RequestKind::read);
-    if (random_.with_probability(1, 4)) co_await answer_kept(number, RequestKind::write);
-    if (!inode.pages.empty()) {
-      ++count_.dirty_pages_at_drop;
-      (void)co_await write_back_page(number, inode.pages.begin()->first);
-    } else if (!inode.writing.empty() || inode.reading > 0) {
-      co_await inode.answered.next();
-    }
-  }
-  --inode.drops;
-  ++inode.pages_dropped;
-}
-
-void Kernel::lost_data(InodeNumber number) {
-  tasks_.spawn(forget_pages(number, std::make_shared<std::uint64_t>(1)));
-}
-
-// Of one inode whose lock does not go.
-Task<void> Kernel::forget_pages(InodeNumber number, std::shared_ptr<std::uint64_t> left) {
-  hold(number);
-  co_await drop_pages(number);
-  inode_at(number).attributes.reset();
-  inode_at(number).size_valid = false;
-  release(number);
-  --*left;
-}
-
-Task<void> Kernel::tell_what_is_held_up(Duration after) {
-  co_await sleep_for(world_, after);
-  for (const auto& [number, inode] : inodes_) {
-    if (inode->drops > 0 && held_up_) held_up_(number);
-  }
-}
-
-Task<bool> Kernel::invalidate_all(TimePoint deadline) {
-  tasks_.spawn(tell_what_is_held_up((deadline - world_.clock.now()) / 2));
-  const auto left = std::make_shared<std::uint64_t>(0);
-  for (auto& [number, inode] : inodes_) {
-    inode->entries.clear();
-    inode->listing.reset();
-    ++inode->names_dropped;
-    inode->attributes.reset();
-    inode->size_valid = false;
-    if (inode->drops > 0) {  // Its own revoke does the rest, unless a request waits for the disk.
-      std::erase_if(inode->pages, [](const auto& page) { return !page.second.dirty; });
-      ++inode->pages_dropped;
-      continue;
-    }
-    ++*left;
-    tasks_.spawn(forget_pages(number, left));
-  }
-  while (*left > 0 && world_.clock.now() < deadline) co_await sleep_for(world_, 1ms);
-  co_return *left == 0;
 }
 
 }  // namespace plumeria::sim

@@ -1,20 +1,22 @@
 // A model of the kernel above one mount, including the part of the daemon that talks to it. It
 // turns an application's system calls into requests, and caches as much as the replies allow.
 //
-// It caches dentries (positive and negative), attributes, directory listings and data pages,
-// without a time limit. Cached items are served without asking the mount, so an invalidation that
-// is missing or too early shows as a stale result. Pages behave as in Linux with FUSE and
-// write-through:
+// It caches dentries (positive and negative) and attributes until they time out, and data pages
+// without a limit. Cached items are served without asking the mount, so an invalidation that is
+// missing or too early shows as a stale result. It behaves as Linux with FUSE and write-through:
 //
-//   - A page that a READ fills is in the cache as soon as the reply arrives.
-//   - A WRITE changes cached pages before the mount has ordered it.
+//   - A path needs the attributes of each directory before it uses a dentry there.
+//   - Dentries, open files and calls keep an inode. After the last of them it is forgotten.
+//   - A READ locks its pages until its reply fills them, and an invalidation waits for that.
+//   - A direct handle reads and writes past the pages. A WRITE through a cached handle changes them
+//     before the mount has ordered it.
 //   - A shared mapping changes a cached page without any request. The dirty page is written at any
 //     time, at msync or fsync, or at the latest when the mount invalidates the pages.
 //   - Changes of one directory, and writes of one file, are serialized (the inode's i_rwsem).
 //
-// As a mount::KernelCache it holds back READs, WRITEs and truncations between hold() and release().
-// It writes dirty pages under the lock that is still held, and decides at random whether to answer
-// held requests under it. docs/kernel.md describes the real protocol.
+// The daemon's side decides with the production classes of fuse/cache/policy (docs/kernel.md).
+// Unlike Linux, the model takes each reply at once, never ignores a size, and always sends a
+// RENAME. So it has no use for RepliesInFlight, SizeBelief and RenameRaces.
 //
 // Coverage   A reply is cached only if it carries a pin of that inode's lock.
 // Ownership  Borrows the operations, which are set before the first call and outlive the last one.
@@ -34,7 +36,14 @@
 
 #include "base/async.h"
 #include "fs/operations.h"
+#include "fuse/cache/policy/dentry_table.h"
+#include "fuse/cache/policy/inode_names.h"
+#include "fuse/cache/policy/known_inodes.h"
+#include "fuse/cache/policy/open_handles.h"
+#include "fuse/cache/policy/pending_writes.h"
+#include "fuse/timeouts.h"
 #include "mount/kernel_cache.h"
+#include "sim/cluster/kernel_gate.h"
 #include "sim/world/world.h"
 
 namespace plumeria::sim {
@@ -49,8 +58,9 @@ enum class Descriptor : std::uint32_t {};
 struct OpenFlags {
   bool writable = false;
   bool create = false, exclusive = false, truncate = false, append = false;
-  bool nameless = false;  // O_TMPFILE: the path is that of a directory
-  bool durable = false;   // O_DSYNC
+  bool nameless = false;    // O_TMPFILE: the path is that of a directory
+  bool durable = false;     // O_DSYNC
+  bool write_only = false;  // with `writable`: O_WRONLY instead of O_RDWR
 };
 
 struct ListedName {
@@ -64,13 +74,21 @@ struct KernelOptions {
   // The kernel writes dirty pages of mappings back by itself after at most this time.
   Duration write_back_max = 500ms;
   std::uint32_t read_ahead_pages = 4;
+  // Linux 6.6 or later. Otherwise a handle for reading and writing is cached, unless it appends.
+  bool direct_may_map = true;
+  // Of dentries and attributes. It is fuse::for_ever if no other mount can change the files, which
+  // requires `direct_may_map`. A Cluster sets it as the daemon does.
+  Duration cache_timeout = fuse::cache_timeout_max;
 };
 
 struct KernelCount {
   std::uint64_t calls = 0, requests = 0;
-  std::uint64_t served_names = 0, served_attributes = 0, served_pages = 0, served_listings = 0;
-  std::uint64_t drops = 0, kept = 0, answered_under_revoke = 0, dirty_pages_at_drop = 0;
-  std::uint64_t repeated = 0;  // that the mount had not done (Errc::again)
+  std::uint64_t served_names = 0, served_attributes = 0, served_pages = 0;
+  std::uint64_t direct_reads = 0, cached_writes = 0;
+  std::uint64_t drops = 0, dirty_pages_at_drop = 0;
+  std::uint64_t checks = 0, invalidated_names = 0, refused_renames = 0;
+  std::uint64_t pruned_names = 0, forgets = 0;
+  GateCount gates;
 };
 
 class Kernel final : public mount::KernelCache {
@@ -139,70 +157,102 @@ class Kernel final : public mount::KernelCache {
 
   // Memory pressure: evicts clean pages, attributes and dentries at random.
   void shrink();
+  // Evicts all dentries, and with them every inode that is not in use.
+  void drop_caches();
   InodeNumber inode_of(Descriptor descriptor) const;
-  // For checkers: "attributes", "pages", … that would be served without asking the mount; empty if
-  // there is nothing.
+  // For checkers: "attributes" or "pages", if they would be served without asking the mount, and
+  // otherwise nothing. No dentry is served without the attributes of its directory.
   std::string what_is_cached(InodeNumber inode) const;
 
   // mount::KernelCache.
   void hold(InodeNumber inode) override;
   Task<void> drop(InodeNumber inode, mount::Invalidation what) override;
   void release(InodeNumber inode) override;
+  bool keeps_write(InodeNumber inode) const override;
   Task<bool> invalidate_all(TimePoint deadline) override;
   void on_held_up(HeldUp handler) override { held_up_ = std::move(handler); }
-  void lost_data(InodeNumber inode) override;
   void attributes_changed(InodeNumber inode) override { forget_attributes(inode); }
-  std::uint64_t cached_generation(InodeNumber inode) const override;
 
- private:
+  // fs::Upcalls.
+  std::uint64_t cached_generation(InodeNumber inode) const override {
+    return known_.generation(inode);
+  }
+  bool may_hold(InodeNumber inode) const override;
+  std::vector<InodeNumber> cached_inodes() const override { return known_.all(); }
+  bool is_directory(InodeNumber inode) const override { return known_.is_directory(inode); }
+  void prune(InodeNumber inode) override;
+  bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
+  bool is_rename_source(fs::Dentry dentry, InodeNumber file) const override;
+  void renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNumber exchanged) override;
+  void lost_data(InodeNumber inode) override;
+
   static constexpr std::uint64_t page_size = 4096;
 
+ private:
   struct Page {
     std::array<std::byte, page_size> bytes{};
     bool dirty = false;
   };
-  enum class RequestKind { read, write, write_page, truncate };
-  // A request that is kept back between hold() and release().
-  struct Kept {
-    Kept(Executor& executor, RequestKind k) : kind(k), changed(executor) {}
-    RequestKind kind;
-    bool under_revoke = false;  // run now, with Access::under_revoke
-    bool over = false;          // released, or answered
-    Event changed;
-  };
-  // Copied by calls that have found an inode: until they end, its number means that one.
-  using Use = std::shared_ptr<char>;
-  struct Entry {
-    std::optional<InodeNumber> inode;  // nothing: known to be absent
+  struct Inode;
+  // Held by dentries, open files and calls. The inode is forgotten when the last one ends.
+  using Use = std::shared_ptr<const Inode>;
+  using Pins = std::vector<clerk::Pin>;
+  struct Found {
+    std::optional<InodeNumber> inode;  // nothing: the name is absent
     std::uint32_t type = 0;
+    Use use;
+  };
+  struct Entry {
+    Found found;
+    TimePoint valid_until{};  // It keeps its inode beyond that.
   };
   struct Inode {
-    Inode(World world, InodeNumber n)
-        : number(n), changing(world.executor), answered(world.executor) {}
+    Inode(World world, InodeNumber n, GateCount& count)
+        : number(n), changing(world.executor), checking(world.executor), gate(world, count) {}
+
+    void invalidate_attributes();
+    // Whether a request is reading or writing the page.
+    bool is_busy(std::uint64_t page) const {
+      return reading.contains(page) || writing.contains(page);
+    }
+    bool is_dirty(std::uint64_t page) const;
+    bool has_dirty_pages() const;
+    void erase_clean_pages(fuse::Range range);
+    // The pages beyond `end` go, and the last one is zero from there on.
+    void cut_pages(std::uint64_t end);
+    // Changes the pages that are there, and makes those that the data fill wholly.
+    void copy_into_pages(std::uint64_t offset, ByteView data);
+
     InodeNumber number;
     std::uint64_t generation = 0;  // 0: never seen
-    Use use = std::make_shared<char>();
+    std::weak_ptr<const Inode> use;
+    std::uint64_t lookups = 0;  // for FORGET
     std::optional<Attributes> attributes;
-    std::uint64_t size = 0;  // i_size; right only while size_valid
+    TimePoint attributes_valid_until{};
+    // i_size. It is right only while `size_valid`, which no timeout ends: mappings never ask again.
+    std::uint64_t size = 0;
     bool size_valid = false;
+    Mutex changing;  // i_rwsem, held by those who change
+
+    // Of a directory.
+    std::map<std::string, Entry> entries;
+    fuse::Name place;  // its one dentry
+    Mutex checking;
+
+    // Of a regular file. Gate::changed() also tells of changes to `reading`, `writing` and
+    // `truncating`.
     std::map<std::uint64_t, Page> pages;
-    std::map<std::string, Entry> entries;  // of a directory
-    std::optional<std::vector<ListedName>> listing;
-    std::uint64_t names_dropped = 0, pages_dropped = 0;  // counts
-    std::uint64_t changes = 0;                           // made here, of a directory
-    Mutex changing;                                      // i_rwsem, held by those who change
-    std::uint32_t holds = 0, drops = 0;
-    std::vector<std::shared_ptr<Kept>> kept;
-    std::uint64_t writes_sent = 0;
+    std::set<std::uint64_t> reading;  // pages that are locked and empty until a READ is answered
     std::set<std::uint64_t> writing;  // pages with a WRITE of a dirty page under way
     bool truncating = false;          // no dirty page is sent meanwhile
-    std::uint32_t reading = 0;  // READs that the mount has not answered: their pages are locked
-    Event answered;             // one of the last three changed
+    Gate gate;
   };
   struct File {
     InodeNumber inode{};
+    Use use;
     fs::HandleId handle{};
     OpenFlags flags;
+    bool is_direct = false;
     bool has_file_lock = false, has_byte_locks = false;
   };
   struct Resolved {  // where a path leads, all but its last name walked
@@ -210,65 +260,81 @@ class Kernel final : public mount::KernelCache {
     std::string name;  // empty: the root itself
     Use use;           // of the parent
   };
-  struct Found {
-    std::optional<InodeNumber> inode;
-    std::uint32_t type = 0;
-    Use use;
-  };
   struct Used {
     InodeNumber number{};
     Use use;
     operator InodeNumber() const { return number; }
   };
 
+  // kernel_model.cc
+  TimePoint now() const { return world_.clock.now(); }
+  bool is_alone() const { return options_.cache_timeout == fuse::for_ever; }
+  TimePoint valid_until(Duration timeout) const;
   Inode& inode_at(InodeNumber number);
-  static bool covered(const std::vector<clerk::Pin>& pins, InodeNumber inode);
+  static bool covered(const Pins& pins, InodeNumber inode);
   Task<void> request_time();
-  Task<void> repeat_later();
   void trace(const char* what, InodeNumber inode, std::uint64_t number = 0);
   void take_attributes(const Attributes& attributes, bool is_covered);
   void forget_attributes(InodeNumber inode);
-  void directory_changed(InodeNumber directory);
-  void directory_removed(InodeNumber directory);
-  void forget_removed_directories();
-  void truncate_pages(Inode& inode, std::uint64_t size);
+  Task<Result<Attributes>> attributes_of(InodeNumber inode);
+  Task<Status> refresh_size(InodeNumber inode);
+  Task<Status> change_attributes(std::string path, fs::Changes changes);
 
-  Found found_at(const Entry& entry);
+  // kernel_dentries.cc
   Task<Result<Found>> look_up(InodeNumber parent, std::string name);
+  Found take_inode(const Attributes& attributes, const Pins& pins);
+  // `is_new`: the request has made the name.
+  Found take_entry(fs::Dentry dentry, const std::optional<Attributes>& attributes, const Pins& pins,
+                   bool is_new);
+  void put_entry(fs::Dentry dentry, Entry entry);
+  std::optional<Entry> remove_entry(fs::Dentry dentry);
+  void expire_entry(fs::Dentry dentry);
+  Found entry_made(fs::Dentry dentry, const fs::Covered<Attributes>& made);
+  void entry_removed(fs::Dentry dentry);
+  Task<Status> check_entries(InodeNumber directory);
+  Use use_of(InodeNumber inode);
+  void evict(InodeNumber inode);
+  Task<void> prune_soon(InodeNumber inode);
+
+  // kernel_names.cc
   Task<Result<Resolved>> resolve(std::string path);
   Task<Result<Found>> find(std::string path);
   Task<Result<Used>> must_find(std::string path);
-  Task<Result<Attributes>> attributes_of(InodeNumber inode);
-  Task<Status> change_attributes(std::string path, fs::Changes changes);
   Task<Status> link_inode(InodeNumber inode, std::string to);
-  Task<Status> refresh_size(InodeNumber inode);
-  void entry_made(InodeNumber parent, const std::string& name, const fs::Covered<Attributes>& made);
+  Task<Status> try_rename(Resolved source, Resolved target, std::uint32_t flags);
+  void directory_removed(InodeNumber directory);
 
+  // kernel_files.cc
   Task<Result<Descriptor>> create(InodeNumber parent, std::string name, OpenFlags flags,
                                   std::uint32_t mode);
   Task<Result<Descriptor>> open_found(InodeNumber inode, OpenFlags flags);
-  Descriptor add_file(File file);
+  Descriptor add_file(InodeNumber inode, fs::HandleId handle, OpenFlags flags,
+                      std::uint32_t host_flags);
+  Gate::Turn new_turn(fuse::DataKind kind, fuse::Range range);
+  Task<Result<Bytes>> read_directly(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<Bytes>> read_in_page(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
   Task<Result<Bytes>> fill_page(InodeNumber inode, std::uint64_t offset, std::uint32_t size);
-  Task<Status> write_through(InodeNumber inode, std::uint64_t offset, Bytes data, OpenFlags flags);
-  enum class PagesMissing { made, left_out };  // where data fill whole ones
-  static void copy_into_pages(Inode& inode, std::uint64_t offset, ByteView data,
-                              PagesMissing missing);
-  static void erase_pages(Inode& inode, std::uint64_t offset, std::uint64_t size);
+  Task<Status> write_directly(File file, std::uint64_t offset, SharedBytes bytes);
+  Task<Status> write_through_pages(File file, std::uint64_t offset, SharedBytes bytes);
+  Task<Status> send_write(File file, Gate::Turn turn, SharedBytes bytes);
+  Task<Result<fs::WriteReply>> write_once(File file, fuse::DataRequest request, SharedBytes bytes,
+                                          fs::Access access);
   Task<Status> set_size(InodeNumber inode, std::uint64_t size);
   Task<Status> change_space(InodeNumber number, std::uint64_t offset, std::uint64_t length,
                             std::uint32_t mode);
-  Task<Status> write_back(InodeNumber inode);
+  Task<Status> write_back(InodeNumber inode, fuse::Range range = fuse::Range());
   Task<Status> write_back_page(InodeNumber inode, std::uint64_t page);
   Task<void> write_back_later(InodeNumber inode, Duration delay);
 
-  // The turn of a READ, WRITE or truncation: at once, after release(), or under the revoke.
-  Task<fs::Access> turn(InodeNumber inode, RequestKind kind, std::shared_ptr<Kept>* kept);
-  void turn_over(const std::shared_ptr<Kept>& kept);
-  Task<void> answer_kept(InodeNumber inode, RequestKind kind);
-  Task<void> drop_pages(InodeNumber inode);
-  Task<void> tell_what_is_held_up(Duration after);
-  Task<void> forget_pages(InodeNumber inode, std::shared_ptr<std::uint64_t> left);
+  // kernel_revokes.cc
+  // `is_revoke`: the lock is held and is being revoked. Otherwise it is for discard().
+  Task<void> drop_pages(InodeNumber inode, mount::Invalidation what, bool is_revoke);
+  Task<void> wait_for_round(InodeNumber inode, bool is_revoke);
+  // `unblocks`: it is part of a drop, and has the requests answered that it waits for.
+  Task<void> invalidate_pages(InodeNumber inode, std::vector<fuse::Range> ranges, bool unblocks);
+  Task<void> discard(InodeNumber inode, std::shared_ptr<std::uint64_t> left);
+  void invalidate_around_requests(Inode& inode);
+  Task<void> force_drops(Duration after);
 
   Result<File> file_of(Descriptor descriptor) const;
   fs::Caller caller() const { return fs::Caller{1000, 1000, 022}; }
@@ -284,13 +350,20 @@ class Kernel final : public mount::KernelCache {
   fs::Operations* operations_ = nullptr;
   std::map<InodeNumber, std::unique_ptr<Inode>> inodes_;
   std::map<Descriptor, File> files_;
-  std::vector<InodeNumber> removed_directories_;  // that the mount keeps until they are forgotten
   std::uint32_t last_descriptor_ = 2;
-  std::uint64_t last_lock_request_ = 0;
+  std::uint64_t last_lock_request_ = 0, last_unique_ = 0;
   Mutex renaming_;  // s_vfs_rename_mutex
+  // The daemon's side.
+  fuse::DentryTable dentries_;
+  fuse::KnownInodes known_;
+  fuse::InodeNames names_;
+  fuse::OpenHandles handles_;
+  fuse::PendingWrites pending_writes_;
   HeldUp held_up_;
   KernelCount count_;
   TaskScope& tasks_;
+  // Declared last, so that it ends before the dentries and files do.
+  const std::shared_ptr<char> life_ = std::make_shared<char>();
 };
 
 }  // namespace plumeria::sim

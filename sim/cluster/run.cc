@@ -42,6 +42,7 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.pool.placement_groups = random.with_probability(1, 2) ? 4 : 32;
   cluster.pool.map_delay_max = 10s;
   cluster.pool.reports_holes = random.with_probability(3, 4);
+  cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
   return cluster;
 }
 
@@ -203,14 +204,20 @@ void collect_marks(Cluster& cluster, RunReport& report) {
     if (!cluster.is_up(i)) continue;
     const KernelCount& kernel = cluster.kernel(i).count();
     marks["kernel: drop"] += kernel.drops;
-    marks["kernel: request kept back"] += kernel.kept;
-    marks["kernel: request answered under a revoke"] += kernel.answered_under_revoke;
+    marks["kernel: request kept back"] += kernel.gates.kept;
+    marks["kernel: request answered under a revoke"] += kernel.gates.answered_under_revoke;
     marks["kernel: dirty page at a drop"] += kernel.dirty_pages_at_drop;
-    marks["kernel: request repeated"] += kernel.repeated;
+    marks["kernel: request repeated"] += kernel.gates.repeated;
     marks["kernel: name served"] += kernel.served_names;
     marks["kernel: attributes served"] += kernel.served_attributes;
     marks["kernel: page served"] += kernel.served_pages;
-    marks["kernel: listing served"] += kernel.served_listings;
+    marks["kernel: direct read"] += kernel.direct_reads;
+    marks["kernel: write through the pages"] += kernel.cached_writes;
+    marks["kernel: dentries checked"] += kernel.checks;
+    marks["kernel: stale dentry invalidated"] += kernel.invalidated_names;
+    marks["kernel: rename of a stale dentry refused"] += kernel.refused_renames;
+    marks["kernel: dentry of a removed file pruned"] += kernel.pruned_names;
+    marks["kernel: inode forgotten"] += kernel.forgets;
     marks["clerk: revoke"] += cluster.mount(i).status().clerk.revokes;
   }
 }

@@ -371,11 +371,11 @@ TEST(ReuseTest, AfterAnHourAMountKeepsOnlyTheLocksOfWhatItsKernelKnows) {
   Cluster cluster({.mounts = 1, .lease = 60s});
   cluster.start();
   ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), "", 100)));
-  // The model of the kernel tells that it knows a file only while that is in use.
   std::vector<Descriptor> in_use;
   for (int i = 0; i < 20; ++i) {
     in_use.push_back(cluster.run(0, cluster.kernel(0).open(absl::StrCat("f", i), {}, 0)).value());
   }
+  cluster.kernel(0).drop_caches();
   const auto held = [&cluster] { return cluster.server().locks().status().locks; };
   const std::uint64_t at_first = held();  // with those of free inodes
   cluster.simulation().run_for(29min);

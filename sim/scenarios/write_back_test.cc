@@ -303,9 +303,7 @@ TEST(WriteBackTest, AMountEndsWhileALargeDirectoryIsReclaimed) {
   Cluster cluster({.mounts = 1, .embedded = true, .disk = {.read_time_max = 2ms}});
   cluster.start();
   ASSERT_TRUE(cluster.run(0, come_and_go(&cluster.kernel(0))));
-  const fs::InodeNumber large = cluster.run(0, cluster.kernel(0).stat("large")).value().inode;
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).rmdir("large")));
-  cluster.mount(0).operations().forget(large);
   const Duration begun = cluster.simulation().now();
   EXPECT_TRUE(cluster.stop_mount(0));
   EXPECT_EQ((cluster.simulation().now() - begun) / 1s, 2);  // Then the rest is left.

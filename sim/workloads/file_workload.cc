@@ -143,6 +143,8 @@ class FileWorkload final : public Workload {
     OpenFlags flags;
     flags.writable = random_.with_probability(2, 3);
     flags.append = flags.writable && shape.kind == FileKind::list;
+    flags.write_only =
+        flags.writable && shape.kind != FileKind::mapped && random_.with_probability(1, 4);
     client->doing = absl::StrCat("open ", shape.name);
     auto descriptor = co_await kernel.open(shape.name, flags, 0);
     if (!descriptor) {
@@ -153,7 +155,7 @@ class FileWorkload final : public Workload {
     }
     const std::uint64_t count = random_.between(1, 8);
     for (std::uint64_t i = 0; i < count && goes_on(*client); ++i) {
-      const bool change = flags.writable && random_.with_probability(1, 2);
+      const bool change = flags.write_only || (flags.writable && random_.with_probability(1, 2));
       Use& use = uses_[client->mount][file];
       if (use.writers > 0 || (change && use.readers > 0)) {
         co_await pause_between_calls(*client);
