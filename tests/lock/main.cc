@@ -7,9 +7,9 @@
 
 #include "base/rare.h"
 #include "flags.h"
+#include "tests/transcript/transcript.h"
 
 namespace plumeria::lock_test {
-bool rewrite_transcripts = false;
 std::uint64_t first_seed = 1;
 std::uint64_t seeds = 60;
 }  // namespace plumeria::lock_test
@@ -34,7 +34,7 @@ int main(int argc, char** argv) {
   bool marks = false;
   for (int i = 1; i < argc; ++i) {
     const std::string_view flag = argv[i];
-    if (flag == "--rewrite") plumeria::lock_test::rewrite_transcripts = true;
+    if (flag == "--rewrite") plumeria::transcript::rewrites = true;
     if (flag == "--marks") marks = true;
     if (i + 1 == argc) break;
     if (flag == "--seed") plumeria::lock_test::first_seed = std::strtoull(argv[i + 1], nullptr, 10);

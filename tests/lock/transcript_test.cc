@@ -1,16 +1,13 @@
 // Conversations of clerks and a lock server, kept as files: below each command all that follows.
 //
 //   lock_service_test --rewrite   writes the files anew; review the difference
+#include "tests/transcript/transcript.h"
+
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
 #include <gtest/gtest.h>
 
-#include <fstream>
-#include <map>
-#include <sstream>
-
 #include "core_world.h"
-#include "flags.h"
 
 namespace plumeria::lock_test::transcript_test {
 
@@ -105,27 +102,10 @@ class Player {
   bool holding_ = false;
 };
 
-bool is_output(const std::string& line) {
-  return line.starts_with("->") || line.starts_with("   ");
-}
-
 void play_file(const std::string& name) {
-  const std::string path = absl::StrCat(PLUMERIA_LOCK_TESTDATA, "/", name, ".txt");
-  std::ifstream in(path);
-  ASSERT_TRUE(in.good()) << path;
-  std::string expected, actual, line;
   Player player;
-  while (std::getline(in, line)) {
-    absl::StrAppend(&expected, line, "\n");
-    if (is_output(line)) continue;
-    absl::StrAppend(&actual, line, "\n");
-    if (!line.empty() && line[0] != '#') absl::StrAppend(&actual, player.play(line));
-  }
-  if (rewrite_transcripts) {
-    std::ofstream(path) << actual;
-  } else {
-    EXPECT_EQ(expected, actual) << path;
-  }
+  transcript::play_file(absl::StrCat(PLUMERIA_LOCK_TESTDATA, "/", name, ".txt"),
+                        [&player](const std::string& line) { return player.play(line); });
 }
 
 class TranscriptTest : public ::testing::TestWithParam<const char*> {};
