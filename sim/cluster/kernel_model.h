@@ -93,6 +93,13 @@ struct KernelCount {
 
 class Kernel final : public mount::KernelCache {
  public:
+  // An inode that is not forgotten while this lasts, as with an O_PATH descriptor.
+  struct Used {
+    InodeNumber number{};
+    std::shared_ptr<const void> use;
+    operator InodeNumber() const { return number; }
+  };
+
   // `tasks` is destroyed before the mount is.
   Kernel(Node& node, KernelOptions options, std::uint64_t seed, TaskScope& tasks);
   ~Kernel() override;
@@ -104,6 +111,7 @@ class Kernel final : public mount::KernelCache {
 
   // System calls. Paths are relative to the root of the mount, without a leading slash; "" is it.
   Task<Result<Descriptor>> open(std::string path, OpenFlags flags, std::uint32_t mode);
+  Task<Result<Used>> open_path(std::string path) { return must_find(std::move(path)); }
   Task<Status> close(Descriptor descriptor);
   Task<Result<Bytes>> pread(Descriptor descriptor, std::uint64_t offset, std::uint32_t size);
   // The number of bytes written; with `append` the offset does not matter.
@@ -259,11 +267,6 @@ class Kernel final : public mount::KernelCache {
     InodeNumber parent{};
     std::string name;  // empty: the root itself
     Use use;           // of the parent
-  };
-  struct Used {
-    InodeNumber number{};
-    Use use;
-    operator InodeNumber() const { return number; }
   };
 
   // kernel_model.cc

@@ -357,11 +357,11 @@ TEST(ReuseTest, NothingIsMovedIntoARemovedDirectoryWhoseParentIsFree) {
   for (const char* path : {"above", "above/gone", "moved"}) {
     ASSERT_TRUE(cluster.run(0, kernel.mkdir(path, 0755)));
   }
-  const auto above = cluster.run(0, kernel.stat("above")).value().inode;
-  const auto gone = cluster.run(0, kernel.stat("above/gone")).value().inode;
-  ASSERT_TRUE(cluster.run(0, operations.rmdir(above, "gone", {})));
-  ASSERT_TRUE(cluster.run(0, operations.rmdir(fs::root_inode, "above", {})));
+  const InodeNumber above = cluster.run(0, kernel.stat("above")).value().inode;
+  const Kernel::Used gone = cluster.run(0, kernel.open_path("above/gone")).value();
+  for (const char* path : {"above/gone", "above"}) ASSERT_TRUE(cluster.run(0, kernel.rmdir(path)));
   cluster.simulation().run_for(1s);
+  ASSERT_FALSE(cluster.run(0, operations.getattr(above)));
   const auto moved = cluster.run(0, operations.rename(fs::root_inode, "moved", gone, "new", 0, {}));
   ASSERT_FALSE(moved);
   EXPECT_EQ(moved.error().code, Errc::no_entry);

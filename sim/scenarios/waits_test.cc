@@ -228,18 +228,14 @@ TEST_F(WaitsTest, LargeFilesOfAnEarlierMountShareTheFlushesThatFreeThem) {
   EXPECT_LT(cluster_.disk().segments().size(), 20u);
 }
 
-TEST_F(WaitsTest, OnlyAChownToAnotherOwnerDisturbsOtherMounts) {
+TEST_F(WaitsTest, AChownDoesNotDisturbAMountThatDoesNotKnowTheFile) {
   make_files(1, 1);
   mount_again();
   const fs::Attributes file = run(kernel().stat("0")).value();
-  const auto revokes_for = [&](std::uint32_t uid) {
-    cluster_.simulation().run_for(1s);
-    const std::uint64_t before = cluster_.mount(1).status().clerk.revokes;
-    CHECK(run(operations().setattr(file.inode, {.uid = uid}, {}, fs::Access::normal)));
-    return cluster_.mount(1).status().clerk.revokes - before;
-  };
-  EXPECT_EQ(revokes_for(file.uid), 0u);
-  EXPECT_EQ(revokes_for(file.uid + 1), 1u);
+  cluster_.simulation().run_for(1s);
+  const std::uint64_t before = cluster_.mount(1).status().clerk.revokes;
+  ASSERT_TRUE(run(operations().setattr(file.inode, {.uid = file.uid + 1}, {}, fs::Access::normal)));
+  EXPECT_EQ(cluster_.mount(1).status().clerk.revokes, before);
 }
 
 TEST_F(WaitsTest, WhoUsesAFileThatWasRemovedElsewhereKeepsItsLock) {
