@@ -31,11 +31,13 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
                                     Destination destination) {
   CO_TRY(const BlockRef block, co_await core_.load_inode(inode));
   CO_TRY_STATUS(core_.check_handles(block));
-  if (FileState* file = core_.find_file(inode)) file->was_read = true;
-  if (offset > file_size_max) co_return Bytes();
-  FileRange range = within_file(block, {raw(inode), offset, offset + length});
+  FileRange range = within_file(block, offset, length);
   if (range.empty()) co_return Bytes();
   std::optional<Bytes> bytes = read_memory(block, range, destination);
+  // Only a read that read_if_cached() cannot answer would have to wait for an fdatasync.
+  if (!bytes || destination == Destination::page_cache) {
+    if (FileState* file = core_.find_file(inode)) file->was_read = true;
+  }
   std::vector<FillId> fills;
   if (!bytes) fills = clean_.fills_of(range);
   read_ahead(block, range, /*is_miss=*/!bytes && fills.empty(), destination);
@@ -44,11 +46,18 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
     for (const FillId fill : fills) {
       while (clean_.is_filling(fill)) co_await fill_ended_.next();
     }
-    range = within_file(block, {raw(inode), offset, offset + length});
+    range = within_file(block, offset, length);
     bytes = read_memory(block, range, destination);
   }
   if (bytes) co_return *std::move(bytes);
   co_return co_await read_disk(block, range, destination);
+}
+
+std::optional<Bytes> DataCache::read_if_cached(InodeNumber inode, std::uint64_t offset,
+                                               std::uint32_t length) {
+  const BlockRef block = core_.find_inode(inode);
+  if (!block || !core_.check_handles(block)) return std::nullopt;
+  return read_memory(block, within_file(block, offset, length), Destination::application);
 }
 
 void DataCache::written_back(const FileState& file, const cache::DirtyData& written) {
@@ -81,9 +90,12 @@ const FileState* DataCache::state_of(FileRange range) const {
   return core_.find_file(InodeNumber{range.file});
 }
 
-DataCache::FileRange DataCache::within_file(const BlockRef& block, FileRange range) const {
-  const std::uint64_t size = size_of(block.bytes(), state_of(range));
-  return {range.file, std::min(range.begin, size), std::min(range.end, size)};
+DataCache::FileRange DataCache::within_file(const BlockRef& block, std::uint64_t offset,
+                                            std::uint64_t length) const {
+  const std::uint64_t file = format::InodeView(block.bytes()).number();
+  const std::uint64_t size = size_of(block.bytes(), core_.find_file(InodeNumber{file}));
+  const std::uint64_t begin = std::min(offset, size);
+  return {file, begin, begin + std::min(length, size - begin)};
 }
 
 // The least range that contains all gaps of the clean data which dirty data do not cover.
@@ -135,7 +147,7 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
     dirty = file->dirty.overlapping(range.begin, range.end);
   }
   const FileRange pages =
-      within_file(block, {range.file, page_down(range.begin), page_up(range.end)});
+      within_file(block, page_down(range.begin), page_up(range.end) - page_down(range.begin));
   std::optional<FillId> fill;
   if (destination == Destination::application) fill = begin_fill(pages, destination);
   const FileRange wanted = fill ? pages : range;

@@ -39,6 +39,10 @@ class DataCache {
   // is being revoked and waits for the caller.
   Task<Result<Bytes>> read(InodeNumber inode, std::uint64_t offset, std::uint32_t length,
                            Destination destination);
+  // Like read() for an application, but returns nothing instead of waiting or failing. Requires:
+  // this mount holds the inode's lock. Another operation may have it pinned.
+  std::optional<Bytes> read_if_cached(InodeNumber inode, std::uint64_t offset,
+                                      std::uint32_t length);
 
   // The disk has received these data of the file, and they no longer count as dirty.
   void written_back(const FileState& file, const cache::DirtyData& written);
@@ -64,7 +68,7 @@ class DataCache {
 
   std::uint64_t capacity() const;
   const FileState* state_of(FileRange range) const;
-  FileRange within_file(const BlockRef& block, FileRange range) const;
+  FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
   FileRange missing_of(FileRange range) const;
   std::vector<Part> parts_of(const BlockRef& block, FileRange range) const;
 

@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/rare.h"
 #include "disk/lacking.h"
 #include "fs/data/data.h"
 #include "fs/data/data_steps.h"
@@ -42,21 +43,37 @@ Task<Result<Bytes>> FileIo::read(InodeNumber inode, std::uint64_t offset, std::u
 Task<Result<Bytes>> FileIo::read_direct(InodeNumber inode, std::uint64_t offset,
                                         std::uint32_t size) {
   CO_TRY_STATUS(lost_data_.check_lost(inode));
-  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
-  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  const LockName lock = inode_lock(inode);
+  std::optional<Pin> pin = core_.clerk.try_local(lock, Mode::shared);
+  // A write-back or an fsync keeps its exclusive pin while it waits for the disk. Data that are in
+  // memory need not wait with it, because every operation changes them in one step.
+  if (!pin && core_.clerk.usable() && core_.clerk.held(lock) == Mode::exclusive) {
+    if (std::optional<Bytes> bytes = core_.data_cache->read_if_cached(inode, offset, size)) {
+      rarely<"fs: cached data are read beside an exclusive pin">();
+      cut_to_promised_size(inode, offset, *bytes);
+      co_return *std::move(bytes);
+    }
+  }
+  if (!pin) {
+    CO_TRY(pin, co_await core_.clerk.acquire(lock, Mode::shared));
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+  }
   co_return co_await read_held(inode, offset, size, Destination::application);
 }
 
 Task<Result<Bytes>> FileIo::read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                       Destination destination) {
   auto bytes = co_await core_.data_cache->read(inode, offset, size, destination);
-  // A truncation that waits for this read may have been answered meanwhile.
-  const FileState* file = core_.find_file(inode);
-  if (bytes && file != nullptr && file->promised_size) {
-    const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
-    if (left < bytes->size()) bytes->resize(left);
-  }
+  if (bytes) cut_to_promised_size(inode, offset, *bytes);
   co_return bytes;
+}
+
+// A truncation that waits for this read may have been answered meanwhile.
+void FileIo::cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const {
+  const FileState* file = core_.find_file(inode);
+  if (file == nullptr || !file->promised_size) return;
+  const std::uint64_t left = std::max(*file->promised_size, offset) - offset;
+  if (left < bytes.size()) bytes.resize(left);
 }
 
 Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, SharedBytes data,

@@ -58,6 +58,7 @@ class FileIo {
  private:
   Task<Result<Bytes>> read_held(InodeNumber inode, std::uint64_t offset, std::uint32_t size,
                                 Destination destination);
+  void cut_to_promised_size(InodeNumber inode, std::uint64_t offset, Bytes& bytes) const;
   enum class WriteKind { at_offset, append, mapped };
   Task<Result<WriteReply>> write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
                                     SharedBytes data, const Unprivileged* by, bool durable,
