@@ -6,7 +6,8 @@ set(quick applications/git applications/renamed_directory applications/sqlite ap
   coherence/model coherence/names coherence/order commands/errors commands/lock_command
   commands/lock_library commands/operations commands/snapshot crash/crash crash/durability
   crash/lease crash/power_cut crash/rollback crash/slow_disk crash/standby crash/syncfs posix/basic
-  posix/offsets posix/posix posix/space posix/xattrs security/local_users security/security)
+  posix/data_cache posix/offsets posix/posix posix/space posix/xattrs
+  security/local_users security/security)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
   coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share
