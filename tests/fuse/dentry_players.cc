@@ -99,15 +99,17 @@ class DentryTablePlayer final : public Player {
   std::vector<std::string> stale_;
 };
 
-// getattr REQUEST THREAD [after-lookup]   it begins to wait
+// getattr REQUEST THREAD [revalidated]    it begins to wait
+// locked                                  another caller is seen to have the directory locked
 // asleep MS                               the invalidation has slept so long; gives who is answered
 class CheckWaitersPlayer final : public Player {
  public:
   CheckWaitersPlayer() {
     on("getattr", [this](const Command& c) {
-      waiters_.add(now_, c.number(1), c.thread(2), c.has("after-lookup"));
+      waiters_.add(now_, c.number(1), c.thread(2), c.has("revalidated"));
       requests_.push_back(c.number(1));
     });
+    on("locked", [this](const Command&) { waiters_.rule_all_out(); });
     answer("asleep", [this](const Command& c) {
       const bool is_found = waiters_.release_holder(now_, c.duration(1));
       std::vector<std::string> answered;
@@ -125,15 +127,17 @@ class CheckWaitersPlayer final : public Player {
 };
 
 // lookup THREAD DENTRY INODE [alias]   the file system has found this; gives the verdict. `alias`:
-//                                      the kernel has cached another name of the inode
-// getattr THREAD INODE | other THREAD  a request arrives
-// rename-refused THREAD TARGET
-// second-try? THREAD | uncached? DIRECTORY | just-looked-up? THREAD DIRECTORY
+//                                      the kernel has cached another name of the inode;
+//                                      `parent-cached`: and the attributes of the directory
+// moving DENTRY                        from now on, inodes are directories that the kernel has
+// there getattr THREAD INODE | other THREAD  a request arrives rename-refused THREAD TARGET
+// second-try? THREAD | uncached? DIRECTORY
 class RenameRacesPlayer final : public Player {
  public:
   RenameRacesPlayer() {
     answer("lookup", [this](const Command& c) { return look_up(c); });
     on("getattr", [this](const Command& c) { races_.getattr(now_, c.thread(1), c.inode(2)); });
+    on("moving", [this](const Command& c) { moving_ = {fuse::Name(c.dentry(1)), now_}; });
     on("other", [this](const Command& c) { races_.call_ends(c.thread(1)); });
     on("rename-refused", [this](const Command& c) {
       races_.call_ends(c.thread(1));  // The RENAME has arrived.
@@ -144,9 +148,6 @@ class RenameRacesPlayer final : public Player {
     answer("uncached?", [this](const Command& c) {
       return yes_or_no(races_.expects_getattr(now_, c.inode(1)));
     });
-    answer("just-looked-up?", [this](const Command& c) {
-      return yes_or_no(races_.has_just_looked_up_in(c.thread(1), c.inode(2)));
-    });
   }
 
  private:
@@ -154,7 +155,8 @@ class RenameRacesPlayer final : public Player {
   std::string look_up(const Command& c) {
     RenameRaces::Decision decision;
     if (c.inode(3) != fuse::no_inode) {
-      decision = races_.decide(now_, c.thread(1), c.dentry(2), c.inode(3), c.has("alias"));
+      decision = races_.decide(now_, c.thread(1), c.dentry(2), c.inode(3), c.has("alias"), moving_,
+                               c.has("parent-cached"));
     }
     if (decision.verdict == RenameRaces::Verdict::refuse) return "ESTALE";
     if (decision.verdict == RenameRaces::Verdict::reply_with_source) {
@@ -166,6 +168,7 @@ class RenameRacesPlayer final : public Player {
   }
 
   RenameRaces races_;
+  std::optional<RenameRaces::Moving> moving_;
 };
 
 // sent THREAD EFFECT INODE [BYTES]     a reply; EFFECT is attributes, creates, size or pages

@@ -33,6 +33,7 @@ void DentryCache::heard_from(const Request& request) {
       return;
     default:
       moves_.call_ends(request.thread);
+      checks_.call_ends(request.thread);
       return races_.call_ends(request.thread);
   }
 }
@@ -45,9 +46,8 @@ Task<Status> DentryCache::wait_until_passable(const Request& request) {
 }
 
 Task<Status> DentryCache::wait_for_moves_and_check(Request request) {
-  const bool follows_lookup = races_.has_just_looked_up_in(request.thread, request.inode);
   if (moves_.concerns(request.inode)) co_await moves_.delay(request);
-  co_return co_await checks_.wait(request, follows_lookup);
+  co_return co_await checks_.wait(request);
 }
 
 bool DentryCache::notices_move(const Request& request, const fs::Attributes& attributes) {
@@ -70,14 +70,22 @@ bool DentryCache::has_cached_alias(fs::Dentry dentry, const fs::Attributes& file
   });
 }
 
+void DentryCache::lookup_arrives(const Request& request, fs::Dentry dentry) {
+  const TimePoint now = kernel_.now();
+  if (!kernel_.is_alone() && table_.is_fresh(now, dentry) &&
+      !races_.is_second_try(now, request.thread)) {
+    checks_.revalidates(request);
+  }
+}
+
 RenameRaces::Decision DentryCache::judge(const Request& request, fs::Dentry dentry,
                                          const fs::Attributes& file, bool is_parent_cached) {
   if (kernel_.is_alone() || is_dot(dentry.name) || !has_one_name(file)) return {};
   if (moves_.is_mover(request.thread)) return {};
-  const bool is_moving = notices_move(request, file) || moves_.changes_parent(file.inode);
+  notices_move(request, file);
   const RenameRaces::Decision decision =
       races_.decide(kernel_.now(), request.thread, dentry, file.inode,
-                    has_cached_alias(dentry, file), is_moving, is_parent_cached);
+                    has_cached_alias(dentry, file), moves_.moving(file.inode), is_parent_cached);
   if (decision.verdict != RenameRaces::Verdict::refuse) return decision;
   ++kernel_.statistics.refused_lookups;
   if (moves_.is_following(file.inode)) moves_.met_by(request.thread, file.inode);
@@ -106,6 +114,8 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
   const TimePoint now = kernel_.now();
   const fs::InodeNumber inode = file == nullptr ? no_inode : file->inode;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
+  // Only the revalidation of a positive dentry comes without a lock of the directory.
+  if (!is_lookup || kernel_.names.inode_at(dentry) == no_inode) checks_.is_locked(dentry.parent);
   if (is_lookup && !kernel_.is_alone()) races_.looked_up(now, request.thread, dentry, inode);
   place(inode, dentry);
   return table_.replied(now, dentry, inode,
@@ -114,6 +124,7 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
 }
 
 void DentryCache::removed(fs::Dentry dentry) {
+  checks_.is_locked(dentry.parent);
   table_.removed(kernel_.now(), dentry);
   kernel_.names.remove(dentry);
 }
@@ -137,6 +148,8 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                           fs::InodeNumber exchanged) {
   const fs::InodeNumber source = kernel_.names.inode_at(from);
   const fs::InodeNumber target = exchanged == no_inode ? no_inode : kernel_.names.inode_at(to);
+  checks_.is_locked(from.parent);
+  checks_.is_locked(to.parent);
   table_.renamed(kernel_.now(), from, to, moved, exchanged);
   kernel_.names.remove(to);
   place(target, from);

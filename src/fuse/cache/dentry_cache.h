@@ -32,6 +32,7 @@ class DentryCache {
   // Whether these attributes may be cached, as far as paths are concerned.
   bool lets_paths_pass(const fs::Attributes& attributes) const;
 
+  void lookup_arrives(const Request& request, fs::Dentry dentry);
   // What to do with a LOOKUP that has found this file.
   RenameRaces::Decision judge(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
                               bool is_parent_cached);

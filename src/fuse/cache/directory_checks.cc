@@ -19,8 +19,23 @@ std::shared_ptr<BlockingCall> invalidate_dentries(Connection& connection, std::v
   });
 }
 
-Task<Status> DirectoryChecks::wait(Request request, bool follows_lookup) {
+void DirectoryChecks::revalidates(const Request& request) {
+  const TimePoint now = kernel_.now();
+  std::erase_if(revalidating_,
+                [now](const auto& entry) { return now - entry.second.when > cache_timeout_max; });
+  if (request.thread != 0) revalidating_[request.thread] = {request.inode, now};
+}
+
+void DirectoryChecks::is_locked(fs::InodeNumber directory) {
+  const auto check = checks_.find(directory);
+  if (check != checks_.end()) check->second->waiters.rule_all_out();
+}
+
+Task<Status> DirectoryChecks::wait(Request request) {
   const fs::InodeNumber directory = request.inode;
+  const auto last = revalidating_.find(request.thread);
+  const bool has_revalidated = last != revalidating_.end() && last->second.directory == directory &&
+                               kernel_.now() - last->second.when <= cache_timeout_max;
   const DentryTable::Stamp arrival = table_.stamp();
   while (!table_.is_checked(kernel_.now(), directory, arrival) && !kernel_.connection.has_ended()) {
     std::shared_ptr<Check>& running = checks_[directory];
@@ -28,7 +43,7 @@ Task<Status> DirectoryChecks::wait(Request request, bool follows_lookup) {
     if (is_new) running = std::make_shared<Check>(kernel_.connection.executor());
     const std::shared_ptr<Check> check = running;
     if (check->has_timed_out) break;
-    check->waiters.add(kernel_.now(), request.unique, request.thread, follows_lookup);
+    check->waiters.add(kernel_.now(), request.unique, request.thread, has_revalidated);
     if (is_new) tasks_.spawn(run(directory, check));
     while (!check->is_over) {
       if (check->has_timed_out || !check->waiters.contains(request.unique)) co_return Status();

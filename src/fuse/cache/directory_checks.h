@@ -30,7 +30,15 @@ class DirectoryChecks {
 
   // For a GETATTR of a directory: waits until its caller can find no stale dentry in it. Fails if
   // the directory cannot be read. Requires: nothing is pinned.
-  Task<Status> wait(Request request, bool follows_lookup);
+  Task<Status> wait(Request request);
+
+  // What tells the holder of a directory from other callers; see CheckWaiters.
+  //
+  // This LOOKUP is for a dentry that has not timed out.
+  void revalidates(const Request& request);
+  void call_ends(std::uint32_t thread) { revalidating_.erase(thread); }
+  // A request is being answered whose caller has the directory locked.
+  void is_locked(fs::InodeNumber directory);
 
  private:
   struct Check {
@@ -53,6 +61,11 @@ class DirectoryChecks {
   DentryTable& table_;
   DirectoryMoves& moves_;
   std::map<fs::InodeNumber, std::shared_ptr<Check>> checks_;
+  struct Revalidation {
+    fs::InodeNumber directory{};
+    TimePoint when{};
+  };
+  std::map<std::uint32_t, Revalidation> revalidating_;  // by thread
   TaskScope tasks_;
 };
 

@@ -20,7 +20,7 @@ void DirectoryMoves::start(fs::InodeNumber directory, fs::InodeNumber parent) {
   if (directory == fs::root_inode || !kernel_.inodes.is_directory(directory)) return;
   const auto [move, is_new] = moves_.try_emplace(directory);
   const std::optional<Name> place = kernel_.names.last_name(directory);
-  if (is_new && place) move->second.old_parent = place->parent;
+  if (is_new && place) move->second.old_place = {*place, kernel_.now()};
   if (parent != no_inode) set_parent(move->second, parent);
   move->second.is_outdated = true;
   if (is_new) tasks_.spawn(follow(directory));
@@ -30,7 +30,7 @@ bool DirectoryMoves::concerns(fs::InodeNumber directory) const {
   return std::ranges::any_of(moves_, [directory](const auto& entry) {
     const Move& move = entry.second;
     return entry.first == directory || move.parent == directory ||
-           (move.refused_since && move.old_parent == directory);
+           (move.refused_since && move.old_place.from.parent == directory);
   });
 }
 
@@ -38,10 +38,12 @@ void DirectoryMoves::set_parent(Move& move, fs::InodeNumber parent) {
   if (std::exchange(move.parent, parent) != parent) kernel_.invalidate_attributes(parent);
 }
 
-bool DirectoryMoves::changes_parent(fs::InodeNumber directory) const {
-  const auto move = moves_.find(directory);
-  return move != moves_.end() && move->second.parent != no_inode &&
-         move->second.parent != move->second.old_parent;
+std::optional<RenameRaces::Moving> DirectoryMoves::moving(fs::InodeNumber directory) const {
+  const auto found = moves_.find(directory);
+  if (found == moves_.end()) return {};
+  const Move& move = found->second;
+  if (move.parent == no_inode || move.parent == move.old_place.from.parent) return {};
+  return move.old_place;
 }
 
 Duration DirectoryMoves::blocked_for(fs::InodeNumber directory, fs::InodeNumber parent) {
@@ -76,7 +78,8 @@ Task<void> DirectoryMoves::delay(Request request) {
       if (request.thread != 0) move.met_by.erase(request.thread);
       co_return co_await wait_for_second_try(directory, inode);
     }
-    const bool is_parent = move.parent == inode || (move.refused_since && move.old_parent == inode);
+    const bool is_parent =
+        move.parent == inode || (move.refused_since && move.old_place.from.parent == inode);
     if (is_parent && (move.delayed.insert(request.thread).second || request.thread == 0)) {
       is_first = true;
     }
@@ -127,13 +130,13 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
       }
     }
     if (error != ESTALE) {
-      move.old_parent = move.parent;
+      move.old_place = {kernel_.names.last_name(directory).value_or(Name()), kernel_.now()};
       move.refused_since.reset();
       continue;
     }
     if (!move.refused_since) {
       move.refused_since = kernel_.now();
-      kernel_.invalidate_attributes(move.old_parent);
+      kernel_.invalidate_attributes(move.old_place.from.parent);
     }
     if (kernel_.now() - *move.refused_since > cache_timeout_max) break;
     co_await connection.pause(*move.refused_since);

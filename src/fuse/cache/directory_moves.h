@@ -19,6 +19,7 @@
 
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/policy/dentry_table.h"
+#include "fuse/cache/policy/rename_races.h"
 #include "fuse/connection/self_calls.h"
 
 namespace plumeria::fuse {
@@ -34,8 +35,8 @@ class DirectoryMoves {
   // Whether this directory is being followed, or is a parent that a move needs. Its attributes must
   // not be cached then.
   bool concerns(fs::InodeNumber directory) const;
-  // Whether the kernel is still to move this directory to another parent.
-  bool changes_parent(fs::InodeNumber directory) const;
+  // Nothing unless the kernel is still to move this directory to another parent.
+  std::optional<RenameRaces::Moving> moving(fs::InodeNumber directory) const;
   // For how long the move of `directory` seems to have waited for a caller that has locked
   // `parent`.
   Duration blocked_for(fs::InodeNumber directory, fs::InodeNumber parent);
@@ -57,7 +58,8 @@ class DirectoryMoves {
 
  private:
   struct Move {
-    fs::InodeNumber parent{}, old_parent{};
+    RenameRaces::Moving old_place;
+    fs::InodeNumber parent{};
     std::optional<TimePoint> refused_since;
     std::shared_ptr<BlockingCall> call;
     std::set<std::uint32_t> met_by;

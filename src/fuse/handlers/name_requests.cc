@@ -46,6 +46,7 @@ void NameRequests::reply_entry(const Request& request, std::string_view name,
 
 Task<void> NameRequests::lookup(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
+  cache_.dentries.lookup_arrives(request, dentry);
   auto found = co_await operations_.lookup(request.inode, name);
   bool is_own_name = true;
   while (found && found->attributes) {

@@ -19,10 +19,14 @@ namespace plumeria::fuse {
 
 class CheckWaiters {
  public:
-  // `follows_lookup`: the caller has just looked up a name in the directory, as most calls do that
-  // change it.
-  void add(TimePoint now, std::uint64_t unique, std::uint32_t thread, bool follows_lookup) {
-    waiters_.push_back({unique, thread, follows_lookup, now});
+  // `has_revalidated`: the caller has just looked up a name of the directory whose dentry had not
+  // timed out. The kernel does that under the lock, for the name that a call is about to make.
+  void add(TimePoint now, std::uint64_t unique, std::uint32_t thread, bool has_revalidated) {
+    waiters_.push_back({unique, thread, has_revalidated, now});
+  }
+  // Another caller has the directory locked now, so none of the present waiters has.
+  void rule_all_out() {
+    for (Waiter& waiter : waiters_) waiter.may_hold = false;
   }
   bool contains(std::uint64_t unique) const {
     return std::ranges::count(waiters_, unique, &Waiter::unique) > 0;
@@ -38,10 +42,10 @@ class CheckWaiters {
       return waiter.thread != 0 && waiter.thread == last_holder_ && now - asleep <= released_;
     });
     if (holder == waiters_.end()) {
-      if (waiters_.size() == 1) {
-        holder = waiters_.begin();
-      } else if (std::ranges::count(waiters_, true, &Waiter::follows_lookup) == 1) {
-        holder = std::ranges::find(waiters_, true, &Waiter::follows_lookup);
+      holder = only([](const Waiter& waiter) { return waiter.may_hold; });
+      if (holder == waiters_.end()) {
+        holder =
+            only([](const Waiter& waiter) { return waiter.may_hold && waiter.has_revalidated; });
       }
       if (holder == waiters_.end() || now - std::max(holder->since, released_) < stuck_timeout) {
         return false;
@@ -57,9 +61,17 @@ class CheckWaiters {
   struct Waiter {
     std::uint64_t unique = 0;
     std::uint32_t thread = 0;
-    bool follows_lookup = false;
+    bool has_revalidated = false;
     TimePoint since{};
+    bool may_hold = true;
   };
+
+  // The one waiter that fits; the end if there are none or several.
+  std::vector<Waiter>::iterator only(bool (*fits)(const Waiter&)) {
+    return std::ranges::count_if(waiters_, fits) == 1 ? std::ranges::find_if(waiters_, fits)
+                                                      : waiters_.end();
+  }
+
   std::vector<Waiter> waiters_;
   std::uint32_t last_holder_ = 0;
   TimePoint released_{};

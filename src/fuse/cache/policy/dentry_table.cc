@@ -106,6 +106,12 @@ std::optional<fs::InodeNumber> DentryTable::cached_at(TimePoint now, fs::Dentry 
   return entry->inode;
 }
 
+bool DentryTable::is_fresh(TimePoint now, fs::Dentry dentry) const {
+  const Entry* entry = find(dentry);
+  return entry != nullptr && entry->is_cached &&
+         is_kept(now + cache_timeout_max + stuck_timeout, entry->kept_until);
+}
+
 void DentryTable::revoked(TimePoint now, fs::InodeNumber directory) {
   if (is_alone() || planted(Fault::fuse_dentries_not_checked)) return;
   const auto found = directories_.find(directory);

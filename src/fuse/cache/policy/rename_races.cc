@@ -40,16 +40,17 @@ RenameRaces::Refusal* RenameRaces::refusal_of(std::uint32_t thread, fs::Dentry d
 
 RenameRaces::Decision RenameRaces::decide(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
                                           fs::InodeNumber inode, bool has_cached_alias,
-                                          bool is_moving, bool is_parent_cached) {
+                                          const std::optional<Moving>& moving,
+                                          bool is_parent_cached) {
   const Lookup* source = other_name(now, thread, dentry, inode);
-  if (source == nullptr && !has_cached_alias && !is_moving) return {};
+  if (source == nullptr && !has_cached_alias && !moving) return {};
   std::erase_if(refusals_, [now](const Refusal& refusal) { return refusal.ends <= now; });
   Refusal* earlier = refusal_of(thread, dentry);
   if (earlier != nullptr && earlier->is_retried) {
-    // The directory had the refused name during the first try, and has moved on since.
-    if (is_moving && earlier->moving == inode && !earlier->is_settled &&
-        !earlier->name.is(dentry)) {
-      return {Verdict::reply_with_source, earlier->name};
+    // The directory has been renamed once more since the first try.
+    if (moving && earlier->moving == inode && !earlier->is_settled &&
+        moving->since > earlier->began) {
+      return {Verdict::reply_with_source, moving->from};
     }
     if (source == nullptr || thread == 0) return {};
     // No path has led into this directory since the source was looked up, or there would have been
@@ -60,7 +61,8 @@ RenameRaces::Decision RenameRaces::decide(TimePoint now, std::uint32_t thread, f
   }
   if (earlier == nullptr) earlier = &refusals_.emplace_back();
   *earlier = {thread, Name(dentry), now + lifetime_of_refusal(thread)};
-  if (is_moving) earlier->moving = inode;
+  earlier->began = now;
+  if (moving) earlier->moving = inode;
   return {Verdict::refuse};
 }
 
@@ -123,13 +125,6 @@ bool RenameRaces::expects_getattr(TimePoint now, fs::InodeNumber directory) cons
   return std::ranges::any_of(refusals_, [&](const Refusal& refusal) {
     return refusal.name.parent == directory && now < refusal.ends;
   });
-}
-
-bool RenameRaces::has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber directory) const {
-  const auto found = thread == 0 ? lookups_.end() : lookups_.find(thread);
-  return found != lookups_.end() && std::ranges::any_of(found->second, [&](const Lookup& lookup) {
-           return lookup.name.parent == directory;
-         });
 }
 
 }  // namespace plumeria::fuse

@@ -35,14 +35,19 @@ class RenameRaces {
     Name source;
   };
 
-  // A LOOKUP has found a directory, or a file with one link.
-  //   has_cached_alias   The kernel may use another name for it without asking.
-  //   is_moving          It is a directory that the kernel still has in another parent. The kernel
-  //                      cannot move it for a caller that holds locks, and fails with ESTALE.
-  //   is_parent_cached   The kernel may have the attributes of the dentry's directory, so that a
-  //                      path can lead there without a GETATTR.
+  // A directory that the kernel still has in another parent. The kernel cannot move it for a caller
+  // that holds locks, and fails with ESTALE.
+  struct Moving {
+    Name from;
+    TimePoint since{};
+  };
+
+  // A LOOKUP has found a directory, or a file with one link. `has_cached_alias`: the kernel may use
+  // another name for it without asking. `is_parent_cached`: it may have the attributes of the
+  // dentry's directory, so that a path can lead there without a GETATTR.
   Decision decide(TimePoint now, std::uint32_t thread, fs::Dentry dentry, fs::InodeNumber inode,
-                  bool has_cached_alias, bool is_moving = false, bool is_parent_cached = false);
+                  bool has_cached_alias, const std::optional<Moving>& moving = {},
+                  bool is_parent_cached = false);
   // A LOOKUP is answered with this inode, or with no_inode.
   void looked_up(TimePoint now, std::uint32_t thread, fs::Dentry dentry, fs::InodeNumber inode);
   // A GETATTR has arrived. A second try begins with one.
@@ -56,9 +61,6 @@ class RenameRaces {
   bool is_second_try(TimePoint now, std::uint32_t thread) const;
   // Whether the directory's attributes must not be cached, so that a second try can be seen.
   bool expects_getattr(TimePoint now, fs::InodeNumber directory) const;
-  // Whether the thread's last request before its GETATTRs was a LOOKUP in this directory, as it is
-  // for a caller that has locked the directory in order to change it.
-  bool has_just_looked_up_in(std::uint32_t thread, fs::InodeNumber directory) const;
 
  private:
   struct Lookup {
@@ -75,6 +77,7 @@ class RenameRaces {
     bool is_retried = false;   // The second try has begun.
     bool is_settled = false;   // It has got past this name, or found a name absent.
     fs::InodeNumber moving{};  // what the name led to, if that was a moving directory
+    TimePoint began{};
   };
 
   const Lookup* other_name(TimePoint now, std::uint32_t thread, fs::Dentry dentry,
