@@ -242,6 +242,29 @@ TEST_F(DataCacheTest, ASequentialReadOfPagesReadsEachByteOnceInLargeRequestsAndK
   EXPECT_EQ(cached(), 0u);
 }
 
+// So asks a kernel whose own read-ahead has been enlarged.
+TEST_F(DataCacheTest, PageReadsThatGrowLargeTakeWhatWasReadAheadAndThenNeedNoMore) {
+  File file = cold_file(4 * mebibyte, O_RDONLY);
+  const std::uint64_t before = cluster_.disk().bytes_read();
+  std::uint32_t at = 0;
+  for (; at < 4 * mebibyte; at += std::clamp(at, step, mebibyte)) {
+    const std::uint32_t size = std::clamp(at, step, mebibyte);
+    ASSERT_EQ(file.read_pages(at, size), filled(size, 'a'));
+    if (at >= mebibyte) {
+      EXPECT_EQ(cached(), 0u);
+    }
+  }
+  EXPECT_EQ(cluster_.disk().bytes_read() - before, at);
+}
+
+TEST_F(DataCacheTest, ARangeThatIsCachedInPartCostsOnlyTheRest) {
+  File file = cold_file(mebibyte);
+  ASSERT_TRUE(file.read_direct(0, 100 * page));
+  const std::uint64_t before = cluster_.disk().bytes_read();
+  EXPECT_EQ(file.read_direct(0, mebibyte), filled(mebibyte, 'a'));
+  EXPECT_EQ(cluster_.disk().bytes_read() - before, mebibyte - 100 * page);
+}
+
 TEST_F(DataCacheTest, ASequentialDirectReaderOfSmallBlocksMakesFewRequests) {
   constexpr std::uint64_t size = 2 * mebibyte;
   File file = cold_file(size);

@@ -31,33 +31,34 @@ Task<Result<Bytes>> DataCache::read(InodeNumber inode, std::uint64_t offset, std
                                     Destination destination) {
   CO_TRY(const BlockRef block, co_await core_.load_inode(inode));
   CO_TRY_STATUS(core_.check_handles(block));
-  FileRange range = within_file(block, offset, length);
+  const FileRange range = within_file(block, offset, length);
   if (range.empty()) co_return Bytes();
-  std::optional<Bytes> bytes = read_memory(block, range, destination);
+  const FileRange missing = missing_of(block, range);
   // Only a read that read_if_cached() cannot answer would have to wait for an fdatasync.
-  if (!bytes || destination == Destination::page_cache) {
+  if (!missing.empty() || destination == Destination::page_cache) {
     if (FileState* file = core_.find_file(inode)) file->was_read = true;
   }
-  std::vector<FillId> fills;
-  if (!bytes) fills = clean_.fills_of(range);
-  read_ahead(block, range, /*is_miss=*/!bytes && fills.empty(), destination);
-  if (!fills.empty()) {
-    rarely<"fs: a read waits for data that are on their way">();
-    for (const FillId fill : fills) {
-      while (clean_.is_filling(fill)) co_await fill_ended_.next();
-    }
-    range = within_file(block, offset, length);
-    bytes = read_memory(block, range, destination);
+  if (missing.empty()) {
+    Bytes bytes = read_memory(block, range, destination);
+    read_ahead(block, range, /*is_miss=*/false, destination);  // Not before: it may evict them.
+    co_return bytes;
   }
-  if (bytes) co_return *std::move(bytes);
-  co_return co_await read_disk(block, range, destination);
+  const std::vector<FillId> fills = clean_.fills_of(missing);
+  read_ahead(block, range, /*is_miss=*/fills.empty(), destination);
+  for (const FillId fill : fills) {
+    rarely<"fs: a read waits for data that are on their way">();
+    while (clean_.is_filling(fill)) co_await fill_ended_.next();
+  }
+  co_return co_await read_memory_and_disk(block, within_file(block, offset, length), destination);
 }
 
 std::optional<Bytes> DataCache::read_if_cached(InodeNumber inode, std::uint64_t offset,
                                                std::uint32_t length) {
   const BlockRef block = core_.find_inode(inode);
   if (!block || !core_.check_handles(block)) return std::nullopt;
-  return read_memory(block, within_file(block, offset, length), Destination::application);
+  const FileRange range = within_file(block, offset, length);
+  if (!missing_of(block, range).empty()) return std::nullopt;
+  return read_memory(block, range, Destination::application);
 }
 
 void DataCache::written_back(const FileState& file, const cache::DirtyData& written) {
@@ -98,10 +99,12 @@ DataCache::FileRange DataCache::within_file(const BlockRef& block, std::uint64_t
   return {file, begin, begin + std::min(length, size - begin)};
 }
 
-// The least range that contains all gaps of the clean data which dirty data do not cover.
-DataCache::FileRange DataCache::missing_of(FileRange range) const {
-  std::vector<FileRange> gaps = clean_.gaps(range);
-  if (const FileState* file = gaps.empty() ? nullptr : state_of(range)) {
+// The least part of the range that contains all that is neither inline, clean nor dirty.
+DataCache::FileRange DataCache::missing_of(const BlockRef& block, FileRange range) const {
+  const FileState* file = state_of(range);
+  std::vector<FileRange> gaps;
+  if (!Map(block.bytes(), file).is_inline()) gaps = clean_.gaps(range);
+  if (file != nullptr) {
     std::erase_if(gaps, [file](FileRange gap) { return file->dirty.covers(gap.begin, gap.end); });
   }
   if (gaps.empty()) return {range.file, range.begin, range.begin};
@@ -121,14 +124,11 @@ std::vector<DataCache::Part> DataCache::parts_of(const BlockRef& block, FileRang
   return parts;
 }
 
-// Returns nothing if the disk is needed.
-std::optional<Bytes> DataCache::read_memory(const BlockRef& block, FileRange range,
-                                            Destination destination) {
+// What is missing reads as zeros.
+Bytes DataCache::read_memory(const BlockRef& block, FileRange range, Destination destination) {
   const FileState* file = state_of(range);
-  const bool is_inline = Map(block.bytes(), file).is_inline();
-  if (!is_inline && !missing_of(range).empty()) return std::nullopt;
   Bytes bytes(range.size());
-  if (!is_inline) {
+  if (!Map(block.bytes(), file).is_inline()) {
     clean_.read(range, bytes, destination);
   } else if (const ByteView data = format::InodeView(block.bytes()).inline_data();
              range.begin < data.size()) {
@@ -137,6 +137,24 @@ std::optional<Bytes> DataCache::read_memory(const BlockRef& block, FileRange ran
   }
   if (file != nullptr) file->dirty.overlay(range.begin, bytes);
   return bytes;
+}
+
+Task<Result<Bytes>> DataCache::read_memory_and_disk(BlockRef block, FileRange range,
+                                                    Destination destination) {
+  const FileRange missing = missing_of(block, range);
+  if (missing.empty()) co_return read_memory(block, range, destination);
+  Result<Bytes> bytes;
+  if (missing == range) {
+    bytes = co_await read_disk(block, range, destination);
+    if (!bytes) co_return bytes;
+  } else {
+    bytes = read_memory(block, range, destination);
+    CO_TRY(const Bytes rest, co_await read_disk(block, missing, destination));
+    std::ranges::copy(rest, bytes->begin() + (missing.begin - range.begin));
+  }
+  // A write that is answered under a revoke does not wait for readers.
+  if (const FileState* file = state_of(range)) file->dirty.overlay(range.begin, *bytes);
+  co_return bytes;
 }
 
 Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destination destination) {
@@ -165,9 +183,7 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
     }
     end_fill(*fill, std::move(kept));
   }
-  if (!bytes) co_return bytes;
-  dirty.overlay(range.begin, *bytes);
-  if (const FileState* file = state_of(range)) file->dirty.overlay(range.begin, *bytes);
+  if (bytes) dirty.overlay(range.begin, *bytes);
   co_return bytes;
 }
 
@@ -196,7 +212,7 @@ void DataCache::read_ahead(const BlockRef& block, FileRange range, bool is_miss,
   const cache::ReadAhead::Read read{range, size_of(block.bytes(), state_of(range)), is_miss};
   for (const FileRange request : streams_.follow(read, window_max)) {
     if (core_.stopping || core_.clerk.revoking(block->lock())) return;
-    const FileRange missing = missing_of(request);
+    const FileRange missing = missing_of(block, request);
     if (missing.empty() || !clean_.fills_of(missing).empty()) continue;
     std::vector<Part> parts = parts_of(block, missing);
     if (parts.empty()) continue;

@@ -69,10 +69,12 @@ class DataCache {
   std::uint64_t capacity() const;
   const FileState* state_of(FileRange range) const;
   FileRange within_file(const BlockRef& block, std::uint64_t offset, std::uint64_t length) const;
-  FileRange missing_of(FileRange range) const;
+  FileRange missing_of(const BlockRef& block, FileRange range) const;
   std::vector<Part> parts_of(const BlockRef& block, FileRange range) const;
 
-  std::optional<Bytes> read_memory(const BlockRef& block, FileRange range, Destination destination);
+  Bytes read_memory(const BlockRef& block, FileRange range, Destination destination);
+  Task<Result<Bytes>> read_memory_and_disk(BlockRef block, FileRange range,
+                                           Destination destination);
   Task<Result<Bytes>> read_disk(BlockRef block, FileRange range, Destination destination);
   Task<Result<Bytes>> read_parts(FileRange range, std::vector<Part> parts);
 
