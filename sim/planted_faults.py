@@ -25,7 +25,7 @@ PLANTED = {
     "gainer_grants_early": (["--workload", "files", "--fault", "restart"], 8, 3),
     "in_transition_ignored": (["--workload", "files", "--fault", "none"], 5, 3),
     "kernel_invalidation_left_out": (["--workload", "files", "--fault", "none"], 5, 3),
-    "fuse_dentries_not_checked": (["--workload", "names", "--fault", "none"], 5, 3),
+    "fuse_dentries_not_checked": (["--workload", "tree", "--fault", "none"], 5, 3),
     "stale_end_ignored": (["--workload", "files", "--fault", "none"], 5, 3),
     "logged_data_overwritten": (["--workload", "files", "--fault", "power"], 24, 3),
     "renewal_counted_from_reply": (["--workload", "files", "--fault", "held_answer"], 12, 3),
