@@ -42,9 +42,16 @@ Error with_hint(Error error, const Target& target) {
   return error;
 }
 
+std::string other_owner_hint(const fuse::MountEntry& mount) {
+  if (mount.owner == os::user_id()) return {};
+  return absl::StrCat(" (user ", mount.owner, " has mounted it; run the command as that user)");
+}
+
 Error no_answer_of_mount(const std::string& point) {
+  const std::optional<fuse::MountEntry> mount = fuse::find_mount(point);
   const char* why = fuse::is_dead_mount(point) ? "has died (mount it again)" : "does not answer";
-  return {Errc::unavailable, absl::StrCat(point, ": its daemon ", why)};
+  return {Errc::unavailable,
+          absl::StrCat(point, ": its daemon ", why, mount ? other_owner_hint(*mount) : "")};
 }
 
 bool is_mount_for_store(const std::string& path) {

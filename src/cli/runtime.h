@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "base/world.h"
+#include "fuse/connection/mount_table.h"
 #include "os/loop/real_world.h"
 #include "os/process/signals.h"
 #include "store/directory/directory_store.h"
@@ -65,6 +66,8 @@ Result<std::string> directory_path(const std::string& path);
 // Adds "there is no directory of this name" to the error about an unreachable address without a
 // port, because the user may have meant a directory.
 Error with_hint(Error error, const Target& target);
+// For a mount of another user, whose daemon this one cannot reach: what to do. Otherwise empty.
+std::string other_owner_hint(const fuse::MountEntry& mount);
 // The error for a mount whose daemon does not answer. It says whether the daemon has died.
 Error no_answer_of_mount(const std::string& point);
 // Whether `path`, which was given as the directory of a store, is a mount point instead.

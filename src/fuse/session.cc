@@ -65,11 +65,13 @@ void Session::initialize(const Request& request, const fuse_init_in& in) {
   }
   const Device& device = connection_.device();
   const fuse_init_out out =
-      encode_init(in, options_.is_alone, device.syncfs_route() == SyncfsRoute::init_flag);
+      encode_init(in, options_.is_alone, device.syncfs_route() == SyncfsRoute::init_flag,
+                  options_.mount_point.wants_idmap);
   const CacheOptions cache{
       .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin_),
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
-      .caches_absence = invalidates_negative_dentries()};
+      .caches_absence = invalidates_negative_dentries(),
+      .allows_idmap = (out.flags2 & allow_idmap_2) != 0};
   dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   connection_.replies().with(request, out);
   // With two READs in flight, the disk works on one while the other is copied. Only root may set
@@ -87,6 +89,10 @@ SessionStatistics Session::statistics() {
   SessionStatistics statistics{connection_.requests(), connection_.replies().errors()};
   if (const CacheParts* parts = cache_.parts()) statistics.cache = parts->kernel.statistics;
   return statistics;
+}
+
+bool Session::allows_idmap() const {
+  return cache_.parts() != nullptr && cache_.parts()->kernel.options.allows_idmap;
 }
 
 std::size_t Session::running() const { return dispatcher_ == nullptr ? 0 : dispatcher_->running(); }

@@ -65,6 +65,8 @@ class Session {
   // Makes everything durable, as syncfs(2) does where it reaches the daemon. Requires: start().
   Task<Status> sync();
   bool receives_syncfs() { return connection_.device().syncfs_route() != SyncfsRoute::none; }
+  // Whether MountPoint::wants_idmap was granted. Requires: start().
+  bool allows_idmap() const;
   // Ends the connection at once; whatever the applications wait for fails.
   Status abort() { return connection_.device().abort(); }
 

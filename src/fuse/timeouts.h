@@ -12,6 +12,8 @@ constexpr Duration for_ever = Duration::max();
 constexpr Duration history_timeout = 5s;
 // The longest that the kernel uses a dentry or attributes of a shared store without asking again.
 constexpr Duration cache_timeout_max = 1s;
+// How often the watchdog looks whether the daemon is dying.
+constexpr Duration watchdog_interval = 500ms;
 // How long a revoke waits for a thread to take its reply.
 constexpr Duration reply_timeout = 200ms;
 // How long a call waits for the kernel to follow a directory that another mount has renamed.

@@ -77,6 +77,10 @@ std::string apply_option(std::string_view option, Wanted& wanted) {
     return "-o: dirsync is not supported; names are durable after fsync(2)";
   } else if (option == "syncfs" || option == "nosyncfs") {
     wanted.syncfs = option == "syncfs";
+  } else if (option == "idmap") {
+    wanted.point.wants_idmap = true;
+  } else if (option == "allow_other") {
+    wanted.point.allows_others = true;
   } else if (option == "nonempty") {
     wanted.over_files = true;
   } else if (option != "defaults" && option != "_netdev" && option != "nofail" && !option.empty()) {
@@ -218,6 +222,10 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
     mounted.ended = true;
     mounted.changed.notify_all();
   });
+  if (const std::string warning = fuse::request_timeout_warning(); !warning.empty()) tell(warning);
+  if (mounted.point.wants_idmap && !mounted.session->allows_idmap()) {
+    tell("warning: -o idmap has no effect, because it needs Linux 6.12");
+  }
   const std::string address = admin_address_of_connection(mounted.session->connection());
   take_over(address);
   AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
@@ -464,7 +472,8 @@ void add_mount(CLI::App& app, Exit& exit) {
       "ro, rw, suid, nosuid, dev, nodev, exec, noexec and others that mount(8) has for all file\n"
       "systems (default: rw,suid,dev,exec); remount to change them while it is mounted,\n"
       "nonempty to mount over a directory that is not empty, nosyncfs to keep sync(2) from\n"
-      "reaching the daemon and waiting for it, and snapshot=NAME to mount a snapshot, read-only.\n"
+      "reaching the daemon and waiting for it, idmap to allow idmapped mounts of it, allow_other\n"
+      "to open a user's mount to other users, and snapshot=NAME to mount a snapshot, read-only.\n"
       "  plumeria mount /srv/store /mnt\n"
       "  plumeria mount 192.0.2.1:7411 /mnt -o ro\n"
       "  plumeria mount rados://plumeria/home /home\n" +

@@ -83,6 +83,7 @@ Exit run_umount(const UmountArguments& arguments) {
   }
   if (error != 0) {
     complain(absl::StrCat(*path, ": ", std::strerror(error),
+                          error == EPERM ? other_owner_hint(*mount) : "",
                           error == EBUSY ? " (files of it are open; --lazy detaches it now)" : ""));
     return error == EBUSY ? Exit::in_use : Exit::failed;
   }
@@ -108,7 +109,7 @@ Exit run_umount(const UmountArguments& arguments) {
   }
   if (!ended) {
     complain(absl::StrCat(*path, " is unmounted, but its daemon did not say that everything is ",
-                          "written: ", ended.error().message()));
+                          "written: ", ended.error().message(), other_owner_hint(*mount)));
     return Exit::failed;
   }
   if (ended->contains("error")) {

@@ -115,10 +115,11 @@ void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving()) parts_->dentries.prune(inode);
 }
 
-// The kernel's own checks have to do for a caller that cannot be seen. They are enough for root,
-// and if no other mount can change a file.
+// The kernel's own checks have to do for a caller that cannot be seen, or whose ids may be mapped.
+// They are enough for root, and if no other mount can change a file.
 bool KernelCache::trusts_kernel_about(const fs::Caller& caller) const {
-  return caller.uid == 0 || caller.thread == 0 || parts_->kernel.is_alone();
+  const KernelState& kernel = parts_->kernel;
+  return caller.uid == 0 || caller.thread == 0 || kernel.options.allows_idmap || kernel.is_alone();
 }
 
 bool KernelCache::acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const {

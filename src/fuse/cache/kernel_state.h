@@ -21,6 +21,7 @@ struct CacheOptions {
   Duration timeout{};
   bool direct_may_map = false;  // The kernel is Linux 6.6 or later.
   bool caches_absence = true;   // It can invalidate negative dentries.
+  bool allows_idmap = false;    // The ids in requests are unknown, or are those of a mapping.
 };
 
 struct CacheStatistics {

@@ -19,14 +19,14 @@
 
 #include "base/check.h"
 #include "fs/operations.h"
+#include "fuse/connection/fusermount.h"
+#include "fuse/connection/mount_flags.h"
 #include "fuse/connection/mount_table.h"
 #include "fuse/connection/wire.h"
 
 namespace plumeria::fuse {
 
 namespace {
-
-constexpr char control_directory[] = "/sys/fs/fuse/connections";
 
 Error system_error(std::string what, int error) {
   const Errc code = error == EPERM || error == EACCES ? Errc::not_permitted
@@ -45,72 +45,86 @@ void* unreadable_page() {
 
 iovec bytes_at(const void* first, std::size_t size) { return {const_cast<void*>(first), size}; }
 
+// Returns the mounted device. Sets `route` to none if it had to mount without SYNCFS.
+Result<os::FileDescriptor> mount_device(const MountPoint& where, const std::string& directory,
+                                        SyncfsRoute& route) {
+  os::FileDescriptor fd(::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK));
+  if (!fd) {
+    const char* const remedy =
+        errno == EACCES ? "which users need with the mode 0666" : "which a container must be given";
+    return fail(system_error(absl::StrCat("cannot open /dev/fuse (", remedy, ")"), errno));
+  }
+  const std::string common = absl::StrCat("default_permissions,max_read=", fs::io_size_max);
+  const std::string options = absl::StrCat("fd=", fd.get(), ",rootmode=40000,user_id=", ::getuid(),
+                                           ",group_id=", ::getgid(), ",allow_other,", common);
+  if (route == SyncfsRoute::block_device) {
+    if (mount_on_loop_device(where.source, directory, where.flags, options)) return fd;
+    route = SyncfsRoute::none;
+  }
+  const char* const source = where.source.c_str();
+  if (::mount(source, directory.c_str(), "fuse.plumeria", where.flags, options.c_str()) == 0) {
+    return fd;
+  }
+  if (errno != EPERM) return fail(system_error("cannot mount at " + where.directory, errno));
+  if (::geteuid() == 0) {
+    return fail(Errc::not_permitted,
+                absl::StrCat("mounting at ", where.directory, " (root needs CAP_SYS_ADMIN)"));
+  }
+  route = SyncfsRoute::none;
+  return mount_as_user(where.source, directory,
+                       absl::StrCat(fusermount_options(where.flags), common,
+                                    where.allows_others ? ",allow_other" : ""));
+}
+
+// The mount table tells. A stat(2) of the mount point would wait for the daemon.
+std::uint32_t connection_at(const std::string& directory) {
+  const std::optional<MountEntry> mounted = find_mount(directory);
+  return mounted ? mounted->connection : 0;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Device>> Device::open(const MountPoint& where) {
   char resolved[PATH_MAX];
-  if (::realpath(where.directory.c_str(), resolved) == nullptr) {
-    return fail(system_error(absl::StrCat("mount point ", where.directory), errno));
-  }
   struct stat status {};
-  if (::stat(resolved, &status) != 0) {
+  if (::realpath(where.directory.c_str(), resolved) == nullptr || ::stat(resolved, &status) != 0) {
     return fail(system_error(absl::StrCat("mount point ", where.directory), errno));
   }
   if (!S_ISDIR(status.st_mode)) {
     return fail(Errc::not_directory, absl::StrCat("mount point ", where.directory));
   }
   const std::string parent_name(resolved, std::string_view(resolved).rfind('/') + 1);
-  const int parent = ::open(parent_name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-  if (parent < 0) return fail(system_error(absl::StrCat("cannot open ", parent_name), errno));
-  const int fd = ::open("/dev/fuse", O_RDWR | O_CLOEXEC | O_NONBLOCK);
-  if (fd < 0) {
-    const int error = errno;
-    ::close(parent);
-    return fail(system_error("cannot open /dev/fuse", error));
-  }
-
-  const std::string options =
-      absl::StrCat("fd=", fd, ",rootmode=40000,user_id=", ::getuid(), ",group_id=", ::getgid(),
-                   ",default_permissions,allow_other,max_read=", 1u << 20);
+  os::FileDescriptor parent(::open(parent_name.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!parent) return fail(system_error(absl::StrCat("cannot open ", parent_name), errno));
   SyncfsRoute route = where.wants_syncfs ? probe_syncfs_route() : SyncfsRoute::none;
   os::FileDescriptor mount_namespace(::open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC));
-  if (route == SyncfsRoute::block_device &&
-      !mount_on_loop_device(where.source, resolved, where.flags, options)) {
-    route = SyncfsRoute::none;
-  }
-  if (route != SyncfsRoute::block_device &&
-      ::mount(where.source.c_str(), resolved, "fuse.plumeria", where.flags, options.c_str()) != 0) {
-    const int error = errno;
-    ::close(fd);
-    ::close(parent);
-    if (error == EPERM) {
-      return fail(Errc::not_permitted,
-                  absl::StrCat("mounting at ", where.directory, " (only root may mount)"));
-    }
-    return fail(system_error(absl::StrCat("cannot mount at ", where.directory), error));
-  }
-  // Not by stat(2) of the mount point: that would ask us, who do not answer yet.
-  const std::optional<MountEntry> mounted = find_mount(resolved);
-  std::unique_ptr<Device> device(
-      new Device(fd, parent, resolved, mounted ? mounted->connection : 0));
+  TRY(os::FileDescriptor fd, mount_device(where, resolved, route));
+  std::unique_ptr<Device> device(new Device(std::move(fd), std::move(parent), resolved));
   device->syncfs_route_ = route;
   device->mount_namespace_ = std::move(mount_namespace);
   return device;
 }
 
-// Others may have unmounted it, and mounted something else there, which may have got our number.
+Device::Device(os::FileDescriptor fd, os::FileDescriptor parent, std::string directory)
+    : fd_(std::move(fd)),
+      parent_(std::move(parent)),
+      directory_(std::move(directory)),
+      connection_(connection_at(directory_)),
+      control_(connection_) {}
+
+// Somebody may have unmounted the file system and mounted another one in its place, and that one
+// may have the same connection number. It is left alone.
 Device::~Device() {
-  ::close(fd_);  // First, because unmounting may wait for replies that nobody would send.
+  fd_.reset();  // This comes first, because unmounting may wait for replies that nobody would send.
   const std::optional<MountEntry> there = find_mount(directory_);
   if (there && there->connection == connection_ && (!has_ended_ || is_dead_mount(directory_))) {
     fuse::unmount(directory_, /*lazily=*/true);
   }
-  ::close(parent_);
 }
 
 Result<std::size_t> Device::read(MutableByteView buffer) {
   for (;;) {
-    const ssize_t length = ::read(fd_, buffer.data(), buffer.size());
+    const ssize_t length = ::read(fd(), buffer.data(), buffer.size());
     if (length > 0) return static_cast<std::size_t>(length);
     if (length == 0) return fail(Errc::shut_down, directory_);
     switch (errno) {
@@ -118,7 +132,7 @@ Result<std::size_t> Device::read(MutableByteView buffer) {
         return 0;
       case EINTR:
       case ENOENT:
-        continue;  // ENOENT: the request was interrupted before we saw it.
+        continue;  // ENOENT: the request was interrupted before it was read.
       case ENODEV:
       case ECONNABORTED:
         has_ended_ = true;
@@ -130,13 +144,13 @@ Result<std::size_t> Device::read(MutableByteView buffer) {
 }
 
 bool Device::is_connected() const {
-  pollfd state{fd_, POLLIN, 0};
+  pollfd state{fd(), POLLIN, 0};
   return ::poll(&state, 1, 0) <= 0 || (state.revents & POLLERR) == 0;
 }
 
 int Device::reply(std::span<const iovec> parts) const {
   for (;;) {
-    if (::writev(fd_, parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
+    if (::writev(fd(), parts.data(), static_cast<int>(parts.size())) >= 0) return 0;
     if (errno != EINTR) return errno;
   }
 }
@@ -190,7 +204,7 @@ int Device::store(std::uint64_t inode, std::span<const ByteView> buffers) const 
   return notify(FUSE_NOTIFY_STORE, std::move(parts));
 }
 
-// Something else may be mounted over it. Asks no file system for attributes.
+// Whether the path leads into this file system, which another mount may cover. It sends no request.
 bool Device::is_ours(int directory, const std::string& name) const {
   constexpr int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
   struct statx status {};
@@ -205,7 +219,7 @@ os::FileDescriptor Device::open_if_root(int directory, const std::string& name) 
 
 os::FileDescriptor Device::open_root() const {
   const std::string name = directory_.substr(directory_.rfind('/') + 1);
-  os::FileDescriptor root = open_if_root(parent_, name.empty() ? "." : name);
+  os::FileDescriptor root = open_if_root(parent_.get(), name.empty() ? "." : name);
   if (root) return root;
   for (const MountEntry& elsewhere : mounts_of(connection_)) {
     if (!root && elsewhere.is_whole) root = open_if_root(AT_FDCWD, elsewhere.directory);
@@ -213,7 +227,7 @@ os::FileDescriptor Device::open_root() const {
   return root;
 }
 
-// Documentation/ABI/testing/sysfs-class-bdi of Linux.
+// See Documentation/ABI/testing/sysfs-class-bdi of Linux.
 Status Device::set_read_ahead(std::uint32_t kibibytes) const {
   const char* const suffix = syncfs_route_ == SyncfsRoute::block_device ? "-fuseblk" : "";
   const std::string path = absl::StrCat("/sys/class/bdi/", connection_ >> 20, ":",
@@ -225,42 +239,26 @@ Status Device::set_read_ahead(std::uint32_t kibibytes) const {
   return {};
 }
 
-// Documentation/filesystems/fuse.rst of Linux, "Control filesystem".
-std::optional<std::uint64_t> Device::unanswered() const {
-  std::ifstream file(absl::StrCat(control_directory, "/", connection_, "/waiting"));
-  std::uint64_t count = 0;
-  return file >> count ? std::optional(count) : std::nullopt;
-}
-
-Status Device::abort() {
-  TRY(const int handle, open_abort(connection_));
-  const Status aborted = abort_connection(handle);
-  ::close(handle);
-  return aborted;
-}
-
-Result<int> open_abort(std::uint32_t connection) {
-  const std::string path = absl::StrCat(control_directory, "/", connection, "/abort");
-  int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) {
-    ::mount("fusectl", control_directory, "fusectl", 0, nullptr);
-    fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  }
-  if (fd < 0) return fail(system_error(absl::StrCat("cannot open ", path), errno));
-  return fd;
-}
-
-Status abort_connection(int handle) {
-  if (::write(handle, "1", 1) != 1) return fail(system_error("cannot abort a connection", errno));
-  return {};
-}
-
 Status Device::unmount(bool lazily) const {
   for (const MountEntry& one : mounts_of(connection_)) {
-    if (!is_ours(AT_FDCWD, one.directory)) continue;  // covered, or gone by propagation
+    if (!is_ours(AT_FDCWD, one.directory)) continue;  // It is covered, or unmounted already.
     if (const int error = fuse::unmount(one.directory, lazily); error != 0) {
       return fail(system_error(absl::StrCat("cannot unmount ", one.directory), error));
     }
+  }
+  return {};
+}
+
+// See Documentation/admin-guide/sysctl/fs.rst of Linux. Either limit applies to a daemon that has
+// not asked for a timeout.
+std::string request_timeout_warning() {
+  for (const char* const name : {"default_request_timeout", "max_request_timeout"}) {
+    std::ifstream file(absl::StrCat("/proc/sys/fs/fuse/", name));
+    std::uint64_t seconds = 0;
+    if (!(file >> seconds) || seconds == 0) continue;
+    return absl::StrCat("warning: the kernel ends this mount if a call waits for more than ",
+                        seconds, " s, for a lock or for the store; set fs.fuse.", name,
+                        " to 0 with sysctl(8), and mount again");
   }
   return {};
 }

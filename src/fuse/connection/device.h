@@ -1,4 +1,5 @@
-// One FUSE connection: /dev/fuse opened and mounted, and the bytes that go through it.
+// The device of one FUSE connection: it opens /dev/fuse and mounts it, reads requests, and writes
+// replies and notifications.
 //
 // Threads     read() belongs to the executor's thread. Replies and notifications may come from any.
 // Danger      A thread that is blocked in a notification cannot be killed, and neither can its
@@ -19,6 +20,7 @@
 
 #include "base/bytes.h"
 #include "base/result.h"
+#include "fuse/connection/control_files.h"
 #include "fuse/connection/syncfs_route.h"
 #include "os/file/host_file.h"
 
@@ -28,24 +30,29 @@ struct MountPoint {
   std::string source;         // what /proc/mounts and df show
   std::string directory;      // an existing directory
   unsigned long flags = 0;    // MS_RDONLY and others of mount(2)
-  bool wants_syncfs = false;  // Where the kernel cannot send it, the mount is made without.
+  bool wants_syncfs = false;  // Where the kernel cannot send SYNCFS, it mounts all the same.
+  bool wants_idmap = false;   // The same holds where the kernel has no idmapped FUSE mounts.
+  // Whether other users may use a mount that fusermount3 makes. They may always use one of root's.
+  bool allows_others = false;
 };
 
 class Device {
  public:
-  // Errors name the directory and the reason.
+  // Mounts with mount(2), or with fusermount3 if that is not permitted. Errors name the directory
+  // and the reason.
   static Result<std::unique_ptr<Device>> open(const MountPoint& where);
   ~Device();  // Unmounts lazily if it is still mounted.
   Device(const Device&) = delete;
   Device& operator=(const Device&) = delete;
 
-  int fd() const { return fd_; }
+  int fd() const { return fd_.get(); }
   SyncfsRoute syncfs_route() const { return syncfs_route_; }
-  // Number of bytes of one request; 0: none is waiting; Errc::shut_down: unmounted or aborted.
+  // Reads one request and returns its length, or 0 if none is waiting. Errc::shut_down: the file
+  // system was unmounted, or the connection aborted.
   Result<std::size_t> read(MutableByteView buffer);
   // False once the file system is unmounted or aborted.
   bool is_connected() const;
-  // An errno, 0 when the kernel took it. ENOENT: the request was interrupted and is gone.
+  // Returns an errno, or 0. ENOENT: the kernel has no such request.
   int reply(std::span<const iovec> parts) const;
 
   // Notifications. Each returns an errno, or 0; ENOENT if the kernel does not have the inode or the
@@ -66,32 +73,32 @@ class Device {
   // bound to. Invalid if every mount of it is covered or detached. It keeps the mount busy.
   os::FileDescriptor open_root() const;
 
-  // How far the kernel reads ahead of a sequential reader. INIT can only lower its
-  // 128 KiB, so this is for afterwards. Needs a /sys that can be written.
+  // Sets how far the kernel reads ahead of a sequential reader. The reply to INIT can only lower
+  // the default of 128 KiB, so call this afterwards. Needs root, and a /sys that can be written.
   Status set_read_ahead(std::uint32_t kibibytes) const;
-  // Requests, read or not, without FORGETs and INTERRUPTs. Nothing if fusectl cannot be read.
-  std::optional<std::uint64_t> unanswered() const;
+  // See ControlFiles.
+  std::optional<std::uint64_t> unanswered() const { return control_.unanswered(); }
+  Status abort() const { return control_.abort(); }
 
   // The name of the connection in /sys/fs/fuse/connections.
   std::uint32_t connection() const { return connection_; }
-  // Ends the connection at once. Needs fusectl; it is mounted if it is not.
-  Status abort();
-  // umount(2) of whatever mounts_of() finds of this connection, which must not have ended. It can
-  // block on requests to us: never on the executor's thread.
+  // Unmounts every mount of this connection, which must not have ended. It can block on requests to
+  // the daemon, so the executor's thread must not call it.
   Status unmount(bool lazily) const;
 
  private:
+  Device(os::FileDescriptor fd, os::FileDescriptor parent, std::string directory);
+
   // `announced`: bytes that the header counts beyond those of `parts`.
   int notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced = 0) const;
   bool is_ours(int directory, const std::string& name) const;
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;
-  Device(int fd, int parent, std::string directory, std::uint32_t connection)
-      : fd_(fd), parent_(parent), directory_(std::move(directory)), connection_(connection) {}
 
-  int fd_;
-  int parent_;  // the directory that the mount point is in
-  std::string directory_;
-  std::uint32_t connection_;
+  os::FileDescriptor fd_;
+  const os::FileDescriptor parent_;  // the directory that the mount point is in
+  const std::string directory_;
+  const std::uint32_t connection_;
+  const ControlFiles control_;
   bool has_ended_ = false;
   SyncfsRoute syncfs_route_ = SyncfsRoute::none;
   // Unmounting fuseblk waits for the reply to FUSE_DESTROY. A killed daemon that is the last
@@ -100,11 +107,8 @@ class Device {
   os::FileDescriptor mount_namespace_;
 };
 
-// The handle of a connection in /sys/fs/fuse/connections. It stays that of this connection, also
-// when the kernel gives its number to another one; whoever aborts later opens it now, and closes
-// it.
-Result<int> open_abort(std::uint32_t connection);
-// Ends the connection: all that waits on it fails. No error if it has ended.
-Status abort_connection(int handle);
+// Empty, unless this machine is set to abort a connection whose requests take too long. A mount
+// could then not wait for a server that is away.
+std::string request_timeout_warning();
 
 }  // namespace plumeria::fuse

@@ -15,8 +15,9 @@ namespace {
 
 constexpr std::int64_t nanoseconds = 1'000'000'000;
 
-// INIT flags that we ask for if the kernel has them. Never FUSE_WRITEBACK_CACHE (the kernel would
-// stay the authority for sizes), never FUSE_AUTO_INVAL_DATA (we say what is stale), no splicing.
+// The flags of INIT that the daemon asks for if the kernel has them. With FUSE_WRITEBACK_CACHE the
+// kernel would trust its own idea of a file's size. FUSE_AUTO_INVAL_DATA is not needed, because the
+// daemon invalidates stale pages itself.
 constexpr std::uint32_t wanted_flags =
     FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_BIG_WRITES | FUSE_DONT_MASK |
     FUSE_DO_READDIRPLUS | FUSE_READDIRPLUS_AUTO | FUSE_ASYNC_DIO | FUSE_PARALLEL_DIROPS |
@@ -44,7 +45,7 @@ void encode_timeout(Duration timeout, std::uint64_t& seconds, std::uint32_t& res
   encode_time(WallTime{std::chrono::nanoseconds(timeout).count()}, seconds, rest);
 }
 
-// What cannot be said in nanoseconds (before 1677, after 2262) is the nearest that can.
+// A time before 1677 or after 2262 does not fit into 64 bits of nanoseconds, and is clamped.
 WallTime decode_time(std::uint64_t seconds, std::uint32_t rest) {
   constexpr std::int64_t last = std::numeric_limits<std::int64_t>::max() / nanoseconds - 1;
   const auto wanted = static_cast<std::int64_t>(seconds);
@@ -71,17 +72,20 @@ fuse_dirent encode_dirent(const fs::DirectoryEntry& entry) {
 
 }  // namespace
 
-fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs) {
+fuse_init_out encode_init(const fuse_init_in& in, bool kernel_keeps_locks, bool asks_for_syncfs,
+                          bool asks_for_idmap) {
   fuse_init_out out{};
   out.major = FUSE_KERNEL_VERSION;
   out.minor = std::min(in.minor, minor_we_speak);
   out.max_readahead = in.max_readahead;
   out.flags = in.flags & wanted_flags;
   if (kernel_keeps_locks) out.flags &= ~(FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS);
-  const std::uint32_t wanted_flags2 = direct_io_allow_mmap_2 | (asks_for_syncfs ? has_syncfs_2 : 0);
+  const std::uint32_t wanted_flags2 = direct_io_allow_mmap_2 |
+                                      (asks_for_syncfs ? has_syncfs_2 : 0) |
+                                      (asks_for_idmap ? allow_idmap_2 : 0);
   if ((in.flags & FUSE_INIT_EXT) != 0) out.flags2 = in.flags2 & wanted_flags2;
-  // Reads of one file that wait for its lock must never keep the dirty pages of another file from
-  // being sent, and all of these are "background".
+  // Read-ahead and write-back share the kernel's limit on background requests. READs that wait for
+  // the lock of one file must never keep the dirty pages of another from being sent.
   out.max_background = 65535;
   out.congestion_threshold = 49151;
   out.max_write = fs::io_size_max;
@@ -110,7 +114,7 @@ fuse_attr encode(const fs::Attributes& attributes) {
 fuse_entry_out encode_entry(const fs::Attributes& attributes, Timeouts timeouts) {
   fuse_entry_out out{};
   out.nodeid = raw(attributes.inode);
-  // The kernel has made its root by itself, with generation 0.
+  // The kernel has made its root inode without a LOOKUP, and given it the generation 0.
   out.generation = attributes.inode == fs::root_inode ? 0 : attributes.generation;
   encode_timeout(timeouts.name, out.entry_valid, out.entry_valid_nsec);
   encode_timeout(timeouts.attributes, out.attr_valid, out.attr_valid_nsec);
@@ -194,7 +198,7 @@ fs::Changes decode_changes(const fuse_setattr_in& in) {
   } else if (in.valid & FATTR_MTIME) {
     changes.mtime = decode_time(in.mtime, in.mtimensec);
   }
-  // Nothing to change is chown(2) without an owner and without a group, or comes ahead of a write.
+  // An empty SETATTR comes from chown(2) without an owner and a group, or precedes a write.
   changes.kill_suid = (in.valid & FATTR_KILL_SUIDGID) != 0 || in.valid == 0;
   return changes;
 }
@@ -203,7 +207,8 @@ clerk::FileLock decode_lock(std::uint64_t inode, const fuse_lk_in& in) {
   clerk::FileLock lock;
   lock.inode = inode;
   lock.is_flock = (in.lk_flags & FUSE_LK_FLOCK) != 0;
-  lock.owner = lock.is_flock ? in.fh : in.owner;  // The latter is used again before RELEASE ends.
+  // A flock belongs to its handle. The kernel may reuse its own id before RELEASE has ended.
+  lock.owner = lock.is_flock ? in.fh : in.owner;
   lock.start = in.lk.start;
   lock.end = in.lk.end >= static_cast<std::uint64_t>(INT64_MAX) ? ~0ull : in.lk.end;
   lock.mode = in.lk.type == F_RDLCK   ? lock::Mode::shared

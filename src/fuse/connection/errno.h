@@ -1,15 +1,14 @@
-// Errors as the kernel knows them: the one place where an Errc becomes an errno.
+// The one place where an Errc becomes an errno.
 #pragma once
 
 #include "base/result.h"
 
 namespace plumeria::fuse {
 
-// What the world does to us (a lost lease, a store that cannot be reached, corruption) is EIO; the
-// caller logs it, because EIO says nothing.
+// Errors that POSIX has no name for, such as a lost lease or a damaged block, become EIO.
 int errno_of(Errc code);
 
-// Whether the errno hides more than it tells.
+// Whether the error becomes EIO. The application then does not learn the reason, so it is logged.
 bool worth_a_log_line(Errc code);
 
 }  // namespace plumeria::fuse

@@ -53,6 +53,15 @@ bool apply_flag(std::string_view option, unsigned long& flags) {
 
 bool is_read_only(unsigned long flags) { return (flags & MS_RDONLY) != 0; }
 
+std::string fusermount_options(unsigned long flags) {
+  std::string options;
+  for (const Flag& flag : flags_by_name) {
+    if ((flags & flag.set & (MS_RDONLY | MS_NOEXEC | MS_SYNCHRONOUS | MS_NOATIME)) == 0) continue;
+    options.append(flag.name).push_back(',');
+  }
+  return options;
+}
+
 Status remount(const std::string& directory, std::string_view options, bool is_unchangeable) {
   const auto present = find_mount(directory);
   if (!present) {
@@ -71,6 +80,11 @@ Status remount(const std::string& directory, std::string_view options, bool is_u
   }
   if (::mount(nullptr, directory.c_str(), nullptr, MS_REMOUNT | flags, nullptr) == 0) return {};
   const int error = errno;
+  if (error == EPERM) {
+    return fail(Errc::not_permitted,
+                absl::StrCat("remounting ", directory, " (it needs root; unmount it, and mount it ",
+                             "again with the other options)"));
+  }
   return fail(error == EBUSY ? Errc::busy : Errc::io,
               absl::StrCat(directory, ": ", std::strerror(error),
                            error == EBUSY ? " (files of it are open for writing)" : ""));

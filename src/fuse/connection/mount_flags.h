@@ -1,4 +1,4 @@
-// The options of mount(8) that the kernel itself looks after, and `-o remount`, which changes them.
+// The options of mount(8) that are flags of mount(2), and `-o remount`, which changes them.
 #pragma once
 
 #include <string>
@@ -8,13 +8,16 @@
 
 namespace plumeria::fuse {
 
-// Flags of mount(2) after one more option; false: it is none of these.
+// Applies an option such as "ro" to `flags`. Returns false if the option is no flag.
 bool apply_flag(std::string_view option, unsigned long& flags);
 bool is_read_only(unsigned long flags);
+// The options that make fusermount3 set these flags, each followed by a comma. It always adds
+// nosuid and nodev, and of the flags on access times it knows only noatime.
+std::string fusermount_options(unsigned long flags);
 
-// Gives the mount at this path other flags: `options`, separated by commas, on top of those that it
-// has. Errc::busy: files are open for writing, and it is to become read-only; read_only: it
-// `is_unchangeable`, and is to become writable.
+// Applies `options`, which are separated by commas, to the flags of the mount at `directory`.
+// Errc::busy: it is to become read-only while files are open for writing. Errc::read_only: it is to
+// become writable, but `is_unchangeable`. Errc::not_permitted: the caller is not root.
 Status remount(const std::string& directory, std::string_view options, bool is_unchangeable);
 
 }  // namespace plumeria::fuse

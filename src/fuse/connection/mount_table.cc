@@ -8,7 +8,6 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -16,13 +15,16 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <fstream>
 #include <vector>
 
+#include "fuse/connection/fusermount.h"
 #include "fuse/connection/wire.h"
 #include "os/net/local_sockets.h"
+#include "os/process/pidfd.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -32,18 +34,24 @@ struct MountLine {
   MountEntry entry;
 };
 
-// Blanks and backslashes are written as octal numbers.
+// The table has blanks and backslashes as octal escapes.
 std::string unescaped(const std::string& field) {
   std::string text;
   return absl::CUnescape(field, &text, nullptr) ? text : std::string();
 }
 
-// In the order of mounting.
+std::uint32_t owner_in(const std::string& options) {
+  constexpr std::string_view key = ",user_id=";
+  const std::size_t at = options.find(key);
+  return at == std::string::npos ? 0 : std::strtoul(&options[at + key.size()], nullptr, 10);
+}
+
+// All mounts of this namespace, in the order in which they were made.
 std::vector<MountLine> mount_table() {
   std::ifstream table("/proc/self/mountinfo");
   std::vector<MountLine> all;
   for (std::string line; std::getline(table, line);) {
-    // Number, parent, device, root, mount point, options, …, "-", type, source, ….
+    // The fields: id, parent, device, root, mount point, flags, …, "-", type, source, options.
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
     unsigned major = 0, minor = 0;
     if (fields.size() < 10 || std::sscanf(fields[2].c_str(), "%u:%u", &major, &minor) != 2)
@@ -55,7 +63,8 @@ std::vector<MountLine> mount_table() {
                     .connection = (major << 20) | minor,
                     .is_whole = fields[3] == "/",
                     .options = fields[5] + (is_synchronous ? ",sync" : ""),
-                    .source = unescaped(fields[fields.size() - 2])}});
+                    .source = unescaped(fields[fields.size() - 2]),
+                    .owner = owner_in(fields.back())}});
   }
   return all;
 }
@@ -83,7 +92,7 @@ std::vector<MountEntry> mounts_of(std::uint32_t connection) {
 }
 
 std::vector<MountEntry> named_like_snapshots_of(const MountEntry& mount) {
-  if (!mount.source.starts_with('/')) return {};  // The server shows it.
+  if (!mount.source.starts_with('/')) return {};  // A server's snapshots do not need this mount.
   std::vector<MountEntry> found;
   for (const MountLine& line : mount_table()) {
     if (line.is_ours && absl::StartsWith(line.entry.source, mount.source + "@")) {
@@ -102,12 +111,12 @@ std::string mount_point_above(std::string path) {
 }
 
 bool is_dead_mount(const std::string& path) {
-  // Another process asks, because whoever asks a daemon that hangs waits for ever.
+  // A child process asks, because a request to a daemon that hangs never returns.
   constexpr int answers = 0, dead = 1;
   const pid_t child = ::fork();
   if (child < 0) return false;
   if (child == 0) {
-    // Unlike attributes, this is never answered from the kernel's cache.
+    // Unlike stat(2), statfs(2) is never answered from the kernel's cache.
     struct statfs what {};
     ::_exit(::statfs(path.c_str(), &what) != 0 && errno == ENOTCONN ? dead : answers);
   }
@@ -119,14 +128,16 @@ bool is_dead_mount(const std::string& path) {
     ::usleep(20'000);
   }
   ::kill(child, SIGKILL);
-  // It keeps the mount busy until it has ended, which it cannot if the daemon has its request.
+  // The child keeps the mount busy until it has ended. It cannot end if the daemon has read its
+  // request, so this wait is bounded too.
   for (int look = 0; look < 100 && ::waitpid(child, nullptr, WNOHANG) == 0; ++look)
     ::usleep(20'000);
   return false;
 }
 
 int unmount(const std::string& path, bool lazily) {
-  return ::umount2(path.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) == 0 ? 0 : errno;
+  if (::umount2(path.c_str(), (lazily ? MNT_DETACH : 0) | UMOUNT_NOFOLLOW) == 0) return 0;
+  return errno == EPERM ? unmount_as_user(path, lazily) : errno;
 }
 
 int unmount_within(const std::string& path, bool lazily, Duration timeout) {
@@ -139,10 +150,10 @@ int unmount_within(const std::string& path, bool lazily, Duration timeout) {
   const pid_t child = ::fork();
   if (child < 0) return unmount(path, lazily);
   if (child == 0) {
-    ::syscall(SYS_close_range, 0u, ~0u, 0u);  // A reader of our output must not wait for it.
+    ::close_range(0, ~0u, 0);  // A reader of the command's output must not wait for this child.
     ::_exit(unmount(path, lazily));
   }
-  const os::FileDescriptor process(static_cast<int>(::syscall(SYS_pidfd_open, child, 0)));
+  const os::FileDescriptor process = os::open_pidfd(child);
   for (; process && !os::wait_for_end(process, timeout); timeout = 100ms) {
     if (mounts_there() < before) return 0;
   }

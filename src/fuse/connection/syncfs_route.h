@@ -18,13 +18,13 @@ enum class SyncfsRoute : std::uint8_t {
   init_flag,     // It sends FUSE_SYNCFS to a plain mount whose reply to INIT asks for it.
 };
 
-// The best route that a kernel offers which sends this INIT request.
+// The best route of a kernel that sends this INIT request.
 SyncfsRoute syncfs_route_of(const fuse_init_in& init);
-// The same for the running kernel. It makes a FUSE file system that is never attached anywhere,
-// and reads its INIT request.
+// The best route of the running kernel; none for a user who may not mount. To find it out, this
+// makes a FUSE file system that is never attached anywhere, and reads its INIT request.
 SyncfsRoute probe_syncfs_route();
 
-// mount(2) with the type fuseblk.plumeria, on a new loop device that the kernel detaches when the
+// Mounts with the type fuseblk.plumeria, on a new loop device that the kernel detaches when the
 // file system is gone. The mount table shows `source`, not the device. `directory` is absolute.
 // False: nothing was mounted, and no loop device is left.
 bool mount_on_loop_device(const std::string& source, const std::string& directory,

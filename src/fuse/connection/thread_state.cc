@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <signal.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <array>
@@ -15,6 +14,7 @@
 #include <string>
 #include <string_view>
 
+#include "fuse/connection/wire.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::fuse {
@@ -43,14 +43,20 @@ std::string status_field(std::uint32_t thread, const char* name) {
   return text.substr(begin, text.find('\n', begin) - begin);
 }
 
+std::uint64_t status_mask(std::uint32_t thread, const char* name) {
+  return std::strtoull(status_field(thread, name).c_str(), nullptr, 16);
+}
+
+std::vector<std::uint32_t> status_ids(std::uint32_t thread, const char* name) {
+  std::istringstream ids(status_field(thread, name));
+  return {std::istream_iterator<std::uint32_t>(ids), std::istream_iterator<std::uint32_t>()};
+}
+
 // Whether one of these capabilities, which are among the first 32, is in effect for the id. The
 // map of the daemon's own namespace has its ids inside, that of any other outside.
 bool is_capable(std::uint32_t thread, std::uint32_t any_of, const char* map_name,
                 std::uint32_t id) {
-  __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, static_cast<int>(thread)};
-  std::array<__user_cap_data_struct, _LINUX_CAPABILITY_U32S_3> sets{};
-  if (::syscall(SYS_capget, &header, sets.data()) != 0) return false;
-  if ((sets[0].effective & any_of) == 0) return false;
+  if ((status_mask(thread, "CapEff") & any_of) == 0) return false;
   const std::string text = read_proc(thread, map_name);
   if (text == read_proc(::getpid(), map_name)) return true;
   std::istringstream map(text);
@@ -77,6 +83,10 @@ std::optional<ThreadState> state_of(std::uint32_t thread) {
   return state;
 }
 
+bool is_being_killed(std::uint32_t thread) {
+  return (status_mask(thread, "SigPnd") & (std::uint64_t{1} << (SIGKILL - 1))) != 0;
+}
+
 Status check_proc() {
   std::array<char, 32> self{};
   if (::readlink("/proc/self", self.data(), self.size() - 1) > 0 &&
@@ -86,10 +96,17 @@ Status check_proc() {
   return fail(Errc::not_supported, "mounting without the /proc of this PID namespace");
 }
 
-std::vector<std::uint32_t> groups_of(std::uint32_t thread) {
-  std::istringstream groups(status_field(thread, "Groups"));
-  return {std::istream_iterator<std::uint32_t>(groups), std::istream_iterator<std::uint32_t>()};
+// Each line has four ids, of which the last counts for files.
+void identify(fs::Caller& caller) {
+  if (caller.uid != unknown_id) return;
+  const std::vector<std::uint32_t> users = status_ids(caller.thread, "Uid");
+  const std::vector<std::uint32_t> groups = status_ids(caller.thread, "Gid");
+  if (users.empty() || groups.empty()) return;
+  caller.uid = users.back();
+  caller.gid = groups.back();
 }
+
+std::vector<std::uint32_t> groups_of(std::uint32_t thread) { return status_ids(thread, "Groups"); }
 
 bool overrides_owner(std::uint32_t thread, std::uint32_t uid) {
   return is_capable(thread, 1u << CAP_FOWNER | 1u << CAP_CHOWN, "uid_map", uid);

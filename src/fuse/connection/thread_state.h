@@ -1,4 +1,4 @@
-// What proc(5) and capget(2) tell about a thread of the daemon or of an application.
+// What proc(5) tells about a thread of the daemon or of an application.
 //
 // Threads  Any. No call waits for the thread that it looks at.
 // Errors   A thread may have ended, or be hidden from the daemon. Each function says what it
@@ -11,6 +11,7 @@
 
 #include "base/result.h"
 #include "base/time.h"
+#include "fs/operations.h"
 
 namespace plumeria::fuse {
 
@@ -28,9 +29,16 @@ struct ThreadState {
 // Nothing if the thread exists but is hidden.
 std::optional<ThreadState> state_of(std::uint32_t thread);
 
+// Whether SIGKILL is pending for it. The kernel turns every signal that ends a process without a
+// core dump into that one. False if the thread cannot be seen.
+bool is_being_killed(std::uint32_t thread);
+
 // Errc::not_supported unless /proc numbers threads as this process does.
 Status check_proc();
 
+// Fills in the user and the group of a caller whose request has none (-o idmap), if its thread can
+// be seen. No mount's mapping is applied to them.
+void identify(fs::Caller& caller);
 // The supplementary groups of a thread; none if it cannot be seen.
 std::vector<std::uint32_t> groups_of(std::uint32_t thread);
 // Whether it has CAP_CHOWN, or else CAP_FOWNER (for a group CAP_FSETID), in a user namespace that

@@ -1,19 +1,18 @@
-// A second process that sees a mount's daemon die, and ends the FUSE connection if its threads
-// cannot.
+// A second process that aborts the FUSE connection of a daemon that is dying and cannot end.
 //
-// A thread that waits in the kernel for an invalidation (docs/kernel.md) cannot be killed: with the
-// daemon dead nobody answers what it waits for, so the process would stay for ever, the mount point
-// hang, and everything that touches it with it. The only way out is to abort the connection from
-// outside.
+// A thread that waits in the kernel for an invalidation (docs/kernel.md) cannot be killed. Once the
+// daemon's other threads are gone, nobody answers the request that it waits for. The process would
+// stay for ever, and so would everybody who uses the mount. Only an abort from outside ends that.
 //
-// The watchdog ends when the daemon has. Threads: start() before the program makes any.
+// Life     The watchdog ends when the daemon has.
+// Threads  Call start() before the program starts any.
 #pragma once
 
-#include <sys/types.h>
-
 #include <cstdint>
+#include <utility>
 
 #include "base/result.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 
@@ -21,16 +20,14 @@ class Watchdog {
  public:
   // Forks the watchdog of this process.
   static Result<Watchdog> start();
-  Watchdog(Watchdog&& other) noexcept;
-  Watchdog& operator=(Watchdog&&) = delete;
-  ~Watchdog();
 
-  // From now on it watches over this connection (a number below /sys/fs/fuse/connections).
+  // Names the connection that is to be aborted (Device::connection()).
   void watch(std::uint32_t connection);
 
  private:
-  explicit Watchdog(int to_child) : to_child_(to_child) {}
-  int to_child_;
+  explicit Watchdog(os::FileDescriptor to_child) : to_child_(std::move(to_child)) {}
+
+  os::FileDescriptor to_child_;
 };
 
 }  // namespace plumeria::fuse

@@ -24,6 +24,11 @@ constexpr std::uint32_t minor_least = 31;     // Linux 5.4
 // Bit 36 of INIT's flags, since 7.39: mappings of files that are read and written directly.
 constexpr std::uint32_t direct_io_allow_mmap_2 = 1u << (36 - 32);
 
+// FUSE_ALLOW_IDMAP, bit 40 since 7.41 (Linux 6.12). With it only the requests that make an inode
+// tell their caller's user and group; all others have FUSE_INVALID_UIDGID.
+constexpr std::uint32_t allow_idmap_2 = 1u << (40 - 32);
+constexpr std::uint32_t unknown_id = ~std::uint32_t{0};
+
 // Linux 6.18, which speaks 7.45, sends FUSE_SYNCFS to every mount of type fuseblk.
 constexpr std::uint32_t minor_with_fuseblk_syncfs = 45;
 // FUSE_HAS_SYNCFS, bit 44 of INIT's flags since 7.47: a privileged daemon may ask for FUSE_SYNCFS.

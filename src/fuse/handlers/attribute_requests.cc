@@ -133,6 +133,7 @@ Task<AttributeRequests::Found> AttributeRequests::truncate(Turn& turn, Request r
 Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   const fs::InodeNumber inode = request.inode;
   const fs::Changes changes = decode_changes(in);
+  if (changes.kill_suid) identify(request.caller);
   if (changes.kill_suid && request.caller.uid != 0)
     request.caller.groups = groups_of(request.thread);
   cache_.sizes.is_settled(inode);

@@ -240,6 +240,7 @@ Task<Status> DataRequests::fallocate_once(const Request& request, const fuse_fal
 Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   const fs::InodeNumber inode = request.inode;
   const Range range = Range::of(in.offset, in.length);
+  identify(request.caller);
   Turn turn(cache_.gates, inode, {request.unique, DataKind::truncate, range});
   cache_.sizes.is_settled(inode);
   cache_.pages.new_files().forget(inode);

@@ -154,7 +154,7 @@ bool NameRequests::is_second_create(const Request& request, const std::string& n
 Task<void> NameRequests::create(Request request, std::string name, fuse_create_in in) {
   const bool is_exclusive = (in.flags & O_EXCL) != 0;
   const bool must_open = !is_exclusive && is_second_create(request, name);
-  if (must_open) request.caller.groups = groups_of(request.thread);
+  if (must_open && !kernel_.options.allows_idmap) request.caller.groups = groups_of(request.thread);
   // For a file without a name, O_EXCL means that it cannot be linked.
   const std::uint32_t flags = must_open || name.empty() ? in.flags : in.flags | O_EXCL;
   const auto made =

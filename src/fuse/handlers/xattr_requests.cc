@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "fuse/connection/thread_state.h"
 #include "fuse/connection/wire.h"
 
 namespace plumeria::fuse {
@@ -71,7 +72,10 @@ Task<void> XattrRequests::list(Request request, std::uint32_t size) {
   }
   std::string all;
   for (const std::string& name : *names) {
-    if (name.starts_with(for_root_alone) && request.caller.uid != 0) continue;
+    if (name.starts_with(for_root_alone)) {
+      identify(request.caller);
+      if (request.caller.uid != 0) continue;
+    }
     all.append(name).push_back('\0');
   }
   reply_bytes(request, size, as_bytes(all));
