@@ -3,12 +3,17 @@
 #include <cerrno>
 #include <utility>
 
+#include "base/log.h"
+
 namespace plumeria::fuse {
 
 Task<void> SyncRequests::syncfs(Request request) {
   const Status synced = co_await operations_.sync_everything();
-  if (!synced) unreported_ = synced;
-  replies_.status(request, synced);
+  if (!synced && synced.error().code == Errc::io && unreported_) {
+    log_warning("syncfs(2) fails until `plumeria sync` has reported this: " + synced.error().what);
+    unreported_ = synced;
+  }
+  replies_.status(request, synced ? unreported_ : synced);
 }
 
 Task<Status> SyncRequests::sync() {

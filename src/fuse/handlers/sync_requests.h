@@ -1,8 +1,9 @@
 // The requests to make everything durable that this mount has accepted: FUSE_SYNCFS, and the two
 // ways of `plumeria sync`.
 //
-// Errors  The file system reports lost changes to one sync only. FUSE_SYNCFS also comes from
-//         sync(2), which discards the error, so it is kept for the next `plumeria sync` as well.
+// Errors  The file system reports lost changes to one sync only. But FUSE_SYNCFS also comes from
+//         sync(2) and from a remount, which discard the error, and the request does not tell. So
+//         every FUSE_SYNCFS fails from then on, until `plumeria sync` has reported the loss.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +24,7 @@ class SyncRequests : public Handler {
   Task<void> ioctl(Request request, std::uint32_t command);
 
  private:
-  Status unreported_;
+  Status unreported_;  // an error, or else there is nothing to report
 };
 
 }  // namespace plumeria::fuse
