@@ -12,8 +12,8 @@ add_layer(fuse
     connection/self_calls.cc connection/syncfs_route.cc connection/thread_pool.cc
     connection/thread_state.cc connection/watchdog.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
-    handlers/lock_requests.cc handlers/name_requests.cc handlers/sync_requests.cc
-    handlers/xattr_requests.cc
+    handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
+    handlers/statfs_requests.cc handlers/sync_requests.cc handlers/xattr_requests.cc
   LINKS base fuse_policy lock os absl::btree absl::flat_hash_map absl::flat_hash_set absl::strings
     absl::str_format Threads::Threads)
 add_unit_tests(fuse

@@ -18,6 +18,8 @@ constexpr Duration watchdog_interval = 500ms;
 constexpr Duration reply_timeout = 200ms;
 // How long a call waits for the kernel to follow a directory that another mount has renamed.
 constexpr Duration follow_timeout = 100ms;
+// How often a waiting caller that has got a signal is looked at, to see whether it is being killed.
+constexpr Duration kill_check_interval = 100ms;
 // A thread of the daemon that sleeps in the kernel for this long is waiting for a caller.
 constexpr Duration stuck_timeout = 20ms;
 // How long a revoke lets a reader use a page that it has just been given.

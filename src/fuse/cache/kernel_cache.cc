@@ -132,6 +132,10 @@ bool KernelCache::acts_in_group(const fs::Caller& caller, std::uint32_t gid) con
          overrides_group(caller.thread, gid);
 }
 
+bool KernelCache::may_take_effect(std::uint64_t request) {
+  return parts_->kernel.connection.replies().may_take_effect(request);
+}
+
 bool KernelCache::is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const {
   return parts_->dentries.may_rename(dentry, file);
 }

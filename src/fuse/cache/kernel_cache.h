@@ -78,6 +78,7 @@ class KernelCache final : public mount::KernelCache {
   bool caches_writes(fs::InodeNumber inode) const override;
   bool acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const override;
   bool acts_in_group(const fs::Caller& caller, std::uint32_t gid) const override;
+  bool may_take_effect(std::uint64_t request) override;
   bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                fs::InodeNumber exchanged) override;

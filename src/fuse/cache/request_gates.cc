@@ -32,6 +32,11 @@ void RequestGates::erase_if_idle(fs::InodeNumber inode) {
   if (gate != nullptr && gate->idle()) gates_.erase(inode);
 }
 
+void RequestGates::killed(fs::InodeNumber inode, std::uint64_t unique) {
+  PageGate* gate = find(inode);
+  if (gate != nullptr && gate->killed(unique)) resume({unique}, fs::Access::normal);
+}
+
 void RequestGates::forget(fs::InodeNumber inode) {
   if (is_quiet(inode)) gates_.erase(inode);
 }
@@ -129,6 +134,12 @@ void Turn::leave(bool is_replying) {
   CHECK(counts != gates_.under_revoke_.end() && counts->second.unreplied > 0);
   if (--counts->second.unreplied == 0) gates_.under_revoke_.erase(counts);
   gates_.replied_.notify_all();
+}
+
+// The kernel may have forgotten the inode while the request waited.
+void Turn::leave_killed() {
+  leave(/*is_replying=*/false);
+  if (!gates_.kernel_.inodes.contains(inode_)) gates_.forget(inode_);
 }
 
 void Turn::written() {

@@ -47,6 +47,9 @@ class RequestGates {
   // Waits until all of them are replied to. Answers what blocks them.
   Task<void> wait_for_replies(fs::InodeNumber inode);
 
+  // See PageGate::killed(). The request's Turn fails with Errc::interrupted.
+  void killed(fs::InodeNumber inode, std::uint64_t unique);
+
   void forget(fs::InodeNumber inode);
   void pack() { gates_.pack(); }
   // The connection has ended, and all kept requests go on.
@@ -88,12 +91,13 @@ class Turn {
 
   // Waits until the request may run, and awaits `call(access)`, which makes a Task of a Result. It
   // is repeated for as long as it finds the lock being revoked (Errc::again). May be used many
-  // times.
+  // times. Errc::interrupted: the request was killed.
   template <class Call>
   std::invoke_result_t<Call, fs::Access> run(Call call) {
     for (;;) {
       if (access_) count_executing(1);
       while (!access_) {
+        if (is_killed()) co_return fail(Errc::interrupted);
         std::optional<Future<fs::Access>> kept = arrive();
         if (!kept) break;
         const fs::Access access = co_await *kept;
@@ -101,6 +105,10 @@ class Turn {
       }
       auto result = co_await call(*access_);
       count_executing(-1);
+      if (is_killed()) {
+        leave_killed();
+        co_return fail(Errc::interrupted);
+      }
       if (result || result.error().code != Errc::again) co_return result;
       co_await withdraw();
     }
@@ -119,6 +127,8 @@ class Turn {
   void count_executing(int step);
   Task<void> withdraw();
   void leave(bool is_replying);
+  void leave_killed();
+  bool is_killed() const { return gates_.kernel_.connection.replies().is_killed(request_.unique); }
 
   RequestGates& gates_;
   const fs::InodeNumber inode_;

@@ -95,7 +95,7 @@ void Connection::handle(ByteView bytes) {
   const auto header = arguments.get<fuse_in_header>();
   CHECK(arguments.ok() && header.len == bytes.size());  // The kernel keeps to its own protocol.
   Request request;
-  request.unique = header.unique;
+  request.unique = request.caller.request = header.unique;
   request.opcode = header.opcode;
   request.inode = fs::InodeNumber{header.nodeid};
   request.caller.uid = header.uid;

@@ -163,6 +163,17 @@ fuse_entry_out encode_absence(Duration timeout) {
   return out;
 }
 
+fuse_statfs_out encode_statfs(const fs::FileSystemStatistics& statistics) {
+  fuse_statfs_out out{};
+  out.st.blocks = statistics.blocks_total;
+  out.st.bfree = out.st.bavail = statistics.blocks_free;
+  out.st.files = statistics.inodes_total;
+  out.st.ffree = statistics.inodes_free;
+  out.st.bsize = out.st.frsize = static_cast<std::uint32_t>(statistics.block_size);
+  out.st.namelen = fs::name_max;
+  return out;
+}
+
 std::size_t entry_size(std::size_t name_length, bool is_plus) {
   return FUSE_DIRENT_ALIGN((is_plus ? FUSE_NAME_OFFSET_DIRENTPLUS : FUSE_NAME_OFFSET) +
                            name_length);

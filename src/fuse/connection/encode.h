@@ -24,6 +24,7 @@ fuse_attr_out encode_attributes(const fs::Attributes& attributes, Duration timeo
 StatxOut encode_statx(const fs::Attributes& attributes, Duration timeout);
 // A negative dentry.
 fuse_entry_out encode_absence(Duration timeout);
+fuse_statfs_out encode_statfs(const fs::FileSystemStatistics& statistics);
 
 // The bytes that an entry with a name of this length takes in the reply to READDIR or READDIRPLUS.
 std::size_t entry_size(std::size_t name_length, bool is_plus);

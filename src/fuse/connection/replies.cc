@@ -48,7 +48,7 @@ void ThrottledLog::write(const std::string& line) {
 }
 
 void Replies::expect(const Request& request) {
-  unanswered_[request.unique] = {request.opcode, request.inode, request.new_parent};
+  unanswered_[request.unique] = {request.opcode, request.thread, request.inode, request.new_parent};
 }
 
 bool Replies::may_lock(fs::InodeNumber directory) const {
@@ -59,7 +59,27 @@ bool Replies::may_lock(fs::InodeNumber directory) const {
   });
 }
 
+const Replies::Unanswered* Replies::find_killable(std::uint64_t unique) const {
+  const auto found = unanswered_.find(unique);
+  return found != unanswered_.end() && found->second.is_killable ? &found->second : nullptr;
+}
+
+void Replies::kill(std::uint64_t unique) {
+  CHECK(find_killable(unique) != nullptr);
+  unanswered_.erase(unique);
+  killed_.insert(unique);
+  write_reply(device_, unique, EINTR, {});
+}
+
+bool Replies::may_take_effect(std::uint64_t unique) {
+  const auto found = unanswered_.find(unique);
+  if (found == unanswered_.end()) return !is_killed(unique);
+  found->second.is_killable = false;
+  return true;
+}
+
 int Replies::transmit(const Request& request, int error, ByteView body) {
+  if (!killed_.empty() && killed_.erase(request.unique) > 0) return ENOENT;
   unanswered_.erase(request.unique);
   const int refusal = write_reply(device_, request.unique, error, body);
   executor_.expect_work();
@@ -102,6 +122,7 @@ void Replies::status(const Request& request, const Status& status) {
 }
 
 void Replies::send_from_pool(const Request& request, Result<Bytes> bytes) {
+  if (is_killed(request.unique)) return done(request);
   unanswered_.erase(request.unique);
   const int error = bytes ? 0 : errno_for(request, bytes.error());
   if (error != 0) ++errors_;

@@ -1,5 +1,7 @@
 // Sends replies to the kernel, and knows which requests are still waiting for one.
 //
+// Killing    A request may be answered twice: by kill(), and later by its handler, which goes on
+//            waiting. The second reply is discarded, as if the kernel had refused it.
 // Threads    The executor's.
 // Ownership  Borrows everything that it is made with.
 // Errors     An Errc becomes an errno (fuse/connection/errno.h). The reason for an EIO goes to the
@@ -7,6 +9,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <optional>
 #include <string>
@@ -35,6 +38,12 @@ class ThrottledLog {
 
 class Replies {
  public:
+  struct Unanswered {
+    std::uint32_t opcode = 0, thread = 0;
+    fs::InodeNumber inode{}, new_parent{};
+    bool is_killable = true;
+  };
+
   Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads)
       : executor_(executor), device_(device), threads_(threads) {}
 
@@ -43,6 +52,18 @@ class Replies {
   // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
   // the directory locked in the kernel.
   bool may_lock(fs::InodeNumber directory) const;
+
+  // Null if the request is answered, or must not be killed. Valid until the next call.
+  const Unanswered* find_killable(std::uint64_t unique) const;
+  // Answers with EINTR. Requires: find_killable() finds the request.
+  void kill(std::uint64_t unique);
+  // True from kill() until the handler's own reply.
+  bool is_killed(std::uint64_t unique) const {
+    return !killed_.empty() && killed_.contains(unique);
+  }
+  std::size_t killed() const { return killed_.size(); }
+  // Returns false if the request is killed. Otherwise it cannot be killed any more.
+  bool may_take_effect(std::uint64_t unique);
 
   // Returns 0, or the errno with which the kernel has refused the reply. ENOENT: nobody waits for
   // it, and the kernel will never release a handle or forget an inode that it names.
@@ -62,10 +83,6 @@ class Replies {
   std::uint64_t errors() const { return errors_; }
 
  private:
-  struct Unanswered {
-    std::uint32_t opcode = 0;
-    fs::InodeNumber inode{}, new_parent{};
-  };
   int transmit(const Request& request, int error, ByteView body);
   int errno_for(const Request& request, const Error& error);
 
@@ -73,6 +90,7 @@ class Replies {
   const Device& device_;
   ThreadPool& threads_;
   absl::flat_hash_map<std::uint64_t, Unanswered> unanswered_;  // by Request::unique
+  absl::flat_hash_set<std::uint64_t> killed_;
   std::uint64_t errors_ = 0;
   ThrottledLog log_;
 };

@@ -71,6 +71,7 @@ Task<void> AttributeRequests::getattr(Request request) {
     Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
     const Found found = co_await get_with_exact_size(turn);
     if (!found) co_return replies_.failed(request, found.error());
+    if (is_killed(request)) co_return replies_.done(request);
     const fs::Attributes& attributes = found->value;
     if (!is_repeated && cache_.dentries.notices_move(request, attributes)) continue;
 
@@ -157,21 +158,6 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
   // they get no timeout.
   replies_.with(request, encode_attributes(done->value, {}));
-}
-
-Task<void> AttributeRequests::statfs(Request request) {
-  const auto found = co_await operations_.statfs();
-  if (!found) co_return replies_.failed(request, found.error());
-  fuse_statfs_out out{};
-  out.st.blocks = found->blocks_total;
-  out.st.bfree = found->blocks_free;
-  out.st.bavail = found->blocks_free;
-  out.st.files = found->inodes_total;
-  out.st.ffree = found->inodes_free;
-  out.st.bsize = static_cast<std::uint32_t>(found->block_size);
-  out.st.frsize = static_cast<std::uint32_t>(found->block_size);
-  out.st.namelen = fs::name_max;
-  replies_.with(request, out);
 }
 
 }  // namespace plumeria::fuse

@@ -1,4 +1,4 @@
-// GETATTR, STATX, SETATTR and STATFS. A reply tells the kernel only a size that it is sure to
+// GETATTR, STATX and SETATTR. A reply tells the kernel only a size that it is sure to
 // believe (docs/kernel.md, "Sizes").
 #pragma once
 
@@ -15,7 +15,6 @@ class AttributeRequests : public Handler {
 
   Task<void> getattr(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
-  Task<void> statfs(Request request);
 
   // The attributes of the turn's file, under a lock of at least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);

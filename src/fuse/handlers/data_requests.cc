@@ -176,7 +176,7 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   const fs::InodeNumber inode = request.inode;
   PendingWrites& pending = cache_.pages.pending_writes();
   // The bytes of a direct WRITE were never in a page.
-  if (is_direct(in) && !appends(in)) {
+  if (is_direct(in) && !appends(in) && !is_killed(request)) {
     pending.add(request.unique, inode, Range::of(in.offset, in.size), bytes);
   }
   const bool kills_suid = (in.write_flags & write_kill_suidgid) != 0;
@@ -184,8 +184,9 @@ Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
   const Sender* by = kills_suid ? &sender : nullptr;
   // The kernel sends FSYNC after a synchronous write only if that went through its pages.
   const bool is_durable = is_direct(in) && (in.flags & O_DSYNC) != 0;
-  auto done =
-      co_await operations_.write(inode, in.offset, bytes, appends(in), by, is_durable, access);
+  auto done = co_await operations_.write(inode, in.offset, bytes, appends(in), by, is_durable,
+                                         access, request.unique);
+  if (is_killed(request)) co_return done;
   if (done) {
     cache_.pages.new_files().written(inode, done->offset, bytes.slice(0, done->written));
   } else {
@@ -204,11 +205,14 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const DataKind kind = is_direct(in) ? DataKind::direct_write : DataKind::write;
   Turn turn(cache_.gates, inode, {request.unique, kind, Range::of(in.offset, in.size)});
   cache_.sizes.is_settled(inode);
+  // The bytes of a cached WRITE are in the kernel's pages already, so it cannot be killed.
+  if (!is_direct(in)) (void)replies_.may_take_effect(request.unique);
   if (is_direct(in) && appends(in) && cache_.pages.may_have_dirty_pages(inode)) {
     co_await flush_before_append(turn);
   }
   const auto call = [&](fs::Access access) { return write_once(request, in, bytes, access); };
   const auto written = co_await turn.run(call);
+  if (is_killed(request)) co_return replies_.done(request);
   turn.written();
   if (cache_.sizes.reloader().is_reloading(inode)) co_await cache_.sizes.wait_for_reload(inode);
   if (!written) {
@@ -226,11 +230,13 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
 Task<Status> DataRequests::fallocate_once(const Request& request, const fuse_fallocate_in& in,
                                           fs::Access access) {
   PendingWrites& pending = cache_.pages.pending_writes();
-  if (zeroes(in)) pending.add(request.unique, request.inode, Range::of(in.offset, in.length), {});
+  if (zeroes(in) && !is_killed(request)) {
+    pending.add(request.unique, request.inode, Range::of(in.offset, in.length), {});
+  }
   const Sender sender(request);
   const Sender* by = request.caller.uid != 0 ? &sender : nullptr;
-  const Status done =
-      co_await operations_.fallocate(request.inode, in.offset, in.length, in.mode, by, access);
+  const Status done = co_await operations_.fallocate(request.inode, in.offset, in.length, in.mode,
+                                                     by, access, request.unique);
   if (!done) pending.remove(request.unique);
   co_return done;
 }
@@ -246,6 +252,7 @@ Task<void> DataRequests::fallocate(Request request, fuse_fallocate_in in) {
   cache_.pages.new_files().forget(inode);
   const auto call = [&](fs::Access access) { return fallocate_once(request, in, access); };
   const Status done = co_await turn.run(call);
+  if (is_killed(request)) co_return replies_.done(request);
   const bool extends = done && (in.mode & FALLOC_FL_KEEP_SIZE) == 0;
   if (extends) co_await attributes_.catch_up(inode);
   // After an error the kernel keeps its pages, although a part may have been done. And a page that

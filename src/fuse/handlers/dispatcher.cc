@@ -1,5 +1,6 @@
 #include "fuse/handlers/dispatcher.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 
 #include <cerrno>
@@ -37,9 +38,12 @@ bool Dispatcher::dispatch_unanswered(const Request& request, Arguments& argument
       }
       return true;
     }
-    case FUSE_INTERRUPT:
-      locks_.interrupt(arguments.get<fuse_interrupt_in>().unique);
+    case FUSE_INTERRUPT: {
+      const std::uint64_t unique = arguments.get<fuse_interrupt_in>().unique;
+      locks_.interrupt(unique);
+      killed_callers_.watch(unique);
       return true;
+    }
     default:
       return false;
   }
@@ -134,9 +138,13 @@ bool Dispatcher::dispatch_data(Request& request, Arguments& arguments) {
     case FUSE_RELEASE:
       tasks_.spawn(data_.release(request, arguments.get<fuse_release_in>()));
       return true;
-    case FUSE_READ:
-      tasks_.spawn(data_.read(request, arguments.get<fuse_read_in>()));
+    case FUSE_READ: {
+      const auto in = arguments.get<fuse_read_in>();
+      tasks_.spawn(data_.read(request, in));
+      // The kernel sends these in the background, and then no INTERRUPT follows.
+      if ((in.flags & O_DIRECT) != 0) killed_callers_.watch(request.unique);
       return true;
+    }
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
       CHECK(arguments.rest().size() >= in.size);
@@ -201,7 +209,7 @@ void Dispatcher::dispatch_rest(Request& request, Arguments& arguments) {
       return tasks_.spawn(
           locks_.set(request, arguments.get<fuse_lk_in>(), request.opcode == FUSE_SETLKW));
     case FUSE_STATFS:
-      return tasks_.spawn(attributes_.statfs(request));
+      return tasks_.spawn(statfs_.statfs(request));
     case FUSE_SYNCFS:
       return tasks_.spawn(syncs_.syncfs(request));
     case FUSE_IOCTL:

@@ -6,8 +6,10 @@
 
 #include "fuse/handlers/attribute_requests.h"
 #include "fuse/handlers/data_requests.h"
+#include "fuse/handlers/killed_callers.h"
 #include "fuse/handlers/lock_requests.h"
 #include "fuse/handlers/name_requests.h"
+#include "fuse/handlers/statfs_requests.h"
 #include "fuse/handlers/sync_requests.h"
 #include "fuse/handlers/xattr_requests.h"
 
@@ -22,7 +24,8 @@ class Dispatcher : public Handler {
   Task<Status> sync() { return syncs_.sync(); }
   // The connection has ended, and every request that waits for the kernel or a file lock goes on.
   void stop();
-  std::size_t running() const { return tasks_.running(); }
+  // Without killed requests, which may wait until the mount is stopped.
+  std::size_t running() const { return tasks_.running() - replies_.killed(); }
 
  private:
   // Each returns false if the request is not of its group.
@@ -39,6 +42,8 @@ class Dispatcher : public Handler {
   NameRequests names_{cache_};
   XattrRequests xattrs_{cache_};
   SyncRequests syncs_{cache_};
+  StatfsRequests statfs_{cache_};
+  KilledCallers killed_callers_{cache_, tasks_};
   TaskScope tasks_;
 };
 

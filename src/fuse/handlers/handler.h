@@ -33,6 +33,10 @@ class Handler {
         replies_(cache.kernel.connection.replies()) {}
 
  protected:
+  // A killed request no longer holds its inode in the kernel. Its handler still has to reply, but
+  // must record nothing about what the kernel caches.
+  bool is_killed(const Request& request) const { return replies_.is_killed(request.unique); }
+
   CacheParts& cache_;
   KernelState& kernel_;
   fs::Operations& operations_;

@@ -13,17 +13,43 @@ Task<void> LockRequests::test(Request request, fuse_lk_in in) {
   replies_.with(request, encode_lock(*found));
 }
 
+bool LockRequests::is_owner(fs::InodeNumber inode, std::uint64_t owner) const {
+  const auto owners = owners_.find(inode);
+  return owners != owners_.end() && owners->second.contains(owner);
+}
+
+// The lock server may grant the call of a killed caller, whose message is on its way. That lock is
+// then dropped, unless its owner lives on in another process and may have locks that it knows of.
 Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
-  const clerk::FileLock lock = decode_lock(raw(request.inode), in);
+  const fs::InodeNumber inode = request.inode;
+  const clerk::FileLock lock = decode_lock(raw(inode), in);
+  const bool is_unlock = lock.mode == lock::Mode::none;
+  if (is_unlock) (void)replies_.may_take_effect(request.unique);
+  const std::tuple key(inode, lock.is_flock, lock.owner);
+  Calls& calls = calls_[key];
+  if (calls.under_way++ == 0) calls.had_locks = !lock.is_flock && is_owner(inode, lock.owner);
   // From the first fcntl lock on, closing a descriptor of this file drops its owner's locks.
-  const bool has_owner = !lock.is_flock && lock.mode != lock::Mode::none;
-  if (has_owner) owners_[request.inode][lock.owner] = in.fh;
+  const bool has_owner = !lock.is_flock && !is_unlock;
+  if (has_owner) owners_[inode][lock.owner] = in.fh;
+
   if (wait) waiting_.insert(request.unique);
-  auto done = co_await operations_.set_file_lock(lock, wait, request.unique);
+  const Status done = co_await operations_.set_file_lock(lock, wait, request.unique);
   if (wait) waiting_.erase(request.unique);
-  // Another descriptor that was closed while this one waited has not dropped this lock.
-  if (done && has_owner) owners_[request.inode][lock.owner] = in.fh;
+
+  if (done && replies_.is_killed(request.unique)) {
+    calls.has_granted_to_killed = true;
+  } else if (done && !is_unlock) {
+    calls.has_granted_to_living = true;
+    // Another descriptor that was closed while this one waited has not dropped this lock.
+    if (has_owner) owners_[inode][lock.owner] = in.fh;
+  }
   replies_.status(request, done);
+  if (--calls.under_way > 0) co_return;
+  const bool is_wanted =
+      calls.has_granted_to_living || (calls.had_locks && is_owner(inode, lock.owner));
+  const bool must_drop = calls.has_granted_to_killed && !is_wanted;
+  calls_.erase(key);
+  if (must_drop) (void)co_await operations_.drop_file_locks(inode, lock.is_flock, lock.owner);
 }
 
 void LockRequests::interrupt(std::uint64_t unique) {

@@ -7,6 +7,7 @@
 #include <absl/container/flat_hash_set.h>
 
 #include <map>
+#include <tuple>
 
 #include "base/task.h"
 #include "fuse/connection/encode.h"
@@ -21,7 +22,7 @@ class LockRequests {
 
   Task<void> test(Request request, fuse_lk_in in);
   Task<void> set(Request request, fuse_lk_in in, bool wait);
-  // Only a wait for a lock ends early; everything else ends by itself.
+  // Any signal ends a wait for a lock, as on a local file system.
   void interrupt(std::uint64_t unique);
   // The connection has ended, which no INTERRUPT tells.
   void interrupt_all();
@@ -29,17 +30,25 @@ class LockRequests {
   // A descriptor is closed: its process loses its fcntl locks, if it ever had any.
   bool had_any(fs::InodeNumber inode, std::uint64_t owner);
   Task<void> flush(Request request, fuse_flush_in in);
-  // A handle is. No message says that its own locks end (F_OFD_SETLK). They are those whose owner
-  // has locked by this handle and has not closed it: a process has closed all its descriptors by
-  // now.
+  // A handle is released. No request says that its own locks (F_OFD_SETLK) end. They are those
+  // whose owner has locked by this handle and has sent no FLUSH, as every process has by now.
   Task<void> released(fs::InodeNumber inode, std::uint64_t handle);
 
  private:
+  // The calls of one owner on one file that overlap in time.
+  struct Calls {
+    std::uint32_t under_way = 0;
+    bool had_locks = false;  // before the first of them
+    bool has_granted_to_killed = false, has_granted_to_living = false;
+  };
+  bool is_owner(fs::InodeNumber inode, std::uint64_t owner) const;
+
   fs::Operations& operations_;
   Replies& replies_;
   // The owners that have had fcntl locks of a file, and the handle by which each locked last.
   absl::flat_hash_map<fs::InodeNumber, std::map<std::uint64_t, std::uint64_t>> owners_;
   absl::flat_hash_set<std::uint64_t> waiting_;  // requests that INTERRUPT can end
+  std::map<std::tuple<fs::InodeNumber, bool, std::uint64_t>, Calls> calls_;
 };
 
 }  // namespace plumeria::fuse

@@ -49,7 +49,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   cache_.dentries.lookup_arrives(request, dentry);
   auto found = co_await operations_.lookup(request.inode, name);
   bool is_own_name = true;
-  while (found && found->attributes) {
+  while (found && found->attributes && !is_killed(request)) {
     const RenameRaces::Decision decision = cache_.dentries.judge(
         request, dentry, *found->attributes, cache_.attributes.may_be_cached(request.inode));
     if (decision.verdict == RenameRaces::Verdict::reply) break;
@@ -62,6 +62,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     found = co_await operations_.lookup(next.parent, next.text);
   }
   if (!found) co_return replies_.failed(request, found.error());
+  if (is_killed(request)) co_return replies_.done(request);
   const bool is_covered = is_own_name && covers(found->pins, request.inode);
   if (!found->attributes) {
     const Duration timeout = cache_.dentries.replied(request, dentry, nullptr, is_covered);
@@ -81,6 +82,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
   const auto listing = co_await operations_.readdir(request.inode, in.offset,
                                                     limit / entry_size(1, is_plus), is_plus);
   if (!listing) co_return replies_.failed(request, listing.error());
+  if (is_killed(request)) co_return replies_.done(request);
   const auto covered = covered_by(listing->pins);
   Bytes out;
   out.reserve(limit);
@@ -135,7 +137,7 @@ Task<void> NameRequests::symlink(Request request, std::string name, std::string 
 }
 
 Task<void> NameRequests::link(Request request, fs::InodeNumber inode, std::string name) {
-  const Made made = co_await operations_.link(inode, request.inode, name);
+  const Made made = co_await operations_.link(inode, request.inode, name, request.unique);
   reply_made(request, name, made);
 }
 
@@ -159,7 +161,7 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
   const std::uint32_t flags = must_open || name.empty() ? in.flags : in.flags | O_EXCL;
   const auto made =
       co_await operations_.create(request.inode, name, in.mode, flags, request.caller);
-  if (!made && made.error().code == Errc::exist && !is_exclusive) {
+  if (!made && made.error().code == Errc::exist && !is_exclusive && !is_killed(request)) {
     refused_creates_[{request.inode, name}] = kernel_.now();
     co_return replies_.failed(request, ESTALE);
   }
@@ -205,6 +207,7 @@ Task<void> NameRequests::rename(Request request, std::string name, std::string n
                                 std::uint32_t flags) {
   const Status done = co_await operations_.rename(request.inode, name, request.new_parent, new_name,
                                                   flags, request.caller);
+  if (is_killed(request)) co_return replies_.done(request);
   cache_.attributes.removal_replied(request);
   if (done) {
     cache_.attributes.changed(request.inode);

@@ -46,7 +46,7 @@ Task<void> XattrRequests::get_acl(Request request, std::uint32_t size, std::stri
     replies_.failed(request, found.error());
     co_return;
   }
-  cache_.attributes.acl_replied(request.inode);
+  if (!is_killed(request)) cache_.attributes.acl_replied(request.inode);
   reply_value(request, size, found->value);
 }
 
@@ -83,7 +83,7 @@ Task<void> XattrRequests::list(Request request, std::uint32_t size) {
 
 Task<void> XattrRequests::change(Request request, Task<Status> operation) {
   const Status done = co_await operation;
-  cache_.attributes.changed(request.inode);
+  if (!is_killed(request)) cache_.attributes.changed(request.inode);
   replies_.status(request, done);
 }
 

@@ -85,6 +85,14 @@ std::vector<std::uint64_t> PageGate::written(const DataRequest& request) {
 
 void PageGate::withdrawn(const DataRequest& request) { leaves(request); }
 
+bool PageGate::killed(std::uint64_t unique) {
+  const auto kept = std::ranges::find(kept_, unique, &DataRequest::unique);
+  if (kept == kept_.end()) return false;
+  leaves(*kept);
+  kept_.erase(kept);
+  return true;
+}
+
 void PageGate::hold() { ++holds_; }
 
 std::vector<std::uint64_t> PageGate::begin_drop(bool reads, bool changes) {

@@ -62,6 +62,9 @@ class PageGate {
   std::vector<std::uint64_t> written(const DataRequest& request);
   // The request did nothing, because the lock was revoked before it could be used.
   void withdrawn(const DataRequest& request);
+  // The kernel has had an early reply, and has unlocked the request's pages. A request that is kept
+  // leaves now, and then the result is true.
+  bool killed(std::uint64_t unique);
   void replying(const DataRequest& request);
 
   // A revoke. Except for release(), the requests returned are to be answered under its lock.

@@ -44,6 +44,23 @@ TEST(PageGateTest, ForgettingAnswersReadsAgainWhenARevokeBesideItIsOver) {
   EXPECT_THAT(gate.blocked(), ElementsAre(1));
 }
 
+TEST(PageGateTest, AKilledReadNoLongerSparesItsPageAnInvalidation) {
+  PageGate gate;
+  gate.hold();
+  gate.begin_drop(true, true);
+  const DataRequest answered = request(1, DataKind::read, 0, 4096);
+  gate.arrives(answered);
+  EXPECT_THAT(gate.blocked(), ElementsAre(1));
+  EXPECT_FALSE(gate.killed(1));
+  gate.replying(answered);
+  EXPECT_EQ(gate.arrives(request(2, DataKind::read, 0, 4096)), Verdict::keep);
+  EXPECT_TRUE(gate.killed(2));
+  EXPECT_THAT(gate.next_round(), ElementsAre(Range{0, 4096}));
+  gate.end_drop();
+  EXPECT_THAT(gate.release(), IsEmpty());
+  EXPECT_TRUE(gate.quiet());
+}
+
 TEST(PageGateTest, AQuietOneIsRememberedInShort) {
   PageGate gate;
   const DataRequest read = request(1, DataKind::read, 4096, 10'000);

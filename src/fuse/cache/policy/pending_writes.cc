@@ -15,12 +15,20 @@ void PendingWrites::remove(std::uint64_t unique) {
   std::erase_if(writes_, [unique](const Write& write) { return write.unique == unique; });
 }
 
+bool PendingWrites::withdraw(std::uint64_t unique) {
+  const auto found = std::ranges::find(writes_, unique, &Write::unique);
+  if (found != writes_.end() && found->is_laid_over) return false;
+  remove(unique);
+  return true;
+}
+
 SharedBytes PendingWrites::lay_over(fs::InodeNumber inode, std::uint64_t offset,
-                                    SharedBytes pages) const {
-  for (const Write& write : writes_) {
+                                    SharedBytes pages) {
+  for (Write& write : writes_) {
     const Range both{std::max(write.range.begin, offset),
                      std::min(write.range.end, offset + pages.size())};
     if (write.inode != inode || both.empty()) continue;
+    write.is_laid_over = true;
     Bytes merged = to_bytes(pages.view());
     std::byte* const to = &merged[both.begin - offset];
     if (write.bytes.empty()) {

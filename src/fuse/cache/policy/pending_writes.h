@@ -17,8 +17,10 @@ class PendingWrites {
   // Replaces what the request has added before. Empty `bytes` stand for zeros.
   void add(std::uint64_t unique, fs::InodeNumber inode, Range range, SharedBytes bytes);
   void remove(std::uint64_t unique);
+  // Removes the request's bytes, unless they were written back with a page. Returns false then.
+  bool withdraw(std::uint64_t unique);
   // `pages`, which are written back at `offset`, with the pending bytes in them.
-  SharedBytes lay_over(fs::InodeNumber inode, std::uint64_t offset, SharedBytes pages) const;
+  SharedBytes lay_over(fs::InodeNumber inode, std::uint64_t offset, SharedBytes pages);
 
  private:
   struct Write {
@@ -26,6 +28,7 @@ class PendingWrites {
     fs::InodeNumber inode{};
     Range range;
     SharedBytes bytes;
+    bool is_laid_over = false;
   };
   std::vector<Write> writes_;  // oldest first
 };

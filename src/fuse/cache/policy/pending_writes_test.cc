@@ -15,7 +15,7 @@ class PendingWritesTest : public testing::Test {
     pending.add(unique, file, Range::of(offset, text.size()), SharedBytes::copy_of(as_bytes(text)));
   }
   // What reaches the file when the kernel writes six dots back at offset 10.
-  std::string written_back(fs::InodeNumber inode = file) const {
+  std::string written_back(fs::InodeNumber inode = file) {
     const SharedBytes merged = pending.lay_over(inode, 10, dots);
     return std::string(as_text(merged.view()));
   }
@@ -30,6 +30,15 @@ TEST_F(PendingWritesTest, OnlyTheOverlapIsLaidOver) {
   add(3, 16, "beyond");
   EXPECT_EQ(written_back(), "cd...x");
   EXPECT_EQ(as_text(dots.view()), "......");
+}
+
+TEST_F(PendingWritesTest, AWriteCanBeWithdrawnUntilItIsWrittenBack) {
+  add(1, 10, "ab");
+  add(2, 14, "yz");
+  EXPECT_TRUE(pending.withdraw(1));
+  EXPECT_EQ(written_back(), "....yz");
+  EXPECT_FALSE(pending.withdraw(2));
+  EXPECT_EQ(written_back(), "....yz");
 }
 
 TEST_F(PendingWritesTest, OtherFilesAreLeftAlone) {
