@@ -135,7 +135,7 @@ class Helper(harness.Case):
         self.assertNotIn(str(self.point), notes.read_text())
 
     def test_fstab(self):
-        self.use_fstab("defaults")
+        self.use_fstab("defaults,name-cache=never")  # an option of earlier versions
 
     def test_fstab_with_the_plain_type(self):
         self.use_fstab("nosyncfs")
