@@ -7,7 +7,8 @@ set(quick applications/git applications/renamed_directory applications/sqlite ap
   commands/lock_library commands/operations commands/snapshot crash/crash crash/durability
   crash/lease crash/power_cut crash/rollback crash/slow_disk crash/standby crash/syncfs posix/basic
   posix/data_cache posix/offsets posix/posix posix/space posix/xattrs
-  security/local_users security/security)
+  crash/killed_calls security/containers security/local_users security/security
+  security/unprivileged)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
   coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share

@@ -81,6 +81,20 @@ class Run(harness.Case):
         self.assertEqual([path for path in self.machine.changes() if not path.startswith(STAYS)],
                          [])
 
+    def test_a_user_needs_no_sudo(self):
+        """The program is built already, by another user, so cmake does nothing here."""
+        self.machine.sh(f"""
+            mknod -m 666 /run/fuse c 10 229; mount --bind /run/fuse /dev/fuse
+            rm -f $(which -a sudo); ln -s /bin/true /usr/local/bin/cmake
+            mkdir -p /srv/tree/build/release; cd /srv/tree; cp -r {TREE}/run {TREE}/tools .
+            cp {TREE}/build/release/plumeria build/release; chown -R nobody .
+            cat >script <<'END'
+            ./run; echo hello >{DEMO}/a/file; grep hello {DEMO}/b/file
+            ./run; ./run --stop; ./run; grep hello {DEMO}/b/file; ./run --clean; [ ! -e {DEMO} ]
+END
+            HOME=/srv/tree setpriv --reuid=nobody --regid=nogroup --clear-groups sh -e script""")
+        self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
+
     def test_installing_ceph_starts_and_enables_no_service(self):
         """Its apt-get does what the scripts of a package with a service do."""
         self.machine.sh("""

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A daemon that lacks something (descriptors, threads, /proc, capabilities), and programs whose
+"""A daemon that lacks something (descriptors, threads, /proc, a setting), and programs whose
 buffers make the kernel wait."""
 import ctypes
 import fcntl
@@ -14,6 +14,7 @@ import socket
 import struct
 import threading
 import time
+import unittest
 
 import harness
 from harness import PLUMERIA, run
@@ -21,6 +22,7 @@ from harness import PLUMERIA, run
 PAGE, MIB = 4096, 1 << 20
 SYS_USERFAULTFD = {"x86_64": 323, "aarch64": 282}
 UFFD_API, UFFDIO_API, UFFDIO_REGISTER = 0xaa, 0xc018aa3f, 0xc020aa00
+TIMEOUT_SETTING = "/proc/sys/fs/fuse/max_request_timeout"
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -128,12 +130,12 @@ class Surroundings(harness.Case):
         self.assertEqual(done.returncode, 1)
         self.assertIn("/proc", done.stderr)
 
-    def test_capabilities_that_are_lacking_are_named(self):
-        server = self.world.serve(self.world.mkfs())
-        done = self.mount_through(server.address, "setpriv", "--bounding-set=-sys_ptrace",
-                                  "--inh-caps=-sys_ptrace")
-        run(PLUMERIA, "umount", self.point)
-        self.assertIn("without CAP_SYS_PTRACE", done.stderr)
+    @unittest.skipUnless(os.path.exists(TIMEOUT_SETTING), "this kernel has no request timeouts")
+    def test_a_timeout_of_requests_is_warned_of(self):
+        (setting := self.world.directory / "setting").write_text("60\n")
+        script = f'mount --bind {setting} {TIMEOUT_SETTING}; "$@"; "$1" umount "$4"'
+        done = self.mount_through(self.world.mkfs(), "unshare", "-m", "sh", "-ec", script, "sh")
+        self.assertRegex(done.stderr, "more than 60 s.*fs.fuse.max_request_timeout")
 
     def test_a_limit_on_the_size_of_files_does_not_end_the_daemon(self):
         mount = self.world.mount(self.world.mkfs(), "limited")

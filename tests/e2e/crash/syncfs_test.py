@@ -4,6 +4,7 @@
 Nothing here calls sync(2), which would wait for the mounts of all other tests.
 """
 import ctypes
+import errno
 import mmap
 import os
 import pathlib
@@ -135,7 +136,7 @@ class Syncfs(harness.Case):
         run(PLUMERIA, "sync", mount.path)
 
     @needs_syncfs
-    def test_a_loss_is_kept_for_a_caller_that_can_be_told(self):
+    def test_syncfs_reports_a_loss_until_the_command_has(self):
         """A remount syncs too and, like sync(2), discards the error."""
         server = self.world.serve(self.store)
         mount = self.world.mount(server, "m")
@@ -152,9 +153,12 @@ class Syncfs(harness.Case):
         self.eventually(lambda: mount.status()["mount"]["rejoins"] > 0 and
                         mount.status()["mount"]["files"]["changes_lost"], 30, "it joins again")
         run(PLUMERIA, "mount", server.address, mount.path, "-o", "remount,noexec")
+        for _ in range(2):
+            self.assertErrno(errno.EIO, syncfs, root)
         done = run(PLUMERIA, "sync", mount.path, check=False)
         self.assertEqual(done.returncode, 1)
         self.assertIn("lost", done.stderr)
+        syncfs(root)
         run(PLUMERIA, "sync", mount.path)
 
     def test_status_says_what_holds(self):

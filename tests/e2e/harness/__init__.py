@@ -261,12 +261,13 @@ def start_janitor():
 
 class Process:
     """A plumeria daemon in the foreground, its messages in a file."""
+    command = (PLUMERIA,)  # It may begin with a program that confines the daemon.
 
     def __init__(self, world, name, *arguments):
         self.world = world
         self.log = world.directory / f"{name}.log"
         with open(self.log, "ab") as log:
-            self.popen = subprocess.Popen([PLUMERIA, *map(str, arguments)],
+            self.popen = subprocess.Popen([*map(str, (*self.command, *arguments))],
                                           stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                                           start_new_session=True)
         world.processes.append(self)

@@ -1,0 +1,117 @@
+"""Mounts whose daemon lacks privileges, and the tests of coherence that each kind has to pass."""
+import os
+import random
+import time
+
+import harness
+
+PAGE = os.sysconf("SC_PAGESIZE")
+ROUNDS = 1000 if harness.LONG else 60
+
+
+class ConfinedMount(harness.Mount):
+    """A mount whose daemon is started by `command`, which ends with the program's path."""
+
+    def __init__(self, command, *arguments):
+        self.command = command
+        super().__init__(*arguments)
+
+    def wait_usable(self):
+        """Root's statfs(2) of another user's mount does not reach the daemon, so the log tells."""
+        def usable():
+            assert self.alive(), self.messages()
+            return "info mounted " in self.messages()
+        harness.wait_until(usable, 60, f"mount at {self.path}")
+        self.connection = harness.mount_table()[str(self.path)]
+
+
+class Coherence:
+    """To be mixed into a harness.Case that has pair(), which returns two mounts of one store."""
+
+    def become_caller(self):
+        """Runs in each process that is going to use the mounts."""
+
+    def as_callers(self, work, count=1):
+        """Runs work(side, a, b) in `count` processes. No invalidation may fail meanwhile."""
+        mounts = self.pair()
+
+        def one(side):
+            self.become_caller()
+            work(side, *(mount.path for mount in mounts))
+
+        harness.together(one, count=count)
+        for mount in mounts:
+            self.assertEqual(mount.status()["kernel"]["failed_invalidations"], 0)
+
+    def test_a_size_follows_a_truncation_by_the_other_mount(self):
+        def work(_, a, b):
+            (b / "f").write_bytes(b"x" * 20 * PAGE)
+            fd = os.open(a / "f", os.O_RDONLY)
+            for size in range(20 * PAGE, 0, -PAGE - 100):
+                os.truncate(b / "f", size)
+                self.assertEqual(os.pread(fd, 20 * PAGE, 0), b"x" * size)
+                self.assertEqual(os.lseek(fd, 0, os.SEEK_END), size)
+        self.as_callers(work)
+
+    def test_a_working_directory_follows_a_rename_by_the_other_mount(self):
+        def work(_, a, b):
+            os.makedirs(a / "old/inner")
+            os.mkdir(a / "parent")
+            os.chdir(a / "old/inner")
+            os.rename(b / "old", b / "parent/new")
+            harness.wait_until(lambda: os.getcwd() == str(a / "parent/new/inner"), 1, "it follows")
+        self.as_callers(work)
+
+    def test_names_are_seen_at_once(self):
+        def work(_, *mounts):
+            for number in range(ROUNDS):
+                changing, watching = mounts[number % 2], mounts[1 - number % 2]
+
+                def seen(directory=watching):
+                    return [name for name in "xy" if (directory / name).exists()]
+
+                self.assertEqual(seen(), [])
+                (changing / "x").write_text(str(number))
+                self.assertEqual((seen(), (watching / "x").read_text()), (["x"], str(number)))
+                os.rename(changing / "x", changing / "y")
+                self.assertEqual(seen(), ["y"])
+                os.unlink(changing / "y")
+        self.as_callers(work)
+
+    def test_appends_stay_whole(self):
+        finished = harness.fork.Barrier(2)
+
+        def record(side, number):
+            return f"{side} {number} {'x' * 1500}\n"
+
+        def work(side, *mounts):
+            fd = os.open(mounts[side] / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+            for number in range(ROUNDS):
+                os.write(fd, record(side, number).encode())
+                time.sleep(random.random() / 500)
+            finished.wait(60)
+            self.assertEqual(sorted((mounts[side] / "log").read_text().splitlines(keepends=True)),
+                             sorted(record(one, n) for one in (0, 1) for n in range(ROUNDS)))
+        self.as_callers(work, count=2)
+
+    def test_one_rename_wins_each_claim(self):
+        barrier, wins = harness.fork.Barrier(2), harness.fork.Array("i", 2)
+
+        def work(side, *mounts):
+            os.chdir(mounts[side])
+            for number in range(ROUNDS):
+                job, taken = f"job{number}", f"taken{number}"
+                if side == number % 2:
+                    os.mknod(job)
+                barrier.wait(30)
+                for name in (job, taken)[:number % 3]:  # Some rounds begin with cached dentries.
+                    os.path.exists(name)
+                barrier.wait(30)
+                time.sleep(random.random() / 1000)
+                try:
+                    os.rename(job, taken)
+                    wins[side] += 1
+                except FileNotFoundError:
+                    pass
+        self.as_callers(work, count=2)
+        self.assertEqual(sum(wins), ROUNDS)

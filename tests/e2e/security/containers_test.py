@@ -1,0 +1,180 @@
+#!/usr/bin/env python3
+"""A daemon in a container serves callers outside it, and containers mount things inside a mount."""
+import ctypes
+import errno
+import os
+import pathlib
+import shutil
+import struct
+import subprocess
+import time
+import unittest
+
+import harness
+from harness import NOBODY, PLUMERIA, run
+from harness.confined import Coherence, ConfinedMount
+
+DOCKERS_DEFAULT = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service "
+                   "net_raw setfcap setgid setpcap setuid sys_chroot").split()
+FURNISH = """
+    mount -t sysfs -o ro sysfs /sys
+    if [ -e /dev/loop-control ]; then mount --bind /dev/null /dev/loop-control; fi
+    exec "$@"
+"""
+# <linux/mount.h>, <fcntl.h>
+OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP, AT_FDCWD, AT_EMPTY_PATH = 1, 0x100000, -100, 0x1000
+FIRST_MAPPED = 100_000
+libc = ctypes.CDLL(None, use_errno=True)
+
+
+def container(*capabilities):
+    """The command that runs plumeria as the first process of a container."""
+    kept = ",".join(f"+{name}" for name in (*DOCKERS_DEFAULT, *capabilities))
+    return ["unshare", "--mount", "--propagation=unchanged", "--pid", "--fork", "--kill-child",
+            "--mount-proc", "sh", "-ec", FURNISH, "sh",
+            "setpriv", f"--bounding-set=-all,{kept}", "--inh-caps=-all", PLUMERIA]
+
+
+def idmapped(path):
+    """A descriptor of a mount of `path` on which the user 0 is FIRST_MAPPED, and so on."""
+    with subprocess.Popen(["unshare", "--user", "sh", "-c", "echo; read _"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        for name in ("uid_map", "gid_map"):
+            pathlib.Path(f"/proc/{holder.pid}/{name}").write_text(f"0 {FIRST_MAPPED} 65536")
+        namespace = os.open(f"/proc/{holder.pid}/ns/user", os.O_RDONLY)
+    tree = libc.open_tree(AT_FDCWD, bytes(path), OPEN_TREE_CLONE)
+    attributes = struct.pack("4Q", MOUNT_ATTR_IDMAP, 0, 0, namespace)
+    if libc.mount_setattr(tree, b"", AT_EMPTY_PATH, attributes, ctypes.c_size_t(len(attributes))):
+        raise OSError(ctypes.get_errno(), "mount_setattr")
+    return tree
+
+
+class DaemonInAContainer(Coherence, harness.Case):
+    """The test's processes are outside the daemon's PID namespace, so they arrive as thread 0."""
+
+    def mount(self, target, name):
+        point = self.world.directory / name
+        point.mkdir()
+        run("mount", "--bind", "--make-shared", point, point)  # as Docker's option rshared
+        return ConfinedMount(container("sys_admin"), self.world, target, name)
+
+    def pair(self):
+        server = self.world.serve(self.world.mkfs())
+        return self.mount(server.address, "a"), self.mount(server.address, "b")
+
+    def test_it_serves_all_users_and_ends_without_a_warning(self):
+        mount = self.mount(self.world.mkfs(), "m")
+        mount.path.chmod(0o777)
+        run("touch", "file", cwd=mount.path, user=NOBODY)
+        self.assertEqual((mount / "file").stat().st_uid, NOBODY)
+        self.assertEqual(mount.umount(), "")
+        self.assertNotRegex(mount.messages(), "warning|error")
+
+    def test_it_can_abort_its_connection_although_sys_is_read_only(self):
+        mount = self.mount(self.world.mkfs(), "m")
+        self.hands().do(os.chdir, mount.path)
+        daemon = int(pathlib.Path(f"/proc/{mount.popen.pid}/task/{mount.popen.pid}/children")
+                     .read_text(encoding="ascii"))
+        run("kill", daemon)
+        self.eventually(lambda: "detached" in mount.messages(), 10, "it finds the mount in use")
+        run("kill", daemon)
+        self.assertEqual(mount.wait(), 0)
+
+    def test_the_missing_capability_is_named(self):
+        (point := self.world.directory / "m").mkdir()
+        done = run(*container(), "mount", self.world.mkfs(), point, "--foreground", check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("CAP_SYS_ADMIN", done.stderr)
+
+
+class MountsInside(harness.Case):
+    def disturb(self, a, b):
+        """Mount b changes other files in the same directories, while mount a keeps using them."""
+        end = time.monotonic() + 1.5  # Every dentry times out once.
+        number = 0
+        while number < 5 or time.monotonic() < end:
+            number += 1
+            for directory in (".", "app", "lower"):
+                name = f"{directory}/unrelated{number}"
+                (b / name).touch()
+                (a / name).stat()
+                os.chown(b / name, number, number)
+                os.chmod(b / name, 0o600)
+                self.assertEqual((a / name).stat().st_uid, number)
+                os.unlink(b / name)
+                self.assertNotIn(f"unrelated{number}", os.listdir(a / directory))
+            yield
+
+    def test_they_survive_changes_to_unrelated_files(self):
+        _, a, b = self.world.served_pair()
+        outside = self.world.directory
+        for name in ("app/secrets", "app/bound", "app/work", "lower/etc", "export"):
+            os.makedirs(a / name)
+        for name in ("upper", "work", "merged", "export"):
+            (outside / name).mkdir()
+        for name in ("lower/etc/config", "export/data", "app/file"):
+            (a / name).write_text(name)
+        (outside / "file").write_text("outside")
+        shutil.copy(shutil.which("sleep"), a / "app/sleep")
+        run("mount", "-t", "tmpfs", "tmpfs", a / "app/secrets")
+        run("mount", "--bind", a / "export", a / "app/bound")
+        run("mount", "--bind", a / "export", outside / "export")
+        run("mount", "--bind", outside / "file", a / "app/file")
+        run("mount", "-t", "overlay", "overlay", outside / "merged", "-o",
+            f"lowerdir={a / 'lower'},upperdir={outside / 'upper'},workdir={outside / 'work'}")
+        (a / "app/secrets/key").write_text("secret")
+        program = subprocess.Popen([a / "app/sleep", "300"], cwd=a / "app/work")
+        self.addCleanup(program.wait)
+        self.addCleanup(program.kill)
+        inside = self.hands()
+        inside.do(os.chdir, a / "app/work")
+        expected = {a / "app/secrets/key": "secret", a / "app/bound/data": "export/data",
+                    outside / "export/data": "export/data", a / "app/file": "outside",
+                    outside / "merged/etc/config": "lower/etc/config"}
+        for _ in self.disturb(a, b):
+            self.assertEqual({path: path.read_text() for path in expected}, expected)
+            self.assertEqual(inside.do(os.getcwd), str(a / "app/work"))
+            self.assertEqual(os.readlink(f"/proc/{program.pid}/exe"), str(a / "app/sleep"))
+        self.assertEqual(os.listdir(b / "app/secrets"), [])
+
+
+@unittest.skipIf(harness.KERNEL < (6, 12), "FUSE has idmapped mounts from Linux 6.12 on")
+class IdMapping(harness.Case):
+    def test_it_is_off_by_default(self):
+        mount = self.world.mount(self.world.mkfs(), "m")
+        self.assertErrno(errno.EINVAL, self.hands().do, idmapped, mount.path)
+
+    def test_owners_are_mapped_and_keep_their_rights(self):
+        server = self.world.serve(self.world.mkfs())
+        a, b = self.world.mount(server, "a", "-o", "idmap"), self.world.mount(server, "b")
+        a.path.chmod(0o1777)
+        (b / "of-root").touch()
+
+        def as_a_user_of_the_container(_):
+            os.fchdir(idmapped(a.path))
+            os.setgid(FIRST_MAPPED + 6)
+            os.setuid(FIRST_MAPPED + 5)
+            self.assertEqual(os.stat("of-root").st_uid, FIRST_MAPPED)
+            for name in ("kept", "removed"):
+                pathlib.Path(name).write_text("data", encoding="ascii")
+            os.chmod("kept", 0o2750)
+            os.unlink("removed")
+            self.assertErrno(errno.EPERM, os.chmod, "of-root", 0o777)
+            self.assertErrno(errno.EPERM, os.unlink, "of-root")
+
+        harness.together(as_a_user_of_the_container, count=1)
+        kept = (b / "kept").stat()
+        self.assertEqual((kept.st_uid, kept.st_gid, kept.st_mode & 0o7777), (5, 6, 0o2750))
+
+    def test_root_is_still_known(self):
+        mount = self.world.mount(self.world.mkfs(), "m", "-o", "idmap")
+        fd = self.open(mount / "file", os.O_CREAT | os.O_RDWR, 0o4755)
+        os.setxattr(fd, "trusted.name", b"value")
+        os.posix_fallocate(fd, 0, 100)
+        self.assertEqual((os.listxattr(fd), os.fstat(fd).st_mode & 0o4000),
+                         (["trusted.name"], 0o4000))
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,176 @@
+#!/usr/bin/env python3
+"""A user who is not root makes, serves, mounts and unmounts a store.
+
+Distributions let users open /dev/fuse. These tests bind such a node in their own mount namespace.
+"""
+import json
+import os
+import pathlib
+import signal
+import stat
+
+import harness
+from harness import NOBODY, PLUMERIA, run
+from harness.confined import Coherence, ConfinedMount
+
+AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+EVERY_COMMAND = """
+    plumeria mkfs 'my,store' >/dev/null
+    mkdir a b past
+    plumeria mount 'my,store' a
+    echo embedded >a/file
+    findmnt -no SOURCE,FSTYPE a
+    plumeria umount a
+    plumeria serve 'my,store' >/dev/null
+    plumeria mount 127.0.0.1:7411 a
+    plumeria mount 127.0.0.1:7411 b
+    plumeria snapshot create a monday >/dev/null
+    echo served >a/file
+    plumeria sync a
+    plumeria snapshot mount a monday past
+    cat b/file past/file
+    for target in a 'my,store' 127.0.0.1:7411; do plumeria status $target >/dev/null; done
+    XDG_RUNTIME_DIR=/run plumeria status b >/dev/null
+    for point in past a b; do plumeria umount $point; done
+    findmnt -nt fuse.plumeria | grep "$PWD" || true
+"""
+
+
+class UserMount(ConfinedMount):
+    def status(self):
+        return json.loads(run(*self.command, "status", self.path, "--json").stdout)
+
+
+class Unprivileged(Coherence, harness.Case):
+    def setUp(self):
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.home = self.world.directory
+        self.home.parent.chmod(0o755)
+        self.home.chmod(0o755)
+        os.chown(self.home, NOBODY, NOBODY)
+        for name in ("bin", "dev"):
+            (self.home / name).mkdir()
+        (self.home / "bin/plumeria").touch()
+        run("mount", "--bind", PLUMERIA, self.home / "bin/plumeria")  # Its directory may be closed.
+        run("mount", "-t", "tmpfs", "tmpfs", self.home / "dev")
+        os.mknod(self.home / "dev/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+        (self.home / "dev/fuse").chmod(0o666)
+        self.cover("/dev/fuse", self.home / "dev/fuse")
+        (self.home / "fuse.conf").touch()
+        self.cover("/etc/fuse.conf", self.home / "fuse.conf")
+        self.plumeria = [*AS_NOBODY, self.home / "bin/plumeria"]
+        self.store = self.home / "store"
+        run(*self.plumeria, "mkfs", self.store)
+
+    def cover(self, path, source):
+        run("mount", "--bind", source, path)
+        self.addCleanup(run, "umount", "-l", path)
+
+    def point(self, name):
+        run(*AS_NOBODY, "mkdir", "-p", self.home / name)
+        return self.home / name
+
+    def mount(self, target, name, *options):
+        self.point(name)
+        return UserMount(self.plumeria, self.world, target, name, *options)
+
+    def refusal(self, *arguments):
+        done = run(*self.plumeria, *arguments, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        return done.stderr
+
+    def pair(self):
+        address = f"unix:{self.home}/socket"
+        server = type("UserServer", (harness.Process,), {"command": self.plumeria})
+        server(self.world, "serve", "serve", self.store, "--foreground", "--listen", address)
+        return self.mount(address, "a"), self.mount(address, "b")
+
+    def become_caller(self):
+        os.setgroups([])
+        os.setgid(NOBODY)
+        os.setuid(NOBODY)
+
+    def test_every_command_works_without_an_option_or_a_warning(self):
+        """The daemons end with the PID namespace."""
+        login = f"""mount -t tmpfs tmpfs /run
+                    install -d -o {NOBODY} -m 700 /run/user/{NOBODY}
+                    exec "$@" """
+        done = run("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-ec", login,
+                   "sh", *AS_NOBODY, "env", "-i", f"HOME={self.home}",
+                   f"PATH={self.home}/bin:/usr/bin:/bin", f"XDG_RUNTIME_DIR=/run/user/{NOBODY}",
+                   "sh", "-ec", EVERY_COMMAND, cwd=self.home)
+        self.assertEqual(done.stderr, "")
+        self.assertEqual(done.stdout.split(),
+                         [f"{self.home}/my,store", "fuse.plumeria", "served", "embedded"])
+        log = (self.home / ".local/state/plumeria.log").read_text()
+        self.assertEqual(log.count("all is written"), 4)
+        self.assertNotRegex(log, "warning|error|nice")
+
+    def test_others_get_in_only_on_request(self):
+        mount = self.mount(self.store, "private")
+        with self.assertRaises(PermissionError):
+            os.listdir(mount.path)
+        self.assertIn(f"user {NOBODY} has mounted it", run(
+            "env", "-u", "PLUMERIA_RUN", PLUMERIA, "status", mount.path, check=False).stderr)
+        run(*self.plumeria, "umount", mount.path)
+        self.assertIn("user_allow_other", self.refusal(
+            "mount", self.store, self.point("open"), "-o", "allow_other", "--foreground"))
+        (self.home / "fuse.conf").write_text("user_allow_other\n")
+        self.assertEqual(os.listdir(self.mount(self.store, "open", "-o", "allow_other").path), [])
+
+    def test_flags_are_set_at_the_mount_and_cannot_be_changed(self):
+        mount = self.mount(self.store, "m", "-o", "ro,noexec,strictatime,suid")
+        flags = run("findmnt", "-no", "VFS-OPTIONS", mount.path).stdout.strip().split(",")
+        self.assertLessEqual({"ro", "noexec", "nosuid", "nodev"}, set(flags))
+        self.assertIn("needs root",
+                      self.refusal("mount", self.store, mount.path, "-o", "remount,rw"))
+
+    def test_what_is_missing_is_named(self):
+        mounting = ("mount", self.store, self.point("m"), "--foreground")
+        self.assertIn("package fuse3", run("env", "PATH=/nowhere", "/usr/bin/setpriv",
+                                           *self.plumeria[1:], *mounting, check=False).stderr)
+        (self.home / "of-root").mkdir()
+        self.assertIn("no write access",
+                      self.refusal("mount", self.store, self.home / "of-root", "--foreground"))
+        (self.home / "dev/fuse").chmod(0o600)
+        self.assertIn("0666", self.refusal(*mounting))
+
+    def test_a_busy_mount_stays_until_a_signal_ends_it(self):
+        mount = self.mount(self.store, "m")
+        holder = self.hands()
+        holder.do(os.setgid, NOBODY)
+        holder.do(os.setuid, NOBODY)
+        holder.do(pathlib.Path.write_text, mount / "file", "kept")
+        holder.do(os.chdir, mount.path)
+        self.assertEqual(run(*self.plumeria, "umount", mount.path, check=False).returncode, 3)
+        mount.signal(signal.SIGTERM)
+        self.eventually(lambda: str(mount.path) not in harness.mount_table(), 10, "it is detached")
+        if (harness.FUSE_CONNECTIONS / str(mount.connection)).exists():
+            mount.signal(signal.SIGTERM)  # The daemon aborts its connection.
+        else:
+            holder.kill()
+        self.assertEqual(mount.wait(), 0)
+        again = self.mount(self.store, "again")
+        self.assertEqual(run(*AS_NOBODY, "cat", again / "file").stdout, "kept")
+
+    def test_the_mount_of_a_dead_daemon_is_cleared_away(self):
+        self.mount(self.store, "m").kill()
+        point, log = self.home / "m", self.home / "log"
+        self.world.cleanups.append(lambda: harness.clean_up_after_death(self.home / "run"))
+        run(*self.plumeria, "mount", self.store, point, "--log", log, "--pid-file", f"{log}.pid")
+        run(*AS_NOBODY, "touch", point / "file")
+        os.kill(int(pathlib.Path(f"{log}.pid").read_text(encoding="ascii")), signal.SIGKILL)
+        self.eventually(lambda: "has died" in run(*self.plumeria, "status", point,
+                                                  check=False).stderr, 10, "it is dead")
+        self.assertIn("had died", run(*self.plumeria, "umount", point).stderr)
+        self.assertNotIn(str(point), harness.mount_table())
+
+    def test_a_user_cannot_unmount_what_root_has_mounted(self):
+        mount = self.world.mount(self.world.mkfs("of-root"), "m")
+        self.assertIn("user 0 has mounted it", self.refusal("umount", mount.path))
+        self.assertEqual(os.listdir(mount.path), [])
+
+
+if __name__ == "__main__":
+    harness.main()
