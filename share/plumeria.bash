@@ -9,7 +9,7 @@ _plumeria_options() {
       "fsck logdump bench version --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
-    mount) echo "--tls -o --cache-size --name-cache --coordinator-listen $ceph $daemon" ;;
+    mount) echo "--tls -o --cache-size --coordinator-listen $ceph $daemon" ;;
     umount) echo "--lazy -l --timeout" ;;
     serve) echo "--tls --insecure --listen --lease --revoke-deadline $daemon" ;;
     lockd) echo "--tls --insecure --store --listen --address --revoke-deadline $ceph $daemon" ;;
@@ -19,7 +19,7 @@ _plumeria_options() {
     "cert issue") echo "--days $ceph" ;;
     "snapshot create" | "snapshot list") echo "--tls --json $ceph" ;;
     "snapshot delete") echo "--tls $ceph" ;;
-    "snapshot mount") echo "--tls -o --cache-size --name-cache $ceph $daemon" ;;
+    "snapshot mount") echo "--tls -o --cache-size $ceph $daemon" ;;
     status) echo "--tls --json $ceph" ;;
     lock) echo "--tls --store --table --range --try $ceph" ;;
     locks) echo "--tls --store --table --json $ceph" ;;
@@ -41,7 +41,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -P "$before" \
         -W "ro rw suid nosuid dev nodev exec noexec noatime remount nonempty nosyncfs snapshot=
-          ceph_conf= ceph_user= ceph_keyring=" -- "${current##*,}")
+          idmap allow_other ceph_conf= ceph_user= ceph_keyring=" -- "${current##*,}")
       ;;
     --log)
       compopt -o filenames
@@ -55,7 +55,6 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")
       ;;
-    --name-cache) mapfile -t COMPREPLY < <(compgen -W "auto always never" -- "$current") ;;
     --listen) mapfile -t COMPREPLY < <(compgen -W "127.0.0.1:7411" -- "$current") ;;
     --label | --log-size | --inode-size | --lease | --cache-size | --timeout | --nice | --store | \
       --address | --table | --findings | --snapshot | --slot | --files | --size | --threads | \
