@@ -154,6 +154,8 @@ void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   kernel_.names.remove(to);
   place(target, from);
   place(source, to);
+  moves_.moved_here(target, from);
+  moves_.moved_here(source, to);
   if (kernel_.is_alone() || (source == moved && target == exchanged)) return;
   for (const fs::InodeNumber inode : {source, moved, target, exchanged}) {
     if (!kernel_.inodes.is_directory(inode)) continue;

@@ -50,6 +50,7 @@ Duration DirectoryMoves::blocked_for(fs::InodeNumber directory, fs::InodeNumber 
   const auto found = moves_.find(directory);
   if (found == moves_.end() || found->second.call == nullptr) return {};
   const Move& move = found->second;
+  if (kernel_.connection.replies().is_waiting(move.call->thread())) return {};
   if (move.parent == parent) return move.call->asleep_for(kernel_.now());
   return move.refused_since ? kernel_.now() - *move.refused_since : Duration();
 }
@@ -58,6 +59,14 @@ Task<void> DirectoryMoves::wait(fs::InodeNumber directory) {
   const auto is_over = [this, directory] { return !is_following(directory); };
   const bool has_ended = co_await kernel_.connection.poll(follow_timeout, is_over, &ended_);
   if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
+}
+
+void DirectoryMoves::moved_here(fs::InodeNumber directory, fs::Dentry to) {
+  const auto found = moves_.find(directory);
+  if (found == moves_.end()) return;
+  found->second.old_place = {Name(to), kernel_.now()};
+  found->second.parent = to.parent;
+  found->second.is_outdated = true;
 }
 
 void DirectoryMoves::met_by(std::uint32_t thread, fs::InodeNumber directory) {
@@ -74,9 +83,9 @@ Task<void> DirectoryMoves::delay(Request request) {
   const fs::InodeNumber inode = request.inode;
   bool is_first = false;
   for (auto& [directory, move] : moves_) {
-    if (move.parent == inode && move.met_by.contains(request.thread)) {
+    if (move.met_by.contains(request.thread) && (request.thread != 0 || move.parent == inode)) {
       if (request.thread != 0) move.met_by.erase(request.thread);
-      co_return co_await wait_for_second_try(directory, inode);
+      co_return co_await wait_for_second_try(directory);
     }
     const bool is_parent =
         move.parent == inode || (move.refused_since && move.old_place.from.parent == inode);
@@ -91,10 +100,10 @@ Task<void> DirectoryMoves::delay(Request request) {
 
 // If the move sleeps on the new parent's lock, the caller either holds that lock or will get it
 // after the move.
-Task<void> DirectoryMoves::wait_for_second_try(fs::InodeNumber directory, fs::InodeNumber parent) {
+Task<void> DirectoryMoves::wait_for_second_try(fs::InodeNumber directory) {
   const auto is_over = [=, this] {
-    return !is_following(directory) || (blocked_for(directory, parent) >= stuck_timeout &&
-                                        !kernel_.connection.replies().may_lock(parent));
+    return !is_following(directory) ||
+           blocked_for(directory, moves_.at(directory).parent) >= stuck_timeout;
   };
   const bool has_ended = co_await kernel_.connection.poll(cache_timeout_max, is_over, &ended_);
   if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
@@ -125,7 +134,7 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
           [&device = connection.device(), steps = *path] { return walk_path(device, steps); });
       error = co_await ThreadPool::finish(move.call);
       // Also after a failure, so that not every GETATTR tries again.
-      if (kernel_.inodes.is_directory(directory)) {
+      if (!move.is_outdated && kernel_.inodes.is_directory(directory)) {
         kernel_.names.add(directory, /*is_directory=*/true, {move.parent, path->back().name});
       }
     }

@@ -42,8 +42,9 @@ class DirectoryMoves {
   Duration blocked_for(fs::InodeNumber directory, fs::InodeNumber parent);
   // Waits until the directory has been followed, for follow_timeout at most.
   Task<void> wait(fs::InodeNumber directory);
-  // A LOOKUP of the thread has found the directory. Its next GETATTR of the parent waits for the
-  // move.
+  // A rename of this mount has made the kernel move the directory.
+  void moved_here(fs::InodeNumber directory, fs::Dentry to);
+  // A LOOKUP of the thread has found the directory. Its next GETATTR waits for the move.
   void met_by(std::uint32_t thread, fs::InodeNumber directory);
   // The thread has sent the last request of a call.
   void call_ends(std::uint32_t thread);
@@ -69,7 +70,7 @@ class DirectoryMoves {
 
   Task<void> follow(fs::InodeNumber directory);
   void set_parent(Move& move, fs::InodeNumber parent);
-  Task<void> wait_for_second_try(fs::InodeNumber directory, fs::InodeNumber parent);
+  Task<void> wait_for_second_try(fs::InodeNumber directory);
   // Empty if the directory has been removed. Errc::stale: it was renamed meanwhile.
   Task<Result<std::vector<PathStep>>> path_to(fs::InodeNumber directory);
   Task<Result<std::string>> name_in_parent(fs::InodeNumber directory, fs::InodeNumber parent);

@@ -51,6 +51,11 @@ void Replies::expect(const Request& request) {
   unanswered_[request.unique] = {request.opcode, request.thread, request.inode, request.new_parent};
 }
 
+bool Replies::is_waiting(std::uint32_t thread) const {
+  return std::ranges::any_of(unanswered_,
+                             [thread](const auto& entry) { return entry.second.thread == thread; });
+}
+
 bool Replies::may_lock(fs::InodeNumber directory) const {
   return std::ranges::any_of(unanswered_, [directory](const auto& entry) {
     const Unanswered& request = entry.second;

@@ -52,6 +52,7 @@ class Replies {
   // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
   // the directory locked in the kernel.
   bool may_lock(fs::InodeNumber directory) const;
+  bool is_waiting(std::uint32_t thread) const;  // for a reply
 
   // Null if the request is answered, or must not be killed. Valid until the next call.
   const Unanswered* find_killable(std::uint64_t unique) const;
