@@ -582,6 +582,20 @@ TEST_F(SleepyClerkCoreTest, LocksThatSleepAreGivenBackOneAfterTheOther) {
   EXPECT_TRUE(std::is_sorted(given_back.begin(), given_back.end()));
 }
 
+TEST_F(SleepyClerkCoreTest, OpenLocksAreNeitherCountedNorGivenBack) {
+  for (std::uint64_t i = 0; i < 20; ++i) hold({lock::LockClass::open, i}, Mode::shared);
+  for (std::uint64_t i = 0; i < 40; ++i) {
+    take({lock::LockClass::inode, i}, Mode::shared);
+    for (const Effect& effect : std::exchange(out_, {})) {
+      if (effect.kind != Effect::Kind::prepare_release) continue;
+      EXPECT_GE(i, 10u);
+      EXPECT_EQ(effect.name.lock_class, lock::LockClass::inode);
+      core_.released(now_, effect.name, out_);
+    }
+  }
+  EXPECT_LT(core_.held_shared(), 20u + 20u);
+}
+
 TEST(LeaseKeeperTest, CountsFromBeforeTheRenewalWasSent) {
   LeaseKeeper keeper;
   const lock::LeaseTerms terms{10s, 1000};
