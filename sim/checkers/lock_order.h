@@ -13,9 +13,8 @@
 //
 // Exempt from the order:
 //
-//   - Open locks that are held shared. They stay with an open file until it is closed, whatever
-//     else is locked meanwhile. A mount that wants one exclusively, to reclaim the file, only
-//     tries, so nothing ever waits for a holder.
+//   - Open locks that are held shared. A mount that wants one exclusively only tries, so nothing
+//     ever waits for a holder.
 //   - The lock of a mount's slot, which the mount holds all its life. Other mounts only try it, or
 //     wait for it before they hold any other lock.
 //   - The lock that prepares a snapshot, snapshot:1, which is taken before the freeze lock,

@@ -129,6 +129,40 @@ Task<Status> Kernel::check_entries(InodeNumber directory) {
   co_return Status{};
 }
 
+// --- Renames by other mounts ---------------------------------------------------------------------
+
+// The lookups may wait for the next lease, which does not begin before this has returned.
+Task<void> Kernel::follow_rename(InodeNumber directory) {
+  const auto is_done = std::make_shared<bool>(false);
+  const TimePoint deadline = now() + fuse::follow_timeout;
+  tasks_.spawn(look_up_new_path(directory, is_done));
+  while (!*is_done && now() < deadline) co_await sleep_for(world_, 1ms);
+}
+
+// Unlike the daemon, it does not try again if the directory moves on meanwhile.
+Task<void> Kernel::look_up_new_path(InodeNumber directory, std::shared_ptr<bool> is_done) {
+  const Result<std::string> path = co_await true_path_of(directory);
+  if (path) (void)co_await find(*path);
+  *is_done = true;
+}
+
+Task<Result<std::string>> Kernel::true_path_of(InodeNumber directory) {
+  std::string path;
+  for (InodeNumber inode = directory; inode != fs::root_inode;) {
+    co_await request_time();
+    CO_TRY(auto found, co_await operations_->getattr(inode));
+    found.pins.clear();
+    const InodeNumber parent = found.value.parent;
+    CO_TRY(const auto listing, co_await operations_->readdir(parent, 0, 1u << 20, false));
+    const auto entry = std::ranges::find(listing.value, inode, &fs::DirectoryEntry::inode);
+    if (entry == listing.value.end() || entry->name == "." || entry->name == "..")
+      co_return fail(Errc::stale);
+    path = path.empty() ? entry->name : entry->name + "/" + path;
+    inode = parent;
+  }
+  co_return path;
+}
+
 // --- FORGET --------------------------------------------------------------------------------------
 
 // The last Use may end in the middle of anything, also while the process is destroyed.

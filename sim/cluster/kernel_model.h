@@ -168,6 +168,8 @@ class Kernel final : public mount::KernelCache {
   // Evicts all dentries, and with them every inode that is not in use.
   void drop_caches();
   InodeNumber inode_of(Descriptor descriptor) const;
+  // As getcwd(2), which sends no request. The path begins with a slash.
+  std::string path_of(InodeNumber directory) const { return names_.path_of(directory); }
   // For checkers: "attributes" or "pages", if they would be served without asking the mount, and
   // otherwise nothing. No dentry is served without the attributes of its directory.
   std::string what_is_cached(InodeNumber inode) const;
@@ -189,6 +191,7 @@ class Kernel final : public mount::KernelCache {
   std::vector<InodeNumber> cached_inodes() const override { return known_.all(); }
   bool is_directory(InodeNumber inode) const override { return known_.is_directory(inode); }
   void prune(InodeNumber inode) override;
+  Task<void> follow_rename(InodeNumber directory) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
   bool is_rename_source(fs::Dentry dentry, InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNumber exchanged) override;
@@ -298,6 +301,8 @@ class Kernel final : public mount::KernelCache {
   Use use_of(InodeNumber inode);
   void evict(InodeNumber inode);
   Task<void> prune_soon(InodeNumber inode);
+  Task<void> look_up_new_path(InodeNumber directory, std::shared_ptr<bool> is_done);
+  Task<Result<std::string>> true_path_of(InodeNumber directory);
 
   // kernel_names.cc
   Task<Result<Resolved>> resolve(std::string path);
