@@ -101,7 +101,7 @@ Task<Result<Operations::LookupReply>> NameLookup::lookup_by_number(InodeNumber i
     if (inode != root_inode) inode = InodeNumber{view.parent()};
   }
   CO_TRY(Covered<Attributes> found, co_await attributes_.getattr(inode));
-  // The kernel asks only if it does not have the inode, so a removed one is just waiting to be freed.
+  // The kernel asks only if it does not have the inode, so a removed one only waits to be freed.
   const FileState* file = core_.find_file(inode);
   if (found.value.links == 0 && (file == nullptr || file->handles == 0)) {
     co_return fail(Errc::stale);

@@ -1,5 +1,5 @@
 // The offsets that readdir hands out (docs/format.md, "Offsets"). They fit into 31 bits, because no
-// request tells whether the caller is a 32-bit program. They follow from the entries' cookies alone,
+// request tells whether the caller is a 32-bit program. They follow from the cookies alone,
 // so they are valid for every handle and every mount. Does no I/O.
 //
 // The upper 31 bits of a cookie would not do: in a directory of 100,000 entries two have the same,

@@ -349,7 +349,7 @@ Task<Result<bool>> Orphans::confirm(InodeNumber inode) {
 }
 
 // If the inode is free or has links, this drops its entry and returns an empty reference. Requires:
-// the inode is pinned, or an operation that removes its last link meanwhile would rely on the entry.
+// the inode is pinned, or an unlink of its last link meanwhile would rely on the dropped entry.
 Task<Result<BlockRef>> Orphans::load_orphan(InodeNumber inode) {
   CO_TRY(BlockRef block,
          co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode)));

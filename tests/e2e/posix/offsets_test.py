@@ -10,7 +10,7 @@ import unittest
 import harness
 
 libc = ctypes.CDLL(None, use_errno=True)
-LISTER = r"""
+SOURCE = r"""
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
@@ -54,11 +54,11 @@ class Offsets(harness.SharedCase):
         return sorted([".", "..", *names])
 
     def check_32_bit_listing(self, count, side):
-        lister = self.world.directory / "lister"
-        lister.with_suffix(".c").write_text(LISTER)
-        harness.run("gcc", "-m32", "-o", lister, lister.with_suffix(".c"))
+        program = self.world.directory / "program"
+        program.with_suffix(".c").write_text(SOURCE)
+        harness.run("gcc", "-m32", "-o", program, program.with_suffix(".c"))
         names = self.fill(count)
-        self.assertEqual(sorted(harness.run(lister, side, timeout=200).stdout.split()), names)
+        self.assertEqual(sorted(harness.run(program, side, timeout=200).stdout.split()), names)
 
     @unittest.skipUnless(platform.machine() == "x86_64", "needs gcc -m32")
     def test_a_32_bit_program_lists_a_directory(self):
