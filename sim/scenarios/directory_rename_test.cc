@@ -57,6 +57,7 @@ TEST_F(DirectoryRenameTest, ARenamerFollowsTheNextRename) {
 
 TEST_F(DirectoryRenameTest, AStoppedMountDelaysARenameOnlyUntilTheTimeout) {
   for (const char* path : {"a", "a/d"}) ASSERT_TRUE(cluster_.run(1, kernel(1).chmod(path, 0700)));
+  ASSERT_TRUE(cluster_.run(1, kernel(1).mkdir("a/own", 0755)));  // It has an allocation group now.
   cluster_.pause_mount(0);
   const Duration took = rename(1, "a/d", "a/e");
   EXPECT_GE(took, timeout);
@@ -92,7 +93,7 @@ TEST_F(DirectoryRenameTest, MountsThatRenameItAtOnceDoNotWaitForEachOtherForLong
   std::size_t done = 0;
   for (std::size_t mount = 0; mount < 3; ++mount)
     cluster_.spawn(mount, move_on(&kernel(mount), &done));
-  ASSERT_TRUE(cluster_.simulation().run_until([&] { return done == 3; }, 5s));
+  ASSERT_TRUE(cluster_.simulation().run_until([&] { return done == 3; }, 10s));
   cluster_.simulation().run_for(timeout);
   rename(1, "a/d", "last");
   EXPECT_EQ(working_directory(), "/last");

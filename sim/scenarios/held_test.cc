@@ -12,13 +12,18 @@ namespace plumeria::sim::held_test {
 namespace {
 
 constexpr Duration retries = 12s;  // in which what nobody holds is reclaimed
-constexpr std::size_t file_size = 1u << 20;
+constexpr std::size_t chunk = 1u << 20;
+constexpr std::size_t file_size = 4 * chunk;  // more than a log, whose space an unmount frees too
 
 class HeldTest : public testing::Test {
  protected:
   HeldTest() {
     cluster_.start();
-    inode_ = make("file", file_size);
+    for (std::size_t at = chunk; at < file_size; at += chunk) {
+      CHECK(
+          cluster_.run(0, write_file(&cluster_.kernel(0), "file", Bytes(chunk, std::byte{7}), at)));
+    }
+    inode_ = make("file", chunk);
   }
 
   InodeNumber make(const std::string& name, std::size_t size) {
@@ -35,7 +40,7 @@ class HeldTest : public testing::Test {
   bool exists(InodeNumber inode) {
     return cluster_.run(0, operations().getattr(inode)).has_value();
   }
-  clerk::ClerkStatus clerk(std::size_t mount) { return cluster_.mount(mount).status().clerk; }
+  std::uint64_t requests() { return cluster_.mount(0).status().clerk.requests; }
 
   Cluster cluster_{{.mounts = 2, .disk = {.capacity = 40u << 20}}};
   InodeNumber inode_{};
@@ -75,16 +80,16 @@ TEST_P(HeldAndRemovedTest, AnUnmountFreesWhatIsMerelyCached) {
 TEST_P(HeldAndRemovedTest, AWriteOnAFullDiskWaitsForTheForget) {
   Kernel& remover = cluster_.kernel(GetParam());
   for (int i = 0;; ++i) {
-    if (!cluster_.run(GetParam(), write_file(&remover, absl::StrCat(i), Bytes(file_size / 4))))
-      break;
+    if (!cluster_.run(GetParam(), write_file(&remover, absl::StrCat(i), Bytes(chunk / 4)))) break;
     ASSERT_TRUE(cluster_.run(GetParam(), remover.sync()));
   }
-  const auto let_go = [](World world, Kernel::Used) -> Task<void> {
+  const auto let_go = [](World world, Kernel::Used path) -> Task<void> {
     co_await sleep_for(world, 50ms);
+    path = {};
   };
   cluster_.spawn(0, let_go(cluster_.node(0).world(), hold()));
   remove(GetParam());
-  EXPECT_TRUE(cluster_.run(GetParam(), write_file(&remover, "0", Bytes(file_size / 2))));
+  EXPECT_TRUE(cluster_.run(GetParam(), write_file(&remover, "0", Bytes(chunk))));
 }
 
 INSTANTIATE_TEST_SUITE_P(ByMount, HeldAndRemovedTest, testing::Values(0, 1));
@@ -133,9 +138,9 @@ TEST_F(HeldTest, ItIsProtectedAgainAfterALostLease) {
 TEST_F(HeldTest, OnlyTheFirstHandOverRequestsTheOpenLock) {
   const auto requests_of_hand_over = [this] {
     CHECK(cluster_.run(0, cluster_.kernel(0).chmod("file", 0600)));
-    const std::uint64_t before = clerk(0).requests;
+    const std::uint64_t before = requests();
     CHECK(cluster_.run(1, cluster_.kernel(1).chmod("file", 0644)));
-    return clerk(0).requests - before;
+    return requests() - before;
   };
   EXPECT_EQ(requests_of_hand_over(), 1u);
   EXPECT_EQ(requests_of_hand_over(), 0u);
@@ -145,10 +150,10 @@ TEST_F(HeldTest, RemovingCachedFilesDoesNotSendTheirLocksBack) {
   constexpr int count = 50;
   std::vector<InodeNumber> inodes;
   for (int i = 0; i < count; ++i) inodes.push_back(make(absl::StrCat(i), 1));
-  const std::uint64_t before = clerk(0).requests;
+  const std::uint64_t before = requests();
   for (int i = 0; i < count; ++i) remove(1, absl::StrCat(i));
   wait(1s);
-  EXPECT_LE(clerk(0).requests - before, count + 2u);  // the open locks
+  EXPECT_LE(requests() - before, count + 2u);  // the open locks
   for (const InodeNumber inode : inodes) EXPECT_FALSE(exists(inode));
 }
 
