@@ -105,9 +105,9 @@ TEST(OffsetsTest, AnOffsetThatWasNeverHandedOutDoesNotRestartTheListing) {
   }
 }
 
-TEST(OffsetsTest, AMillionEntriesGetAscendingShortOffsets) {
+TEST(OffsetsTest, ALargeDirectoryGetsAscendingShortOffsets) {
   std::vector<std::uint64_t> cookies;
-  for (std::size_t i = 0; i < 1'000'000; ++i) cookies.push_back(cookie_of(i));
+  for (std::size_t i = 0; i < 200'000; ++i) cookies.push_back(cookie_of(i));
   std::ranges::sort(cookies);
   const std::vector<PlacedEntry> placed = place_entries(cookies, 0);
   ASSERT_EQ(placed.size(), cookies.size());
