@@ -94,15 +94,18 @@ class KilledCalls(harness.Case):
             self.addCleanup(callers[name].kill)
             for path in (name, f"{name}/d", f"{name}/f"):
                 os.utime(self.b / path)
-            if is_cached:
-                state_of(self.a / name)
-                os.listdir(self.a / name / "d")
+            for mount in (self.a, self.b) if is_cached else ():
+                state_of(mount / name)
+                os.listdir(mount / name / "d")
         self.before = state_of(self.b / name)
         return callers
 
     def kill(self, callers):
         self.start.set()
-        self.wait_for_requests(len(callers))
+        try:
+            self.wait_for_requests(len(callers))
+        finally:
+            self.assertEqual([name for name in callers if not callers[name].is_alive()], [])
         for caller in callers.values():
             caller.kill()
         for name, caller in callers.items():
