@@ -5,7 +5,8 @@ add_layer(fuse
   SOURCES page_size.cc session.cc
     cache/attribute_cache.cc cache/dentry_cache.cc cache/directory_checks.cc
     cache/directory_moves.cc cache/kernel_cache.cc cache/kernel_sizes.cc cache/kernel_state.cc
-    cache/lease_invalidation.cc cache/page_cache.cc cache/reloader.cc cache/request_gates.cc
+    cache/lease_invalidation.cc cache/page_cache.cc cache/pruner.cc cache/reloader.cc
+    cache/request_gates.cc
     connection/connection.cc connection/control_files.cc connection/device.cc connection/encode.cc
     connection/errno.cc connection/fusermount.cc
     connection/mount_flags.cc connection/mount_table.cc connection/replies.cc

@@ -82,6 +82,10 @@ RenameRaces::Decision DentryCache::judge(const Request& request, fs::Dentry dent
                                          const fs::Attributes& file, bool is_parent_cached) {
   if (kernel_.is_alone() || is_dot(dentry.name) || !has_one_name(file)) return {};
   if (moves_.is_mover(request.thread)) return {};
+  // To refuse the revalidation of a directory would detach what is mounted inside it. No rename can
+  // have it under another name, because a directory has only one dentry.
+  const bool is_in_place = S_ISDIR(file.mode) && kernel_.names.inode_at(dentry) == file.inode;
+  if (is_in_place && !moves_.is_refused(file.inode)) return {};
   notices_move(request, file);
   const RenameRaces::Decision decision =
       races_.decide(kernel_.now(), request.thread, dentry, file.inode,
@@ -169,23 +173,6 @@ void DentryCache::revoked(fs::InodeNumber directory) { table_.revoked(kernel_.no
 Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
   moves_.start(directory);
   return moves_.wait(directory);
-}
-
-void DentryCache::prune(fs::InodeNumber inode) {
-  to_prune_.insert(inode);
-  if (pruning_.running() == 0) pruning_.spawn(prune_queued());
-}
-
-// One thread does it for all, so that the removal of a large tree does not start thousands.
-Task<void> DentryCache::prune_queued() {
-  while (!to_prune_.empty() && !kernel_.connection.has_ended()) {
-    const fs::InodeNumber inode = to_prune_.extract(to_prune_.begin()).value();
-    std::vector<Name> names = kernel_.names.names_of(inode);
-    if (names.empty()) continue;
-    const int error =
-        co_await ThreadPool::finish(invalidate_dentries(kernel_.connection, std::move(names)));
-    if (error != 0) kernel_.report_failure(inode, "drop a removed file", error);
-  }
 }
 
 void DentryCache::forget(fs::InodeNumber inode) {

@@ -7,8 +7,6 @@
 // Ownership  Borrows the KernelState.
 #pragma once
 
-#include <set>
-
 #include "fuse/cache/directory_checks.h"
 #include "fuse/cache/directory_moves.h"
 #include "fuse/cache/kernel_state.h"
@@ -54,24 +52,20 @@ class DentryCache {
   // The caller invalidates the attributes of the directory, or of all, next.
   void revoked(fs::InodeNumber directory);
   void revoke_all() { table_.revoke_all(); }
-  // See mount::KernelCache and fs::Upcalls.
+  // See fs::Upcalls.
   Task<void> follow_rename(fs::InodeNumber directory);
-  void prune(fs::InodeNumber inode);
   void forget(fs::InodeNumber inode);
 
  private:
   bool has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const;
   void place(fs::InodeNumber inode, fs::Dentry dentry);
   Task<Status> wait_for_moves_and_check(Request request);
-  Task<void> prune_queued();
 
   KernelState& kernel_;
   DentryTable table_;
   RenameRaces races_;
   DirectoryMoves moves_;
   DirectoryChecks checks_;
-  std::set<fs::InodeNumber> to_prune_;
-  TaskScope pruning_;
 };
 
 }  // namespace plumeria::fuse

@@ -75,9 +75,13 @@ Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, 
     if (!kernel_.is_alone() && kernel_.inodes.is_directory(inode)) followed.push_back(inode);
   }
   for (const fs::InodeNumber inode : followed) moves_.start(inode);
-  if (!followed.empty()) co_await wait_for_moves(directory, std::move(followed), check);
-  // A move may have replaced a stale dentry with a true one.
-  std::erase_if(dentries, [this](const Name& name) { return !table_.is_stale(name.dentry()); });
+  const bool have_moved = co_await wait_for_moves(directory, std::move(followed), check);
+  // A move may have replaced a stale dentry with a true one. If it is still running, the old name
+  // has timed out by now.
+  std::erase_if(dentries, [&](const Name& name) {
+    return !table_.is_stale(name.dentry()) ||
+           (!have_moved && moves_.is_following(kernel_.names.inode_at(name.dentry())));
+  });
   if (!dentries.empty()) co_await invalidate(directory, std::move(dentries), check);
   for (const std::string& name : table_.end_check(directory, std::move(stale), begun.stamp)) {
     kernel_.names.remove({directory, name});
@@ -85,7 +89,7 @@ Task<Status> DirectoryChecks::compare_and_invalidate(fs::InodeNumber directory, 
   co_return Status();
 }
 
-Task<void> DirectoryChecks::wait_for_moves(fs::InodeNumber directory,
+Task<bool> DirectoryChecks::wait_for_moves(fs::InodeNumber directory,
                                            std::vector<fs::InodeNumber> moved, Check* check) {
   const auto have_moved = [&] {
     std::erase_if(moved, [this](fs::InodeNumber inode) { return !moves_.is_following(inode); });
@@ -93,7 +97,10 @@ Task<void> DirectoryChecks::wait_for_moves(fs::InodeNumber directory,
       release_holder(directory, moves_.blocked_for(moved.front(), directory), check);
     return moved.empty();
   };
-  (void)co_await kernel_.connection.poll(reply_timeout, have_moved, &moves_.ended());
+  const bool has_ended = co_await kernel_.connection.poll(cache_timeout_max + stuck_timeout,
+                                                          have_moved, &moves_.ended());
+  if (!has_ended) kernel_.report_expired_wait(moved.front(), "the kernel to follow a rename");
+  co_return has_ended;
 }
 
 void DirectoryChecks::release_holder(fs::InodeNumber directory, Duration blocked, Check* check) {

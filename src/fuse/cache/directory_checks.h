@@ -52,7 +52,7 @@ class DirectoryChecks {
 
   Task<void> run(fs::InodeNumber directory, std::shared_ptr<Check> check);
   Task<Status> compare_and_invalidate(fs::InodeNumber directory, Check* check);
-  Task<void> wait_for_moves(fs::InodeNumber directory, std::vector<fs::InodeNumber> moved,
+  Task<bool> wait_for_moves(fs::InodeNumber directory, std::vector<fs::InodeNumber> moved,
                             Check* check);
   void release_holder(fs::InodeNumber directory, Duration blocked, Check* check);
   Task<void> invalidate(fs::InodeNumber directory, std::vector<Name> stale, Check* check);

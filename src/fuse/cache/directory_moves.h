@@ -32,6 +32,10 @@ class DirectoryMoves {
   // Starts to follow the directory. `parent`: where it is now, if that is known.
   void start(fs::InodeNumber directory, fs::InodeNumber parent = no_inode);
   bool is_following(fs::InodeNumber directory) const { return moves_.contains(directory); }
+  // Whether the kernel has refused its move so far.
+  bool is_refused(fs::InodeNumber directory) const {
+    return is_following(directory) && moves_.at(directory).refused_since.has_value();
+  }
   // Whether this directory is being followed, or is a parent that a move needs. Its attributes must
   // not be cached then.
   bool concerns(fs::InodeNumber directory) const;

@@ -11,6 +11,14 @@ void CacheParts::heard_from(const Request& request) {
   kernel.in_flight.heard_from(request.thread);
   sizes.heard_from(request);
   dentries.heard_from(request);
+  const bool is_for_owner = request.opcode == FUSE_SETATTR || request.opcode == FUSE_SETXATTR ||
+                            request.opcode == FUSE_REMOVEXATTR;
+  const bool is_unseen =
+      kernel.options.allows_idmap || (request.thread == 0 && request.caller.uid != 0);
+  if (is_for_owner && is_unseen && !kernel.is_alone()) {
+    kernel.connection.replies().set_owner_checked(request.unique,
+                                                  kernel.inodes.owner(request.inode));
+  }
 }
 
 bool CacheParts::must_be_ignored(const fs::Attributes& file) {
@@ -112,7 +120,7 @@ bool KernelCache::is_directory(fs::InodeNumber inode) const {
 }
 
 void KernelCache::prune(fs::InodeNumber inode) {
-  if (is_serving()) parts_->dentries.prune(inode);
+  if (is_serving()) parts_->pruner.prune(inode);
 }
 
 // The kernel's own checks have to do for a caller that cannot be seen, or whose ids may be mapped.
@@ -123,6 +131,9 @@ bool KernelCache::trusts_kernel_about(const fs::Caller& caller) const {
 }
 
 bool KernelCache::acts_as_owner(const fs::Caller& caller, std::uint32_t uid) const {
+  // The kernel's check says nothing if another mount has changed the owner since it was told.
+  const auto checked = parts_->kernel.connection.replies().owner_checked(caller.request);
+  if (checked) return *checked == uid;
   return trusts_kernel_about(caller) || uid == caller.uid || overrides_owner(caller.thread, uid);
 }
 

@@ -23,6 +23,7 @@
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/lease_invalidation.h"
 #include "fuse/cache/page_cache.h"
+#include "fuse/cache/pruner.h"
 #include "fuse/cache/request_gates.h"
 #include "mount/kernel_cache.h"
 
@@ -52,6 +53,7 @@ struct CacheParts {
   LeaseInvalidation lease{kernel, gates, sizes, pages};
   AttributeCache attributes{kernel};
   DentryCache dentries{kernel};
+  Pruner pruner{kernel, sizes};
 };
 
 // Takes the calls of the mount and of the file system to the parts. Until begin(), the kernel has

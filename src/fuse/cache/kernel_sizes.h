@@ -47,6 +47,8 @@ class KernelSizes {
   // lock stays held, in a mode that allows RequestGates::may_cut_pages().
   Task<void> try_to_make_exact(fs::Attributes attributes, bool insists);
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
+  // See Reloader::reload().
+  Task<void> reload(fs::InodeNumber inode, ReloadBy by);
   // Before a reply that changes the size: no reload may be taken after it.
   Task<void> wait_for_reload(fs::InodeNumber inode);
 
@@ -79,7 +81,6 @@ class KernelSizes {
   const SizeBelief* belief_about(fs::InodeNumber inode) const;  // null: nothing to correct
   Task<void> wait_for_setter(fs::InodeNumber inode);
   Task<void> extend(fs::InodeNumber inode, std::uint64_t size);
-  Task<void> reload(fs::InodeNumber inode, ReloadBy by);
 
   KernelState& kernel_;
   RequestGates& gates_;

@@ -62,8 +62,12 @@ bool Connection::drain() {
   for (std::size_t i = 0; i < batch_requests_max && is_served_; ++i) {
     const Result<std::size_t> length = device_->read(buffer);
     if (!length) {
-      if (length.error().code != Errc::shut_down) log_error(length.error().message());
-      end();
+      if (length.error().code == Errc::shut_down) {
+        end();
+      } else {
+        log_error(length.error().message());
+        close();
+      }
       break;
     }
     if (*length == 0) break;

@@ -64,16 +64,27 @@ bool Replies::may_lock(fs::InodeNumber directory) const {
   });
 }
 
+std::optional<std::uint32_t> Replies::owner_checked(std::uint64_t unique) const {
+  const auto found = unanswered_.find(unique);
+  return found == unanswered_.end() ? std::nullopt : found->second.owner_checked;
+}
+
 const Replies::Unanswered* Replies::find_killable(std::uint64_t unique) const {
   const auto found = unanswered_.find(unique);
   return found != unanswered_.end() && found->second.is_killable ? &found->second : nullptr;
 }
 
+// The kernel invalidates a dentry, and so detaches what is mounted below it, after EINTR for a
+// removal or a rename. The caller never sees the error.
 void Replies::kill(std::uint64_t unique) {
   CHECK(find_killable(unique) != nullptr);
+  const std::uint32_t opcode = find_killable(unique)->opcode;
+  const bool removes_name = opcode == FUSE_UNLINK || opcode == FUSE_RMDIR ||
+                            opcode == FUSE_RENAME || opcode == FUSE_RENAME2;
+  const int error = removes_name ? EIO : EINTR;
   unanswered_.erase(unique);
   killed_.insert(unique);
-  write_reply(device_, unique, EINTR, {});
+  write_reply(device_, unique, error, {});
 }
 
 bool Replies::may_take_effect(std::uint64_t unique) {

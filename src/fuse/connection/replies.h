@@ -42,6 +42,7 @@ class Replies {
     std::uint32_t opcode = 0, thread = 0;
     fs::InodeNumber inode{}, new_parent{};
     bool is_killable = true;
+    std::optional<std::uint32_t> owner_checked;
   };
 
   Replies(os::RealExecutor& executor, const Device& device, ThreadPool& threads)
@@ -54,9 +55,15 @@ class Replies {
   bool may_lock(fs::InodeNumber directory) const;
   bool is_waiting(std::uint32_t thread) const;  // for a reply
 
+  // For a caller whose privileges cannot be seen: the owner that the kernel has checked it against.
+  void set_owner_checked(std::uint64_t unique, std::uint32_t owner) {
+    unanswered_.at(unique).owner_checked = owner;
+  }
+  std::optional<std::uint32_t> owner_checked(std::uint64_t unique) const;
+
   // Null if the request is answered, or must not be killed. Valid until the next call.
   const Unanswered* find_killable(std::uint64_t unique) const;
-  // Answers with EINTR. Requires: find_killable() finds the request.
+  // Answers with an error. Requires: find_killable() finds the request.
   void kill(std::uint64_t unique);
   // True from kill() until the handler's own reply.
   bool is_killed(std::uint64_t unique) const {

@@ -78,7 +78,11 @@ Task<void> AttributeRequests::getattr(Request request) {
     const bool is_covered = covers(found->pins, inode);
     const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
     if (is_exact && is_covered) cache_.sizes.is_up_to_date(inode);
-    if (cache_.must_be_ignored(attributes)) kernel_.invalidate_attributes(inode);
+    if (cache_.must_be_ignored(attributes)) {
+      kernel_.invalidate_attributes(inode);
+    } else {
+      kernel_.inodes.set_owner(attributes);
+    }
     kernel_.inodes.set_permissions(attributes);
     cache_.sizes.size_replied(inode, attributes.size);
     if (inode == fs::root_inode) cache_.sizes.reloader().remember_root(attributes);
@@ -148,12 +152,19 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
                          ? truncate(turn, request, changes, undoes_write)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   const Found done = co_await call;
+  // The kernel has checked against a former owner. It looks the path up again, and checks once
+  // more.
+  if (!done && done.error().code == Errc::not_permitted && replies_.owner_checked(request.unique)) {
+    co_return replies_.failed(request, ESTALE);
+  }
   if (!done) co_return replies_.failed(request, done.error());
   if (cache_.sizes.may_be_outdated(inode)) {
     co_await cache_.sizes.make_at_least(inode, done->value.size);
   }
   if (covers(done->pins, inode)) cache_.sizes.is_up_to_date(inode);
   kernel_.inodes.set_permissions(done->value);
+  kernel_.inodes.set_owner(done->value);
+  if (inode == fs::root_inode) cache_.sizes.reloader().remember_root(done->value);
   cache_.sizes.will_be(request, done->value.size);
   // The kernel takes these attributes even if they are invalidated before the caller runs again. So
   // they get no timeout.

@@ -29,6 +29,7 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
   const bool is_found = request.opcode == FUSE_LOOKUP || request.opcode == FUSE_READDIRPLUS;
   if (!is_found) cache_.attributes.changed(request.inode);
   cache_.sizes.entry_replied(attributes, /*is_new=*/kernel_.inodes.add(attributes));
+  if (covered.attributes) kernel_.inodes.set_owner(attributes);
   Timeouts timeouts;
   timeouts.attributes = cache_.attributes.grant(
       request, attributes, covered.attributes && cache_.dentries.lets_paths_pass(attributes),

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What a process holds stays alive: a file outlives its last name, whichever mount removes it, and
 a working directory follows another mount's rename. What a kernel merely caches keeps no space."""
+import ctypes
 import errno
 import os
 import pathlib
@@ -9,6 +10,7 @@ import time
 import harness
 
 SIZE = 8 << 20
+IN_DELETE_SELF = 0x400
 SETTLE = 0.6  # seconds in which a mount would free a removed file that nothing protects
 
 
@@ -156,6 +158,17 @@ class Space(harness.Case):
         os.rename(self.b / "f", self.b / "g")
         os.unlink(self.b / "g")
         self.eventually(self.is_back, 10, "the space comes back")
+
+    def test_a_file_that_is_only_watched_is_freed(self):
+        libc = ctypes.CDLL(None)
+        watcher = libc.inotify_init1(os.O_CLOEXEC)
+        try:
+            watch = libc.inotify_add_watch(watcher, bytes(self.a / "f"), IN_DELETE_SELF)
+            self.assertGreater(watch, 0)
+            os.unlink(self.b / "f")
+            self.eventually(self.is_back, 15, "the space comes back")
+        finally:
+            os.close(watcher)
 
     @harness.slow
     def test_a_held_file_is_freed_later_though_its_remover_has_left(self):

@@ -123,6 +123,20 @@ class KilledCalls(harness.Case):
         self.assertEqual(self.a.status()["kernel"]["failed_invalidations"], 0)
 
     @harness.not_on_a_pool("needs `serve`")
+    def test_a_killed_rename_leaves_what_is_mounted_inside(self):
+        self.pair(lease=120)
+        rename = {"rename": (os.O_RDONLY, lambda fd: os.rename("d", "e"))}
+        callers = self.prepare(rename, is_cached=True)
+        inner = self.a / "rename/d/inner"
+        os.mkdir(inner)
+        harness.run("mount", "-t", "tmpfs", "tmpfs", inner)
+        self.server.kill()
+        self.kill(callers)
+        self.restart_server()
+        self.assertTrue(os.path.ismount(inner))
+        harness.run("umount", inner)
+
+    @harness.not_on_a_pool("needs `serve`")
     def test_changes_just_after_the_server_has_died(self):
         self.pair(lease=120)
         callers = self.prepare(CHANGES | LOCKS, is_cached=True)

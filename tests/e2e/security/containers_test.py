@@ -63,6 +63,17 @@ class DaemonInAContainer(Coherence, harness.Case):
         server = self.world.serve(self.world.mkfs())
         return self.mount(server.address, "a"), self.mount(server.address, "b")
 
+    def test_a_former_owner_cannot_change_the_mode(self):
+        a, b = self.pair()
+        fd = self.open(a / "f", os.O_RDONLY | os.O_CREAT)
+        os.fchown(fd, NOBODY, NOBODY)
+        with harness.nobody():
+            os.fchmod(fd, 0o755)
+        os.chown(b / "f", 0, 0)
+        with harness.nobody():
+            self.assertRaises(OSError, os.fchmod, fd, 0o4755)
+        self.assertEqual(os.stat(b / "f").st_mode & 0o7777, 0o755)
+
     def test_it_serves_all_users_and_ends_without_a_warning(self):
         mount = self.mount(self.world.mkfs(), "m")
         mount.path.chmod(0o777)

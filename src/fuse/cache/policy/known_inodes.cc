@@ -6,8 +6,8 @@
 namespace plumeria::fuse {
 namespace {
 
-std::uint32_t permissions_of(const fs::Attributes& attributes) {
-  return static_cast<std::uint32_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
+std::uint16_t permissions_of(const fs::Attributes& attributes) {
+  return static_cast<std::uint16_t>(absl::HashOf(attributes.mode, attributes.uid, attributes.gid));
 }
 
 }  // namespace
@@ -18,6 +18,7 @@ std::optional<KnownInodes::Packed> KnownInodes::Packed::of(fs::InodeNumber inode
   return Packed{inode,
                 static_cast<std::uint32_t>(known.count),
                 static_cast<std::uint32_t>(known.generation),
+                known.owner,
                 known.permissions,
                 known.is_directory,
                 known.is_reused};
@@ -27,8 +28,12 @@ bool KnownInodes::add(const fs::Attributes& attributes) {
   Known& known = inodes_[attributes.inode];
   const bool is_new = known.count == 0 || known.generation != attributes.generation;
   if (is_new) {
-    known = {known.count, attributes.generation, permissions_of(attributes),
-             S_ISDIR(attributes.mode), known.count > 0};
+    known = {known.count,
+             attributes.generation,
+             attributes.uid,
+             permissions_of(attributes),
+             S_ISDIR(attributes.mode),
+             known.count > 0};
   }
   ++known.count;
   return is_new;
@@ -48,6 +53,16 @@ bool KnownInodes::remove(fs::InodeNumber inode, std::uint64_t count) {
 void KnownInodes::set_permissions(const fs::Attributes& attributes) {
   if (Known* known = inodes_.find(attributes.inode))
     known->permissions = permissions_of(attributes);
+}
+
+void KnownInodes::set_owner(const fs::Attributes& attributes) {
+  if (attributes.inode == fs::root_inode) owner_of_root_ = attributes.uid;
+  if (Known* known = inodes_.find(attributes.inode)) known->owner = attributes.uid;
+}
+
+std::uint32_t KnownInodes::owner(fs::InodeNumber inode) const {
+  const Known* known = inode == fs::root_inode ? nullptr : inodes_.find(inode);
+  return known == nullptr ? owner_of_root_ : known->owner;
 }
 
 bool KnownInodes::has_other_permissions(const fs::Attributes& attributes) const {

@@ -23,6 +23,9 @@ class KnownInodes {
 
   // The kernel is sure to take the mode, owner and group of these attributes.
   void set_permissions(const fs::Attributes& attributes);
+  // The kernel is given this owner, unless it ignores the reply.
+  void set_owner(const fs::Attributes& attributes);
+  std::uint32_t owner(fs::InodeNumber inode) const;
   // Whether it may have another mode, owner or group for this regular file.
   bool has_other_permissions(const fs::Attributes& attributes) const;
 
@@ -40,19 +43,22 @@ class KnownInodes {
  private:
   struct Known {
     std::uint64_t count = 0, generation = 0;
-    std::uint32_t permissions = 0;  // a hash
+    std::uint32_t owner = 0;
+    std::uint16_t permissions = 0;  // a hash
     bool is_directory = false, is_reused = false;
   };
   struct Packed {
     fs::InodeNumber inode{};
-    std::uint32_t count = 0, generation = 0, permissions = 0;
+    std::uint32_t count = 0, generation = 0, owner = 0;
+    std::uint16_t permissions = 0;
     bool is_directory = false, is_reused = false;
 
     static std::optional<Packed> of(fs::InodeNumber inode, const Known& known);
     fs::InodeNumber key() const { return inode; }
-    Known value() const { return {count, generation, permissions, is_directory, is_reused}; }
+    Known value() const { return {count, generation, owner, permissions, is_directory, is_reused}; }
   };
   PackedMap<fs::InodeNumber, Known, Packed> inodes_;
+  std::uint32_t owner_of_root_ = 0;
 };
 
 }  // namespace plumeria::fuse
