@@ -111,7 +111,7 @@ add_program_test(NAME sim.ace
 foreach(fault no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
-    live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
+    clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze
     fuse_dentries_not_checked)
   add_program_test(NAME planted.sim.${fault}
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py
