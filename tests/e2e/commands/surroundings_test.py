@@ -108,6 +108,8 @@ class Surroundings(harness.Case):
 
     def test_umount_waits_for_a_daemon_of_another_version(self):
         mount = self.world.mount(self.world.mkfs("old"), "a")
+        self.eventually(lambda: run(PLUMERIA, "status", mount.path, check=False).returncode == 0,
+                        10, "it listens")
         sockets = list(self.world.directory.glob("run/*.sock"))
         listening, written = harness.fork.Event(), harness.fork.Event()
         harness.fork.Process(target=listen_in_another_version, daemon=True,
@@ -157,18 +159,22 @@ class Surroundings(harness.Case):
     def test_a_lock_waits_while_no_thread_can_be_made(self):
         resource.setrlimit(resource.RLIMIT_STACK,
                            (8 * MIB, resource.getrlimit(resource.RLIMIT_STACK)[1]))
-        _, a, b = self.world.served_pair()
-        os.write(self.open(a / "f", os.O_CREAT | os.O_RDWR), b"data")
+        server = self.world.serve(self.world.mkfs())
+        # Asking the kernel about syncfs takes a thread, whose stack the C library would use again.
+        a, b = self.world.mount(server, "a", "-o", "nosyncfs"), self.world.mount(server, "b")
+        (b / "f").write_bytes(b"old")
+        self.assertEqual((a / "f").read_bytes(), b"old")  # Only pages need a thread to go.
         with open(f"/proc/{a.popen.pid}/statm", encoding="ascii") as file:
             size = int(file.read().split()[0]) * PAGE
         # No room for the stack of a thread.
         before = resource.prlimit(a.popen.pid, resource.RLIMIT_AS)
         resource.prlimit(a.popen.pid, resource.RLIMIT_AS, (size + 4 * MIB, before[1]))
-        reader = self.hands()
-        reader.begin((b / "f").read_bytes)
+        writer = self.hands()
+        writer.begin((b / "f").write_bytes, b"new")
         self.eventually(lambda: "cannot make a thread" in a.messages(), 10, "it says so")
         resource.prlimit(a.popen.pid, resource.RLIMIT_AS, before)
-        self.assertEqual(reader.result(), b"data")
+        writer.result()
+        self.assertEqual((a / "f").read_bytes(), b"new")
 
     def test_a_readdir_whose_buffer_does_not_come_holds_nobody_up(self):
         _, a, b = self.world.served_pair()
@@ -212,6 +218,9 @@ class Surroundings(harness.Case):
         mount = self.world.mount(self.world.mkfs(), "a")
         (mount / "f").write_bytes(b"x" * MIB)
         fd, buffer = self.open(mount / "f", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, MIB)
+        (mount / "mapped").write_bytes(b"m" * PAGE)
+        mapping = self.enterContext(mmap.mmap(self.open(mount / "mapped"), PAGE))
+        self.assertEqual(mapping[:1], b"m")  # From now on a buffer could be a page of this mount.
         before = written_by_first_thread(mount)
         for _ in range(16):
             self.assertEqual(os.preadv(fd, [buffer], 0), MIB)
