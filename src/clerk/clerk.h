@@ -77,9 +77,9 @@ class RevokeHandler {
   virtual Task<void> prepare_release(LockName name, Mode keep) = 0;
   // Step 5. The global mode is `keep` now.
   virtual void revoke_ended(LockName name, Mode keep) = 0;
-  // Another client tries to get this lock. Returning false refuses the try: the file is open here,
-  // and this mount then has the duty to reclaim it. Called only for the classes open and program.
-  // For other classes the server refuses a try whenever a conflicting mode is held.
+  // Another client tries to get this lock. Returning false refuses the try: the file is in use here
+  // and this mount must reclaim it, or it first follows a directory's rename. Called only for the
+  // classes open and program; for the others the server refuses any try that conflicts.
   virtual bool may_take(LockName name) = 0;
 
   // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
