@@ -2,7 +2,8 @@
 """plumeria-fsx (random calls on one file, compared with a model) on an embedded mount, on a served
 one, and on two mounts of one store that take turns.
 
-Environment, besides that of tests/e2e/harness: PLUMERIA_FSX (the program), PLUMERIA_SEED.
+Environment, besides that of tests/e2e/harness: PLUMERIA_FSX (the program),
+PLUMERIA_FSX_SECONDS, PLUMERIA_SEED.
 """
 import os
 import pathlib
@@ -13,7 +14,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
 import harness  # pylint: disable=wrong-import-position
 
 FSX = os.environ.get("PLUMERIA_FSX", str(harness.TREE / "build/release/tests/fsx/plumeria-fsx"))
-SECONDS = 300 if harness.LONG else 3 if harness.QUICK else 8
+SECONDS = int(os.environ.get("PLUMERIA_FSX_SECONDS",
+                             300 if harness.LONG else 3 if harness.QUICK else 8))
 
 
 class Fsx(harness.Case):

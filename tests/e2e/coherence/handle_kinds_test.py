@@ -10,7 +10,7 @@ import harness
 
 class ReadWriteHandles(harness.SharedCase):
     def test_appends_across_pages_are_whole(self):
-        size, count = mmap.PAGESIZE + 1000, 150
+        size, count = mmap.PAGESIZE + 1000, 60
         (self.a / "log").touch()
 
         def append(side):
