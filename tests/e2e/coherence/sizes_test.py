@@ -62,7 +62,8 @@ def own_request_waits():
 
 def waits_in_file_system(hands):
     stack = pathlib.Path(f"/proc/{hands.process.pid}/stack").read_text(encoding="ascii")
-    return "fuse_" in stack
+    # On Linux 6.1 a read that waits for a page has no function of FUSE on its stack.
+    return "fuse_" in stack or "filemap_read" in stack
 
 
 def store_again_and_again(path, seconds):
@@ -105,6 +106,13 @@ class Sizes(harness.SharedCase):
         for side in self.sides:
             self.assertEqual(os.pread(self.open(side / "f", os.O_RDONLY), PAGE, 0), wanted)
 
+    def assert_stalled_write_survived_cut(self):
+        """Before Linux 6.6 the cut zeroes what the write has copied beyond it (docs/limits.md).
+        Both mounts must still agree."""
+        page = (self.b / "f").read_bytes()[:PAGE]
+        is_zeroed = harness.KERNEL < (6, 6) and page[-1] == 0
+        self.assert_first_page((b"y" * 100).ljust(PAGE, b"\0" if is_zeroed else b"y"))
+
     def test_write_behind_the_known_end_clears_nothing_that_was_read(self):
         fd = self.grown_elsewhere()
         self.line_up((os.pread, fd, 1, 0), (os.pwrite, fd, b"y", 3 * PAGE))
@@ -122,7 +130,7 @@ class Sizes(harness.SharedCase):
         os.mkdir(self.b / "names change")
         with write_held_up(here, b"y" * PAGE):
             self.assertEqual(look(here).st_size, 100)
-        self.assert_first_page(b"y" * PAGE)
+        self.assert_stalled_write_survived_cut()
 
     def test_fstat_after_a_cut_clears_nothing_that_is_being_written(self):
         self.write_after_cut(os.fstat)
@@ -136,7 +144,7 @@ class Sizes(harness.SharedCase):
         with write_held_up(here, b"y" * PAGE):
             os.truncate(self.b / "f", 100)
             self.assertEqual(os.fstat(here).st_size, 100)
-        self.assert_first_page(b"y" * PAGE)
+        self.assert_stalled_write_survived_cut()
 
     def test_page_that_came_back_and_was_stored_into_does_not_undo_a_write(self):
         here = self.open(self.a / "f", os.O_RDWR | os.O_CREAT)
@@ -166,6 +174,7 @@ class Sizes(harness.SharedCase):
             self.server.signal(signal.SIGSTOP)
         self.assert_first_page(b"y" * PAGE)
 
+    @harness.alone
     def test_who_looks_for_holes_in_a_dirty_mapping_does_not_keep_the_file(self):
         (self.a / "f").write_bytes(b"x" * 256 * PAGE)
         storer, seeker, looks = self.hands(), self.hands(), 0
