@@ -7,23 +7,30 @@ import os
 
 import harness
 
+LETTERS = (b"a", b"b")
+HANDOVERS = 20  # A mount keeps a busy lock for a while, so a count of records may see none.
+
 
 class ReadWriteHandles(harness.SharedCase):
     def test_appends_across_pages_are_whole(self):
-        size, count = mmap.PAGESIZE + 1000, 60
+        size = mmap.PAGESIZE + 1000
+        counts, handovers = harness.fork.RawArray("q", 2), harness.fork.RawArray("q", 2)
         (self.a / "log").touch()
 
         def append(side):
             fd = os.open(self.sides[side] / "log", os.O_RDWR | os.O_APPEND)
-            for _ in range(count):
-                assert os.write(fd, b"ab"[side:side + 1] * size) == size
+            while sum(handovers) < HANDOVERS:
+                others = counts[1 - side]
+                assert os.write(fd, LETTERS[side] * size) == size
+                counts[side] += 1
+                handovers[side] += counts[1 - side] != others
 
         harness.together(append)
         for side in self.sides:
             log = (side / "log").read_bytes()
             records = [log[start:start + size] for start in range(0, len(log), size)]
-            self.assertEqual([records.count(letter * size) for letter in (b"a", b"b")], [count] * 2)
-            self.assertEqual(len(records), 2 * count)
+            self.assertEqual([records.count(letter * size) for letter in LETTERS], list(counts))
+            self.assertEqual(len(records), sum(counts))
 
     def test_only_a_handle_that_appends_cannot_be_mapped_and_only_before_6_6(self):
         (self.a / "f").write_bytes(b"old")
