@@ -5,7 +5,7 @@ endif()
 
 function(add_vm_test kernel suite tier seconds)
   math(EXPR with_download "${seconds} + 600")
-  add_program_test(NAME vm.${kernel}.${suite} TIER ${tier} ALONE TIMEOUT ${with_download}
+  add_program_test(NAME vm.${kernel}.${suite} TIER ${tier} COST 300 TIMEOUT ${with_download}
     LABELS vm fuse BUILDS plumeria plumeria-fsx plumeria-coherence-stress
     COMMAND ${CMAKE_COMMAND} -E env PLUMERIA_VM_SECONDS=${seconds} PLUMERIA=$<TARGET_FILE:plumeria>
       PLUMERIA_FSX=$<TARGET_FILE:plumeria-fsx>
@@ -14,6 +14,6 @@ function(add_vm_test kernel suite tier seconds)
 endfunction()
 
 # On 6.1 handles that read and write stay cached, which runs code that no newer kernel does.
-add_vm_test(6.1 short full 900)
-add_vm_test(6.1 all long 7200)
-add_vm_test(6.12 all long 7200)
+add_vm_test(6.1 short full 1800)
+add_vm_test(6.1 all long 14400)
+add_vm_test(6.12 all long 14400)
