@@ -208,8 +208,9 @@ TEST_F(DataCacheTest, DataThatWereLostAreNotReadFromTheCache) {
   file.write(0, filled(mebibyte, 'a'));
   wait(100ms);
   ASSERT_GE(cached(), mebibyte);
-  ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).fsync_directory("")));  // The log is not to fail.
   file.write(mebibyte, filled(page, 'a'));
+  ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).fsync_directory("")));  // The log is not to fail.
+  wait(100ms);
   cluster_.disk().fail_next(DiskOperation::write, Errc::io);
   wait(3s);
   ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 1u);

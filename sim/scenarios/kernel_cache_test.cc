@@ -40,7 +40,7 @@ class KernelCacheTest : public testing::Test {
 TEST_F(KernelCacheTest, APathCostsNoRequestUntilItTimesOut) {
   requests_of_stat("a");
   EXPECT_EQ(requests_of_stat("a"), 0u);
-  cluster.simulation().run_for(1s);
+  cluster.simulation().run_for(1100ms);  // The mount's clock may be slow.
   EXPECT_GT(requests_of_stat("a"), 0u);
 }
 

@@ -217,7 +217,7 @@ Task<Status> read_to_wait(mount::Mount* mount, InodeNumber inode) {
 // Mount 0 has stored into a page, and is cut off while a read of the same file waits for the disk.
 Descriptor store_and_wait_for_the_disk(Cluster& cluster, std::optional<Status>* read) {
   Kernel& kernel = cluster.kernel(0);
-  CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(200'000, 'a'))));
+  CHECK(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(200'000, 'a'))));
   const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
   CHECK(cluster.run(0, kernel.store(file, 100, filled(10, 'x'))));
   cluster.network().cut_both("mount0", "server");
@@ -266,8 +266,10 @@ struct TruncationTest : testing::Test {
 
   TruncationTest() {
     cluster.start();
-    CHECK(cluster.run(0, write_file(&kernel(), "file", 0, filled(200'000, 'a'))));
+    CHECK(cluster.run(1, write_file(&cluster.kernel(1), "file", 0, filled(200'000, 'a'))));
     file = cluster.run(0, kernel().open("file", to_write(), 0)).value();
+    CHECK(cluster.run(0, kernel().pwrite(file, 0, filled(1, 'a'))));  // takes the lock
+    CHECK(cluster.run(0, kernel().fsync(file)));
   }
   Kernel& kernel() { return cluster.kernel(0); }
   void cut_off_and_truncate() {
