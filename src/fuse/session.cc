@@ -64,9 +64,10 @@ void Session::initialize(const Request& request, const fuse_init_in& in) {
     return connection_.replies().failed(request, EPROTO);
   }
   const Device& device = connection_.device();
-  const fuse_init_out out =
+  fuse_init_out out =
       encode_init(in, options_.is_alone, device.syncfs_route() == SyncfsRoute::init_flag,
                   options_.mount_point.wants_idmap);
+  if (!options_.wants_direct_map) out.flags2 &= ~direct_io_allow_mmap_2;
   const CacheOptions cache{
       .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin_),
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,

@@ -34,6 +34,8 @@ struct SessionOptions {
   bool poll_before_sleeping = false;
   // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
   bool reads_far_ahead = false;
+  // Tests clear this to get the cached O_RDWR handles of a kernel before Linux 6.6.
+  bool wants_direct_map = true;
 };
 
 struct SessionStatistics {

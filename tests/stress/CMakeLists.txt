@@ -31,12 +31,20 @@ set(kernel_invalidation_left_out --only pages)
 set(fuse_unknown_not_told_again --only late)
 set(fuse_append_not_invalidated --only append)
 set(fuse_write_range_not_invalidated --only halves)
+# These rules are for cached O_RDWR handles, which kernels before 6.6 have.
+set(with_cached_writers fuse_append_not_invalidated fuse_write_range_not_invalidated)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
     fuse_dentries_not_checked fuse_attributes_uncovered fuse_unknown_not_told_again
     fuse_append_not_invalidated fuse_write_range_not_invalidated kernel_invalidation_left_out
     fuse_size_told_once busy_daemon)
+  set(environment)
+  if(fault IN_LIST with_cached_writers)
+    set(environment PLUMERIA_CACHED_WRITERS=1)
+  endif()
   add_program_test(NAME planted.stress.${fault}
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} 120 --fault ${fault} ${${fault}}
+    COMMAND ${CMAKE_COMMAND} -E env ${environment}
+      ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} 120
+      --fault ${fault} ${${fault}}
     TIER full ALONE LABELS planted TIMEOUT 400
     BUILDS plumeria-fake-mounts plumeria-coherence-stress)
 endforeach()

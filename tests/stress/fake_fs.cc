@@ -37,7 +37,7 @@ void kill_suid(Node& node) {
 Store::Store(World w, Duration latency_max)
     : world(w), locks(w, latency_max), file_locks_changed(w.executor) {
   Node& root = nodes[1];
-  root.attributes.inode = fs::root_inode;
+  root.attributes.inode = root.attributes.parent = fs::root_inode;
   root.attributes.mode = S_IFDIR | 0755;
   root.attributes.links = 2;
   root.attributes.atime = root.attributes.mtime = root.attributes.ctime = now();
@@ -52,7 +52,7 @@ Node& Store::make(std::uint32_t mode, fs::Caller caller, std::uint64_t parent) {
   node.attributes.uid = caller.uid;
   node.attributes.gid = caller.gid;
   node.attributes.atime = node.attributes.mtime = node.attributes.ctime = now();
-  node.parent = parent;
+  if (S_ISDIR(mode)) node.attributes.parent = InodeNumber{parent};
   return node;
 }
 
@@ -363,7 +363,7 @@ Task<Status> FakeFs::rename(InodeNumber parent, std::string name, InodeNumber ne
       if (is_directory(node)) {
         --from->attributes.links;
         ++to->attributes.links;
-        node.parent = raw(new_parent);
+        node.attributes.parent = new_parent;
       }
       from->names.erase(name);
       from->cookies.erase(name);
@@ -533,7 +533,7 @@ Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> FakeFs::readdir(InodeNumb
     entries.push_back(std::move(entry));
   };
   add(".", raw(inode), 1);
-  add("..", node->parent, 2);
+  add("..", raw(node->attributes.parent), 2);
   for (const auto& [name, child] : node->names) add(name, child, node->cookies.at(name));
   std::sort(entries.begin(), entries.end(),
             [](const auto& a, const auto& b) { return a.cookie < b.cookie; });

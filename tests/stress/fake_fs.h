@@ -22,7 +22,6 @@ struct Node {
   std::map<std::string, std::uint64_t> names;  // of a directory
   std::map<std::string, std::uint64_t> cookies;
   std::uint64_t next_cookie = 3;
-  std::uint64_t parent = 1;
   std::uint32_t handles = 0;  // on all mounts
 };
 

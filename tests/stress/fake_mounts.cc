@@ -1,6 +1,7 @@
 // plumeria-fake-mounts DIR... [--latency-us N] [--fault NAME]: mounts one file system in memory at
 // each of the directories, for tests of the kernel protocol. Says "ready" when it is mounted, ends
-// when all are unmounted or at SIGTERM.
+// when all are unmounted or at SIGTERM. If PLUMERIA_CACHED_WRITERS is set, O_RDWR handles are
+// cached as before Linux 6.6.
 #include <signal.h>
 #include <sys/resource.h>
 
@@ -84,6 +85,7 @@ int run(int argc, char** argv) {
     fuse::SessionOptions options;
     options.mount_point.source = "fake";
     options.mount_point.directory = directories[i];
+    options.wants_direct_map = std::getenv("PLUMERIA_CACHED_WRITERS") == nullptr;
     auto session = fuse::Session::open(executor, options);
     if (!session) {
       std::fprintf(stderr, "%s\n", session.error().message().c_str());

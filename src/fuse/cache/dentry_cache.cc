@@ -63,11 +63,34 @@ bool DentryCache::lets_paths_pass(const fs::Attributes& attributes) const {
           !races_.expects_getattr(kernel_.now(), inode) && !moves_.is_misplaced(attributes));
 }
 
-bool DentryCache::has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const {
-  if (kernel_.is_alone() || !has_one_name(file)) return false;
-  return std::ranges::any_of(kernel_.names.names_of(file.inode), [&](const Name& name) {
-    return !name.is(dentry) && table_.cached_at(kernel_.now(), name.dentry()) == file.inode;
+std::vector<Name> DentryCache::cached_aliases(fs::Dentry dentry, const fs::Attributes& file) const {
+  if (kernel_.is_alone() || !has_one_name(file)) return {};
+  std::vector<Name> names = kernel_.names.names_of(file.inode);
+  std::erase_if(names, [&](const Name& name) {
+    return name.is(dentry) || table_.cached_at(kernel_.now(), name.dentry()) != file.inode;
   });
+  return names;
+}
+
+// mkdir(2), link(2) and their like do not start over after ESTALE, as rename(2) does. A rename that
+// uses a former name has that name's directory locked, and then the invalidation does not end.
+Task<void> DentryCache::drop_aliases(fs::Dentry dentry, const fs::Attributes& file) {
+  if (S_ISDIR(file.mode) || is_dot(dentry.name)) return {};
+  std::vector<Name> aliases = cached_aliases(dentry, file);
+  if (aliases.empty() || std::ranges::count(aliases, dentry.parent, &Name::parent) > 0) return {};
+  return invalidate_aliases(file.inode, std::move(aliases));
+}
+
+Task<void> DentryCache::invalidate_aliases(fs::InodeNumber inode, std::vector<Name> aliases) {
+  const std::shared_ptr<BlockingCall> call = invalidate_dentries(kernel_.connection, aliases);
+  const auto is_over = [&] {
+    return call->is_done() || call->asleep_for(kernel_.now()) >= unseen_caller_timeout;
+  };
+  (void)co_await kernel_.connection.poll(reply_timeout, is_over, &call->ended());
+  if (!call->is_done() || call->error() != 0) co_return;
+  for (const Name& alias : aliases) {
+    if (kernel_.names.inode_at(alias.dentry()) == inode) kernel_.names.remove(alias.dentry());
+  }
 }
 
 void DentryCache::lookup_arrives(const Request& request, fs::Dentry dentry) {

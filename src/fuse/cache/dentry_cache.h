@@ -31,6 +31,9 @@ class DentryCache {
   bool lets_paths_pass(const fs::Attributes& attributes) const;
 
   void lookup_arrives(const Request& request, fs::Dentry dentry);
+  // Before judge(): tries to invalidate the former names of a file that a LOOKUP has found, so that
+  // it need not be refused. Never waits for a caller, so pins may be held.
+  Task<void> drop_aliases(fs::Dentry dentry, const fs::Attributes& file);
   // What to do with a LOOKUP that has found this file.
   RenameRaces::Decision judge(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
                               bool is_parent_cached);
@@ -57,7 +60,11 @@ class DentryCache {
   void forget(fs::InodeNumber inode);
 
  private:
-  bool has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const;
+  std::vector<Name> cached_aliases(fs::Dentry dentry, const fs::Attributes& file) const;
+  bool has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const {
+    return !cached_aliases(dentry, file).empty();
+  }
+  Task<void> invalidate_aliases(fs::InodeNumber inode, std::vector<Name> aliases);
   void place(fs::InodeNumber inode, fs::Dentry dentry);
   Task<Status> wait_for_moves_and_check(Request request);
 

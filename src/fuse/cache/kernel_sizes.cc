@@ -97,20 +97,25 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   const fs::InodeNumber inode = attributes.inode;
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
+  bool is_reloaded = false;
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);
     if (!kernel_.handles.has_cached_writer(inode) || insists) {
-      if (gate == nullptr || !gate->writing()) co_await reload(inode, ReloadBy::lookup);
+      if (gate == nullptr || !gate->writing()) {
+        is_reloaded = co_await reload(inode, ReloadBy::lookup);
+      }
     } else if (!reloader_.is_kept_out(inode)) {
-      co_await reload(inode, ReloadBy::setattr);
+      is_reloaded = co_await reload(inode, ReloadBy::setattr);
     }
   }
   if (may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
   // Either of these makes the kernel ignore the reply that it was done for, with its mode and
   // owner.
-  if (is_exact(inode, attributes.size) && kernel_.inodes.has_other_permissions(attributes)) {
-    co_await reload(inode, ReloadBy::lookup);
+  if (!is_reloaded && is_exact(inode, attributes.size) &&
+      kernel_.inodes.has_other_permissions(attributes)) {
+    is_reloaded = co_await reload(inode, ReloadBy::lookup);
   }
+  if (is_reloaded) kernel_.inodes.set_permissions(attributes);
 }
 
 Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size) {
@@ -121,6 +126,7 @@ Task<void> KernelSizes::make_at_least(fs::InodeNumber inode, std::uint64_t size)
 // The kernel raises the size before it locks the last page, which an unanswered request may hold.
 Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   Connection& connection = kernel_.connection;
+  ++kernel_.attribute_version;
   const SizeBelief::Growth growth = sizes_.find(inode)->begins_to_grow(size);
   const auto call = connection.threads().start(
       [&device = connection.device(), inode, size] { return device.extend(raw(inode), size); });
@@ -135,7 +141,7 @@ Task<void> KernelSizes::extend(fs::InodeNumber inode, std::uint64_t size) {
   }
 }
 
-Task<void> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
+Task<bool> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
   gates_.disturb(inode);
   const std::optional<std::uint64_t> size = co_await reloader_.reload(inode, by);
   gates_.disturb(inode);
@@ -143,6 +149,7 @@ Task<void> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
   if (size && by == ReloadBy::setattr) is_settled(inode);
   SizeBelief* belief = sizes_.find(inode);
   if (size && belief != nullptr) belief->is(*size);
+  co_return size.has_value();
 }
 
 Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {

@@ -47,8 +47,8 @@ class KernelSizes {
   // lock stays held, in a mode that allows RequestGates::may_cut_pages().
   Task<void> try_to_make_exact(fs::Attributes attributes, bool insists);
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
-  // See Reloader::reload().
-  Task<void> reload(fs::InodeNumber inode, ReloadBy by);
+  // See Reloader::reload(). Returns whether the kernel has taken the attributes.
+  Task<bool> reload(fs::InodeNumber inode, ReloadBy by);
   // Before a reply that changes the size: no reload may be taken after it.
   Task<void> wait_for_reload(fs::InodeNumber inode);
 

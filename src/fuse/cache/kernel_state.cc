@@ -22,6 +22,7 @@ bool KernelState::is_alone() const { return options.timeout == for_ever; }
 
 bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
   if (connection.has_ended()) return true;
+  ++attribute_version;
   const int error = connection.device().invalidate_attributes(raw(inode));
   if (error != 0 && error != ENOENT) report_failure(inode, "invalidate the attributes", error);
   return error != ENOENT;

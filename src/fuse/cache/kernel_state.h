@@ -67,6 +67,8 @@ class KernelState {
   OpenHandles handles;
   RepliesInFlight in_flight{state_of};
   CacheStatistics statistics;
+  // Grows with everything that can make the kernel ignore the attributes in a reply, of any inode.
+  std::uint64_t attribute_version = 0;
 
  private:
   void warn(fs::InodeNumber inode, const std::string& text);

@@ -43,7 +43,7 @@ Task<void> Pruner::end_watches(fs::InodeNumber inode) {
   if (kernel_.handles.is_open(inode)) co_return;
   const auto found = co_await kernel_.operations.getattr(inode);
   if (!found || found->value.links != 0 || kernel_.handles.is_open(inode)) co_return;
-  if (kernel_.inodes.contains(inode)) co_await sizes_.reload(inode, ReloadBy::lookup);
+  if (kernel_.inodes.contains(inode)) (void)co_await sizes_.reload(inode, ReloadBy::lookup);
 }
 
 }  // namespace plumeria::fuse

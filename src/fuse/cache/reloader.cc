@@ -57,6 +57,8 @@ Task<std::optional<std::uint64_t>> Reloader::reload(fs::InodeNumber inode, Reloa
   reload->is_wanted = false;
   if (reload->call->is_done() && !reload->size_sent) {
     kernel_.report_failure(inode, "correct the size", reload->call->error());
+  } else if (!reload->is_looked_up && !connection.has_ended()) {
+    kernel_.report_expired_wait(inode, "the root directory, to correct size or mode");
   }
   const std::int64_t taken = reload->size_taken;
   const bool is_ignored = taken == no_size ? reload->call->is_done()
@@ -125,6 +127,7 @@ Task<void> Reloader::answer_with_file(Request request, std::shared_ptr<Reload> r
     replies.failed(request, ENOENT);
     co_return;
   }
+  ++kernel_.attribute_version;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
   if (is_lookup && reload->by == ReloadBy::setattr) {
     kernel_.invalidate_attributes(reload->inode);  // No page may be cut off before the SETATTR.

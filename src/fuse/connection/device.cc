@@ -11,6 +11,7 @@
 #include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <array>
@@ -204,17 +205,18 @@ int Device::store(std::uint64_t inode, std::span<const ByteView> buffers) const 
   return notify(FUSE_NOTIFY_STORE, std::move(parts));
 }
 
-// Whether the path leads into this file system, which another mount may cover. It sends no request.
-bool Device::is_ours(int directory, const std::string& name) const {
+// It sends no request.
+std::optional<std::uint64_t> Device::inode_at(int directory, const std::string& name) const {
   constexpr int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
   struct statx status {};
-  return ::statx(directory, name.c_str(), flags, STATX_TYPE, &status) == 0 &&
-         ((status.stx_dev_major << 20) | status.stx_dev_minor) == connection_;
+  if (::statx(directory, name.c_str(), flags, STATX_INO, &status) != 0) return {};
+  if ((status.stx_dev_major << 20 | status.stx_dev_minor) != connection_) return {};
+  return status.stx_ino;
 }
 
 os::FileDescriptor Device::open_if_root(int directory, const std::string& name) const {
   os::FileDescriptor root(::openat(directory, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
-  return root && is_ours(root.get(), "") ? std::move(root) : os::FileDescriptor();
+  return root && inode_at(root.get(), "") == FUSE_ROOT_ID ? std::move(root) : os::FileDescriptor();
 }
 
 os::FileDescriptor Device::open_root() const {
@@ -224,7 +226,12 @@ os::FileDescriptor Device::open_root() const {
   for (const MountEntry& elsewhere : mounts_of(connection_)) {
     if (!root && elsewhere.is_whole) root = open_if_root(AT_FDCWD, elsewhere.directory);
   }
-  return root;
+  if (root || !is_connected()) return root;
+  root = syncfs_route_ == SyncfsRoute::block_device
+             ? mount_again_on_loop_device(makedev(connection_ >> 20, connection_ & 0xfffff))
+             : mount_again(fd());
+  // Once the file system has ended, its loop device may belong to another.
+  return is_connected() ? std::move(root) : os::FileDescriptor();
 }
 
 // See Documentation/ABI/testing/sysfs-class-bdi of Linux.
@@ -241,7 +248,7 @@ Status Device::set_read_ahead(std::uint32_t kibibytes) const {
 
 Status Device::unmount(bool lazily) const {
   for (const MountEntry& one : mounts_of(connection_)) {
-    if (!is_ours(AT_FDCWD, one.directory)) continue;  // It is covered, or unmounted already.
+    if (!inode_at(AT_FDCWD, one.directory)) continue;  // It is covered, or unmounted already.
     if (const int error = fuse::unmount(one.directory, lazily); error != 0) {
       return fail(system_error(absl::StrCat("cannot unmount ", one.directory), error));
     }

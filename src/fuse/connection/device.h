@@ -70,7 +70,8 @@ class Device {
   int store(std::uint64_t inode, std::span<const ByteView> buffers) const;
 
   // An O_PATH descriptor of the file system's root: where it was mounted, or has been moved or
-  // bound to. Invalid if every mount of it is covered or detached. It keeps the mount busy.
+  // bound to. It keeps that mount busy. If all of these are covered or gone, it is the root of a
+  // mount of its own, or invalid if the daemon may not mount. It can block.
   os::FileDescriptor open_root() const;
 
   // Sets how far the kernel reads ahead of a sequential reader. The reply to INIT can only lower
@@ -91,7 +92,8 @@ class Device {
 
   // `announced`: bytes that the header counts beyond those of `parts`.
   int notify(fuse_notify_code code, std::vector<iovec> parts, std::size_t announced = 0) const;
-  bool is_ours(int directory, const std::string& name) const;
+  // The number of the inode at this path, unless it belongs to another file system.
+  std::optional<std::uint64_t> inode_at(int directory, const std::string& name) const;
   os::FileDescriptor open_if_root(int directory, const std::string& name) const;
 
   os::FileDescriptor fd_;

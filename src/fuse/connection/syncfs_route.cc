@@ -29,6 +29,11 @@ bool create_superblock(const os::FileDescriptor& context) {
   return ::fsconfig(context.get(), FSCONFIG_CMD_CREATE, nullptr, nullptr, 0) == 0;
 }
 
+os::FileDescriptor mount_detached(const os::FileDescriptor& context) {
+  if (!create_superblock(context)) return {};
+  return os::FileDescriptor(::fsmount(context.get(), FSMOUNT_CLOEXEC, 0));
+}
+
 // The kernel detaches the device when the last descriptor and the last file system on it are gone.
 os::FileDescriptor attach_loop_device() {
   const os::FileDescriptor control(::open("/dev/loop-control", O_RDWR | O_CLOEXEC));
@@ -52,8 +57,8 @@ os::FileDescriptor attach_loop_device() {
 // The root of a new tmpfs that is attached nowhere and holds a node of `device` at `path`.
 os::FileDescriptor make_tree_with_node(const std::string& path, dev_t device) {
   const os::FileDescriptor context(::fsopen("tmpfs", FSOPEN_CLOEXEC));
-  if (!context || !create_superblock(context)) return {};
-  os::FileDescriptor root(::fsmount(context.get(), FSMOUNT_CLOEXEC, 0));
+  if (!context) return {};
+  os::FileDescriptor root = mount_detached(context);
   if (!root) return {};
   const std::string relative = "./" + path;
   for (std::size_t end = 0; (end = relative.find('/', end + 1)) != std::string::npos;) {
@@ -119,6 +124,26 @@ bool mount_on_loop_device(const std::string& source, const std::string& director
   });
   if (thread) thread->join();
   return mounted;
+}
+
+// Since Linux 5.15 a device that is in use names its file system (fuse_get_tree()).
+os::FileDescriptor mount_again(int fuse_device) {
+  const os::FileDescriptor context(::fsopen("fuse", FSOPEN_CLOEXEC));
+  if (!context || !set_parameter(context, "fd", absl::StrCat(fuse_device))) return {};
+  return mount_detached(context);
+}
+
+// The kernel finds the file system by its block device, but only with the same read-only flag.
+os::FileDescriptor mount_again_on_loop_device(dev_t loop_device) {
+  const os::FileDescriptor tree = make_tree_with_node("loop", loop_device);
+  const std::string source = absl::StrCat("/proc/self/fd/", tree.get(), "/loop");
+  for (const char* const flag : {"rw", "ro"}) {
+    const os::FileDescriptor context(::fsopen("fuseblk", FSOPEN_CLOEXEC));
+    if (!tree || !context || !set_parameter(context, "source", source)) break;
+    if (::fsconfig(context.get(), FSCONFIG_SET_FLAG, flag, nullptr, 0) != 0) break;
+    if (os::FileDescriptor root = mount_detached(context)) return root;
+  }
+  return {};
 }
 
 }  // namespace plumeria::fuse

@@ -5,10 +5,13 @@
 // Errors   None is reported: a mount works without these requests, and `plumeria status` says so.
 #pragma once
 
+#include <sys/types.h>
+
 #include <cstdint>
 #include <string>
 
 #include "fuse/connection/wire.h"
+#include "os/file/host_file.h"
 
 namespace plumeria::fuse {
 
@@ -29,5 +32,10 @@ SyncfsRoute probe_syncfs_route();
 // False: nothing was mounted, and no loop device is left.
 bool mount_on_loop_device(const std::string& source, const std::string& directory,
                           unsigned long flags, const std::string& options);
+
+// The root of a further mount of a file system that is mounted already. The new mount is attached
+// nowhere, and ends with its last descriptor. Invalid without CAP_SYS_ADMIN.
+os::FileDescriptor mount_again(int fuse_device);
+os::FileDescriptor mount_again_on_loop_device(dev_t loop_device);
 
 }  // namespace plumeria::fuse

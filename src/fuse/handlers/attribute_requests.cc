@@ -1,5 +1,7 @@
 #include "fuse/handlers/attribute_requests.h"
 
+#include <cerrno>
+
 #include "fuse/connection/thread_state.h"
 #include "fuse/timeouts.h"
 
@@ -44,7 +46,8 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
       co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last);
     }
     const bool is_exact = sizes.is_exact(inode, attributes.size);
-    if (!is_settling() && (is_exact || is_last)) {
+    const bool is_known = is_exact && !kernel_.inodes.has_other_permissions(attributes);
+    if (!is_settling() && (is_known || is_last)) {
       if (!is_exact) kernel_.report_expired_wait(inode, "the kernel to take the file's size");
       co_return found;
     }
@@ -63,8 +66,9 @@ Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
   if (found) co_await cache_.sizes.make_at_least(inode, found->value.size);
 }
 
-Task<void> AttributeRequests::getattr(Request request) {
+Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
   const fs::InodeNumber inode = request.inode;
+  const std::uint64_t version = kernel_.attribute_version;
   for (bool is_repeated = false;; is_repeated = true) {
     const Status passable = co_await cache_.dentries.wait_until_passable(request);
     if (!passable) co_return replies_.failed(request, passable.error());
@@ -83,7 +87,12 @@ Task<void> AttributeRequests::getattr(Request request) {
     } else {
       kernel_.inodes.set_owner(attributes);
     }
-    kernel_.inodes.set_permissions(attributes);
+    // The reload has failed. If the kernel ignores this reply too, it would check the caller
+    // against a former mode. After ESTALE it starts the call over.
+    if (kernel_.inodes.has_other_permissions(attributes) && !is_for_handle &&
+        kernel_.attribute_version != version) {
+      co_return replies_.failed(request, ESTALE);
+    }
     cache_.sizes.size_replied(inode, attributes.size);
     if (inode == fs::root_inode) cache_.sizes.reloader().remember_root(attributes);
     const Duration timeout = cache_.attributes.grant(

@@ -13,7 +13,8 @@ class AttributeRequests : public Handler {
   using Handler::Handler;
   using Found = Result<fs::Covered<fs::Attributes>>;
 
-  Task<void> getattr(Request request);
+  // `is_for_handle`: a read or a seek asks, and no check of permissions follows.
+  Task<void> getattr(Request request, bool is_for_handle);
   Task<void> setattr(Request request, fuse_setattr_in in);
 
   // The attributes of the turn's file, under a lock of at least `mode`.

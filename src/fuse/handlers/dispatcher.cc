@@ -123,9 +123,11 @@ bool Dispatcher::dispatch_names(Request& request, Arguments& arguments) {
 bool Dispatcher::dispatch_data(Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_GETATTR:
-    case opcode_statx:
-      tasks_.spawn(attributes_.getattr(request));
+    case opcode_statx: {  // Its arguments begin like those of GETATTR.
+      const std::uint32_t flags = arguments.get<fuse_getattr_in>().getattr_flags;
+      tasks_.spawn(attributes_.getattr(request, (flags & FUSE_GETATTR_FH) != 0));
       return true;
+    }
     case FUSE_SETATTR:
       tasks_.spawn(attributes_.setattr(request, arguments.get<fuse_setattr_in>()));
       return true;

@@ -49,6 +49,7 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
   cache_.dentries.lookup_arrives(request, dentry);
   auto found = co_await operations_.lookup(request.inode, name);
+  if (found && found->attributes) co_await cache_.dentries.drop_aliases(dentry, *found->attributes);
   bool is_own_name = true;
   while (found && found->attributes && !is_killed(request)) {
     const RenameRaces::Decision decision = cache_.dentries.judge(

@@ -138,6 +138,13 @@ class Dentries(harness.Case):
             os.rename(there / "file", there / "gone")
             self.assertIsNone(inode_at(here / "file"))
 
+    def test_a_name_cannot_be_made_where_another_mount_has_moved_a_cached_file(self):
+        """These calls do not start over after ESTALE."""
+        for make in (os.mkdir, os.mkfifo, lambda path: os.symlink("target", path)):
+            (_, source), (here, there) = self.new_directory(), self.new_directory()
+            os.rename(source / "file", there / "moved")
+            self.assertRaises(FileExistsError, make, here / "moved")
+
     def test_names_are_cached_again_when_a_directory_is_left_alone(self):
         here, there = self.new_directory()
         for _ in range(5):

@@ -5,6 +5,7 @@ import errno
 import os
 import pathlib
 import shutil
+import signal
 import struct
 import subprocess
 import time
@@ -148,6 +149,77 @@ class MountsInside(harness.Case):
             self.assertEqual(inside.do(os.getcwd), str(a / "app/work"))
             self.assertEqual(os.readlink(f"/proc/{program.pid}/exe"), str(a / "app/sleep"))
         self.assertEqual(os.listdir(b / "app/secrets"), [])
+
+
+def read_as_nobody(path):
+    os.seteuid(NOBODY)
+    try:
+        return pathlib.Path(path).read_bytes()
+    finally:
+        os.seteuid(0)
+
+
+class RootOutOfReach(harness.Case):
+    """The daemon makes calls on its own mount, which begin at the root directory."""
+
+    def assert_private_at_once(self, reader, there, errors=(errno.EACCES,)):
+        """The new size makes the kernel ignore the reply that has the new mode."""
+        for name in sorted(os.listdir(there))[:3]:
+            self.assertEqual(reader.do(read_as_nobody, name), b"public")
+            os.chmod(there / name, 0o600)
+            (there / name).write_text("a longer secret")
+            with self.assertRaises(OSError) as refused:
+                reader.do(read_as_nobody, name)
+            self.assertIn(refused.exception.errno, errors)
+
+    def public_files(self, *options):
+        """A server and two mounts, which have `files` and `work` in the directory `part`."""
+        server = self.world.serve(self.world.mkfs("store", "--lease", 20))
+        a, b = self.world.mount(server, "a", *options), self.world.mount(server, "b", *options)
+        os.makedirs(b / "part/work")
+        os.mkdir(b / "part/files")
+        for name in "012":
+            (b / "part/files" / name).write_text("public")
+        time.sleep(1.1)  # The directory is no longer contended, so that its names are cached.
+        return server, a, b
+
+    def through_a_bind_mount_of_a_part(self, *options):
+        _, a, b = self.public_files(*options)
+        run("mount", "--bind", a / "part", a.path)
+        reader = self.hands()
+        reader.do(os.chdir, a / "files")
+        self.assert_private_at_once(reader, b / "part/files")
+        fd = self.open(a / "files/0", os.O_RDONLY)
+        self.assertEqual(os.pread(fd, 100, 0), b"a longer secret")
+        os.truncate(b / "part/files/0", 1)
+        self.assertEqual(os.pread(fd, 100, 0), b"a")
+        os.rename(b / "part/files", b / "part/work/files")
+        self.eventually(lambda: reader.do(os.getcwd) == str(a / "work/files"), 5, "it follows")
+        self.assertNotIn("in the kernel", a.messages())
+
+    def test_it_is_covered(self):
+        self.through_a_bind_mount_of_a_part()
+
+    def test_it_is_covered_and_has_no_block_device(self):
+        self.through_a_bind_mount_of_a_part("-o", "nosyncfs")
+
+    @harness.stops_daemons
+    def test_a_call_that_waits_has_it_locked(self):
+        server, a, b = self.public_files()
+        stopped = self.world.mount(server, "c")
+        (b / "victim").touch()
+        reader, remover = self.hands(), self.hands()
+        reader.do(os.chdir, a / "part/files")
+        there = pathlib.Path(f"/proc/self/fd/{self.open(b / 'part/files', os.O_RDONLY)}")
+        os.chmod(stopped / "victim", 0o600)
+        os.stat(a.path)
+        stopped.signal(signal.SIGSTOP)
+        remover.begin(os.unlink, a / "victim")
+        self.assertFalse(remover.is_done(0.3))
+        self.assert_private_at_once(reader, there, (errno.EACCES, errno.ESTALE))
+        self.assertIn("gave up waiting for the root directory", a.messages())
+        stopped.signal(signal.SIGCONT)
+        remover.result()
 
 
 @unittest.skipIf(harness.KERNEL < (6, 12), "FUSE has idmapped mounts from Linux 6.12 on")
