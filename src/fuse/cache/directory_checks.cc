@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <utility>
 
 #include "base/number.h"
 #include "fuse/timeouts.h"
@@ -120,7 +121,7 @@ Task<void> DirectoryChecks::invalidate(fs::InodeNumber directory, std::vector<Na
   std::shared_ptr<BlockingCall> call;
   while (!connection.has_ended() && (call == nullptr || !call->is_done())) {
     if (call == nullptr && !connection.replies().may_lock(directory)) {
-      call = invalidate_dentries(connection, std::move(stale));
+      call = invalidate_dentries(connection, std::exchange(stale, {}));
     } else if (kernel_.now() >= timed_out && !check->has_timed_out) {
       kernel_.report_expired_wait(directory, "dentries to be invalidated");
       check->has_timed_out = true;
