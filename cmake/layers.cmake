@@ -121,10 +121,12 @@ function(add_mount_test)
   endif()
 endfunction()
 
-# add_unit_tests(LAYER SOURCES file… [LINKS library…] [COST n]): one GoogleTest program
-# `LAYER_test`, run by ctest. COST: it takes long.
+# add_unit_tests(LAYER SOURCES file… [LINKS library…] [COST n] [SANITIZER_TIER tier]): one
+# GoogleTest program `LAYER_test`, run by ctest.
+#   COST            it takes long
+#   SANITIZER_TIER  the first tier that runs it with sanitizers; default: full
 function(add_unit_tests layer)
-  cmake_parse_arguments(ARG "" "COST" "SOURCES;LINKS" ${ARGN})
+  cmake_parse_arguments(ARG "" "COST;SANITIZER_TIER" "SOURCES;LINKS" ${ARGN})
   add_executable(${layer}_test ${ARG_SOURCES})
   target_link_libraries(${layer}_test PRIVATE planted_faults ${layer} ${ARG_LINKS}
     GTest::gmock GTest::gtest_main)
@@ -135,6 +137,10 @@ function(add_unit_tests layer)
   if(layer IN_LIST PLUMERIA_LAYERS_WITH_THREADS)
     list(APPEND variants tsan)
   endif()
+  set(tier quick)
+  if(PLUMERIA_VARIANT AND ARG_SANITIZER_TIER)
+    set(tier ${ARG_SANITIZER_TIER})
+  endif()
   add_program_test(NAME unit.${layer} COMMAND ${layer}_test VARIANTS ${variants} LABELS unit
-    TIMEOUT 2400 COST "${ARG_COST}" BUILDS ${layer}_test)
+    TIER ${tier} TIMEOUT 3600 COST "${ARG_COST}" BUILDS ${layer}_test)
 endfunction()

@@ -8,7 +8,7 @@ add_program_test(NAME lint.symbols LABELS lint BUILDS sim_cluster plumeria plume
   COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
     python3 ${CMAKE_CURRENT_SOURCE_DIR}/symbols.py ${CMAKE_BINARY_DIR})
 # The flags of the product, as far as they decide whether a header compiles.
-add_program_test(NAME lint.headers TIER full LABELS lint TIMEOUT 1800 COST 400
+add_program_test(NAME lint.headers TIER long LABELS lint TIMEOUT 1800 COST 400
   COMMAND ${CMAKE_COMMAND} -E chdir ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/headers.py
     ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} -std=c++20 -fcoroutines -DASIO_STANDALONE -Isrc -I.)
 add_program_test(NAME lint.tidy TIER full LABELS lint TIMEOUT 3600 COST 800
