@@ -1,7 +1,7 @@
 # Real processes and real mounts. Each test has a watchdog of its own.
 
 # What README.md promises. Single tests of these programs are marked as slow or timed (see harness/).
-set(quick applications/git applications/renamed_directory applications/sqlite applications/tools
+set(quick applications/git applications/sqlite applications/tools
   coherence/data coherence/dentries coherence/handle_kinds coherence/held coherence/locks
   coherence/model coherence/names coherence/order commands/errors commands/lock_command
   commands/lock_library commands/operations commands/snapshot crash/crash crash/durability
@@ -16,7 +16,8 @@ set(full applications/ccache applications/fio applications/postgresql applicatio
   crash/broken_disk crash/damage crash/failing_calls crash/lockd harness/harness harness/scripts
   posix/exec posix/failed_writes posix/new_files)
 # They measure time, line calls up by it, or drop the caches of the whole machine.
-set(alone coherence/sizes crash/network crash/replay posix/handles posix/scale)
+set(alone applications/renamed_directory coherence/sizes crash/network crash/replay posix/handles
+  posix/scale)
 # ./run builds in build/release: where that is this directory there is nothing left to build.
 if(CMAKE_BINARY_DIR STREQUAL "${CMAKE_SOURCE_DIR}/build/release")
   list(APPEND full commands/run)
