@@ -26,6 +26,7 @@ serve::ServerOptions server_options(const format::Superblock& superblock) {
   options.log_size = superblock.log_size;
   options.geometry = superblock.geometry;
   options.in_process = options.of_snapshot = true;
+  options.searches_whole_logs = false;
   return options;
 }
 

@@ -49,6 +49,7 @@ Task<Status> Image::recover(World world) {
   options.geometry = superblock_.geometry;
   options.lease = seen.view.next_lease;  // An overlay admits any.
   options.all_logs = true;
+  options.searches_whole_logs = is_live();
   CO_TRY_STATUS(co_await recovery::replay(world, recovered_, std::move(slots), std::move(options)));
   replayed_ = joined(recovered_.written());
   co_return Status();

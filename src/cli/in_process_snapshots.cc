@@ -48,6 +48,7 @@ class InProcessSnapshot final : public fuse::OpenSnapshot {
     server.log_size = superblock.log_size;
     server.geometry = superblock.geometry;
     server.in_process = server.of_snapshot = true;
+    server.searches_whole_logs = false;
     server_.emplace(world, view_, loopback_.server(), server);
     CO_TRY_STATUS(co_await server_->start());
     mount_.emplace(world, view_, loopback_.client(), loopback_.client().connect("this process"),

@@ -193,6 +193,7 @@ class SnapshotSource final : public MountSource {
     CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(*view_));
     serve::ServerOptions options = options_of_embedded(superblock);
     options.of_snapshot = true;
+    options.searches_whole_logs = !id_;
     server_.emplace(world_, *view_, loopback_.server(), options);
     CO_TRY_STATUS(co_await server_->start());
     lock_server_ = loopback_.client().connect("this process");

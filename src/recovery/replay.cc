@@ -152,8 +152,9 @@ class Replayer {
     auto visitor = [this, slot](const wal::LogRecord& record) { return collect(slot, record); };
     data_in_place_ = 0;
     const auto before = static_cast<std::ptrdiff_t>(changes_.size());
-    auto log = co_await wal::read_log(disk_, slot, options_.log_size, wal::DamageCheck::whole_ring,
-                                      std::move(visitor));
+    const auto check =
+        options_.searches_whole_logs ? wal::DamageCheck::whole_ring : wal::DamageCheck::near_end;
+    auto log = co_await wal::read_log(disk_, slot, options_.log_size, check, std::move(visitor));
     // Blocks whose data are in place may have changed since, and may belong to another file. A
     // damaged log may have lost the record that says so about further blocks.
     drop_data(before, data_in_place_);

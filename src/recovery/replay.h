@@ -60,6 +60,8 @@ struct ReplayOptions {
   // the log is not trimmed. A block whose changes do not fit stays as it is. A block that does not
   // decode is replaced by an image even if it claims to be newer.
   bool salvage = false;
+  // Otherwise damage is looked for only near the end of each log (wal::DamageCheck::near_end).
+  bool searches_whole_logs = true;
 };
 
 // Replays the logs of `slots`, flushes, trims those asked for, flushes again. An empty or never

@@ -45,6 +45,7 @@ struct ServerOptions {
   bool in_process = false;
   // The disk is a view of a snapshot, so the server does not wait for the leases recorded in it.
   bool of_snapshot = false;
+  bool searches_whole_logs = true;  // as in recovery::ReplayOptions
   // The disk's history; outlives the server. A client that has seen a position which this history
   // lacks is refused.
   const lock::StoreHistory* history = nullptr;

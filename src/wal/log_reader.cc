@@ -178,15 +178,16 @@ bool proves_damage(const ChunkHeader& chunk, const LogContents& contents) {
 }
 
 Task<Status> look_for_damage(Window& window, const LogContents& contents, std::uint32_t slot,
-                             std::uint64_t ring) {
+                             std::uint64_t ring, bool only_near_end) {
   const LogHeader& log = contents.header;
   if (log.state == format::LogState::in_use && log.durable > contents.end) {
     co_return fail(Errc::corrupt,
                    absl::StrCat("log of slot ", slot, " (no valid chunk at position ", contents.end,
                                 ", but it was durable to ", log.durable, ")"));
   }
-  const std::uint64_t limit = contents.header.start + ring;
-  for (std::uint64_t at = contents.end;;) {
+  const std::uint64_t reach = only_near_end ? format::chunk_size_max + log_sector : ring;
+  for (std::uint64_t at = contents.end, last_end = at;;) {
+    const std::uint64_t limit = std::min(last_end + reach, log.start + ring);
     CO_TRY(at, co_await window.find_claim(at, limit));
     if (at >= limit) break;
     CO_TRY(const std::optional<FoundChunk> chunk, co_await chunk_at(window, slot, at));
@@ -200,7 +201,9 @@ Task<Status> look_for_damage(Window& window, const LogContents& contents, std::u
                                   contents.end, ", but lease ", chunk->header.lease,
                                   " has written on to position ", chunk->header.end(), ")"));
     }
+    if (only_near_end && chunk->header.position < at) break;  // It is of an earlier turn.
     at += chunk->header.size();  // What looks like a chunk inside it is a file's data.
+    last_end = at;
   }
   co_return Status{};
 }
@@ -267,8 +270,9 @@ Task<Result<LogContents>> read_log(disk::VirtualDisk& disk, std::uint32_t slot,
   // No chunk can begin later than one full turn of the ring after the start.
   Window window(disk, slot, ring, state.header.start + ring + format::chunk_size_max);
   if (in_use) CO_TRY_STATUS(co_await visit_chain(window, contents, ring, visitor));
-  if (check == DamageCheck::whole_ring) {
-    CO_TRY_STATUS(co_await look_for_damage(window, contents, slot, ring));
+  if (check != DamageCheck::none) {
+    const bool only_near_end = check == DamageCheck::near_end && in_use && !state.other_damaged;
+    CO_TRY_STATUS(co_await look_for_damage(window, contents, slot, ring, only_near_end));
   }
   contents.bytes_read += window.bytes_read();
   co_return contents;

@@ -52,6 +52,9 @@ enum class DamageCheck : std::uint8_t {
   // Looks through the whole ring for proof that the log went on where the chain of chunks ends.
   // Requires that nobody writes to the log.
   whole_ring,
+  // Looks only as far as the chunk after a damaged one could begin, so it misses damage that is
+  // longer than a chunk and newer than the header. For snapshots, which are opened again and again.
+  near_end,
   none,  // a log in use: what is appended meanwhile would look like proof
 };
 

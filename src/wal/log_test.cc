@@ -45,7 +45,7 @@ class LogTest : public ::testing::Test, public TestWorld {
   void sync() { ASSERT_TRUE(wait_for(log->sync_all())); }
 
   // Reads what a recovery would find on `from`.
-  Result<Recovered> read(TestDisk::Contents from) {
+  Result<Recovered> read(TestDisk::Contents from, DamageCheck check = DamageCheck::whole_ring) {
     TestWorld other;
     TestDisk copy(other.executor, 1, std::move(from));
     Recovered recovered;
@@ -53,8 +53,7 @@ class LogTest : public ::testing::Test, public TestWorld {
       recovered.records.emplace_back(as_text(record.bytes));
       return {};
     };
-    auto contents = other.wait_for(
-        read_log(copy, slot, log_size_min, DamageCheck::whole_ring, std::move(visitor)));
+    auto contents = other.wait_for(read_log(copy, slot, log_size_min, check, std::move(visitor)));
     if (!contents) return fail(contents.error());
     recovered.contents = *contents;
     return recovered;
@@ -142,6 +141,26 @@ TEST_F(LogTest, DamageBelowWhatWasDurableIsReported) {
   ASSERT_FALSE(recovered);
   EXPECT_EQ(recovered.error().code, Errc::corrupt);
   EXPECT_THAT(recovered.error().what, HasSubstr("log of slot 3 (no valid chunk at position 0"));
+}
+
+TEST_F(LogTest, ASearchNearTheEndReadsLittleAndFindsADamagedChunk) {
+  constexpr std::uint64_t ring = log_size_min - format::log_ring_start;
+  start_log();
+  while (log->status().bytes_written < 2 * ring) {
+    append(std::string(20'000, 'x'));
+    sync();
+    ASSERT_TRUE(wait_for(log->trim(log->durable())));
+  }
+  for (const char* text : {"damaged", "proof"}) {
+    append(text);
+    sync();
+  }
+  auto left = disk.visible();
+  const LogContents whole = read(left, DamageCheck::near_end).value().contents;
+  EXPECT_EQ(whole.records, 2u);
+  EXPECT_LT(whole.bytes_read, ring / 4);
+  left[segment][format::log_ring_start + whole.header.start % ring] ^= std::byte{1};
+  EXPECT_FALSE(read(left, DamageCheck::near_end));
 }
 
 TEST_F(LogTest, DamageIsReportedWhereverAHoleEnds) {

@@ -114,7 +114,6 @@ class Commands(Backups, harness.Case):
             self.assertEqual(send(target, "tuesday", "monday"), self.incremental)
 
     def test_an_incremental_stream_has_and_reads_only_what_has_changed(self):
-        """The sender also reads the whole log of both snapshots, to replay it."""
         with open(self.mount / "large", "r+b") as file:
             file.seek(3 * MIB)
             file.write(b"changed")
