@@ -233,7 +233,8 @@ class SnapshotSource final : public MountSource {
 Result<std::unique_ptr<MountSource>> make_snapshot_source(Runtime& runtime,
                                                           const SnapshotPlace& place,
                                                           std::string name) {
-  TRY(std::unique_ptr<StoreReader> below, make_reader(runtime, place));
+  TRY(std::unique_ptr<StoreReader> below,
+      make_reader(runtime, place, name.empty() ? Reads::present : Reads::snapshots));
   return std::make_unique<SnapshotSource>(runtime, std::move(below), std::move(name));
 }
 

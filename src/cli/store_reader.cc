@@ -15,15 +15,16 @@ namespace {
 // The lock on the directory keeps every writer out for as long as the reader lives.
 class DirectoryReader final : public StoreReader {
  public:
-  explicit DirectoryReader(OpenStore store) : store_(std::move(store)) {}
+  explicit DirectoryReader(std::unique_ptr<stores::DirectoryStore> store)
+      : store_(std::move(store)) {}
 
   Task<Status> open(Duration, const Tell&) override { co_return Status(); }
-  disk::VirtualDisk& disk() override { return *store_.disk; }
+  disk::VirtualDisk& disk() override { return *store_; }
   Task<Status> check_unused() override { co_return Status(); }
-  std::string half_damaged() const override { return store_.disk->half_damaged(); }
+  std::string half_damaged() const override { return store_->half_damaged(); }
 
  private:
-  const OpenStore store_;
+  const std::unique_ptr<stores::DirectoryStore> store_;
 };
 
 // Reads through the daemon that holds the store: a server or an embedded mount.
@@ -52,19 +53,26 @@ class RemoteReader final : public StoreReader {
 
 }  // namespace
 
-Result<std::unique_ptr<StoreReader>> make_reader(Runtime& runtime, const SnapshotPlace& place) {
-  if (place.kind == SnapshotPlace::Kind::pool) return make_pool_reader(runtime, place.text);
+Result<std::unique_ptr<StoreReader>> make_reader(Runtime& runtime, const SnapshotPlace& place,
+                                                 Reads reads) {
+  if (place.kind == SnapshotPlace::Kind::pool) return make_pool_reader(runtime, place.text, reads);
   if (place.kind != SnapshotPlace::Kind::unused_store) {
     return std::make_unique<RemoteReader>(runtime, place);
   }
+  if (reads == Reads::snapshots) {
+    const stores::DirectoryStore::Options options{.read_only = true, .snapshots_only = true};
+    TRY(auto disk, open_when_free(runtime, place.text, options));
+    return std::make_unique<DirectoryReader>(std::move(disk));
+  }
   TRY(OpenStore store, open_store(runtime, place.text, /*read_only=*/true));
-  return std::make_unique<DirectoryReader>(std::move(store));
+  return std::make_unique<DirectoryReader>(std::move(store.disk));
 }
 
 Result<std::unique_ptr<StoreReader>> read_unused(Runtime& runtime, const Target& store) {
   using Kind = SnapshotPlace::Kind;
   const Kind kind = store.kind == Target::Kind::pool ? Kind::pool : Kind::unused_store;
-  TRY(std::unique_ptr<StoreReader> reader, make_reader(runtime, {kind, store.text, ""}));
+  TRY(std::unique_ptr<StoreReader> reader,
+      make_reader(runtime, {kind, store.text, ""}, Reads::present));
   TRY_STATUS(runtime.executor.run_until_done(reader->open(ceph_options().timeout, tell_terminal)));
   TRY_STATUS(runtime.executor.run_until_done(reader->check_unused()));
   return reader;

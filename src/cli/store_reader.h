@@ -38,9 +38,13 @@ class StoreReader {
   virtual void report_to(nlohmann::json&) {}
 };
 
+// A reader of snapshots does not depend on the superblock, the view or the leases of the present.
+enum class Reads { snapshots, present };
+
 // Opens an unused directory store at once, which may fail with Errc::in_use and the like. Must not
 // be called from a task that has waited (cli/store.h).
-Result<std::unique_ptr<StoreReader>> make_reader(Runtime& runtime, const SnapshotPlace& place);
+Result<std::unique_ptr<StoreReader>> make_reader(Runtime& runtime, const SnapshotPlace& place,
+                                                 Reads reads = Reads::snapshots);
 
 // Returns an open reader of a store that nobody uses, or Errc::in_use. Runs the executor.
 // Requires: `store` came from resolve_store().

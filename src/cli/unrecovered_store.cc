@@ -2,6 +2,7 @@
 
 #include "cli/runtime.h"
 #include "cli/store.h"
+#include "fsck/scan/superblocks.h"
 #include "net/loopback.h"
 
 namespace plumeria::cli {
@@ -27,13 +28,19 @@ Task<Result<nlohmann::json>> change_in_own_term(lockd::LockServer& locks,
 Result<nlohmann::json> change_unrecovered(const std::string& path,
                                           const UnrecoveredChange& change) {
   Runtime runtime;
-  TRY(const OpenStore store, open_store(runtime, path, /*read_only=*/false));
+  TRY(const std::unique_ptr<stores::DirectoryStore> disk, open_when_free(runtime, path, {}));
+  TRY_STATUS(runtime.executor.run_until_done(check_view(*disk)));
+  // The rollback that brings a lost superblock back may need the room of a snapshot.
+  const auto superblock = runtime.executor.run_until_done(fsck::read_superblock(*disk));
+  if (!superblock && superblock.error().code == Errc::version) return fail(superblock.error());
   net::Loopback loopback(runtime.executor);
   NoRecoverer nobody;
   lockd::LockServerOptions options;
-  options.lease_duration = std::chrono::milliseconds(store.superblock.lease_milliseconds);
-  lockd::LockServer locks(runtime.world(), loopback.server(), *store.disk, nobody, options);
-  return runtime.executor.run_until_done(change_in_own_term(locks, *store.disk, change));
+  if (superblock) {
+    options.lease_duration = std::chrono::milliseconds(superblock->lease_milliseconds);
+  }
+  lockd::LockServer locks(runtime.world(), loopback.server(), *disk, nobody, options);
+  return runtime.executor.run_until_done(change_in_own_term(locks, *disk, change));
 }
 
 }  // namespace plumeria::cli

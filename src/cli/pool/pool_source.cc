@@ -15,13 +15,14 @@ namespace {
 
 constexpr Duration cluster_worth_telling = 3s;  // A cluster that is merely busy answers sooner.
 
-Task<Status> open_and_tell(Runtime& runtime, PoolStore& store, const Tell& tell) {
+Task<Status> open_and_tell(Runtime& runtime, PoolStore& store, Reads reads, const Tell& tell) {
   const TimerId timer =
       runtime.executor.at(runtime.executor.now() + cluster_worth_telling, [&store, &tell] {
         tell(absl::StrCat(store.url(), " (no answer from the Ceph cluster yet); trying for ",
                           std::chrono::duration<double>(store.timeout()).count(), " s"));
       });
-  const Status opened = co_await store.open();
+  Task<Status> opening = reads == Reads::present ? store.open() : store.open_disk();
+  const Status opened = co_await opening;
   runtime.executor.cancel(timer);
   co_return opened;
 }
@@ -36,7 +37,7 @@ class PoolSource final : public MountSource {
 
   Task<Status> start(Duration timeout, const Tell& tell) override {
     store_.emplace(runtime_, url_, timeout);
-    CO_TRY_STATUS(co_await open_and_tell(runtime_, *store_, tell));
+    CO_TRY_STATUS(co_await open_and_tell(runtime_, *store_, Reads::present, tell));
     CO_TRY_STATUS(co_await store_->check_may_coordinate());
     os::AsioTransport::Options secure;
     secure.retry_max = reconnect_pause_max;
@@ -102,11 +103,12 @@ class PoolSource final : public MountSource {
 
 class PoolReader final : public StoreReader {
  public:
-  PoolReader(Runtime& runtime, std::string url) : runtime_(runtime), url_(std::move(url)) {}
+  PoolReader(Runtime& runtime, std::string url, Reads reads)
+      : runtime_(runtime), url_(std::move(url)), reads_(reads) {}
 
   Task<Status> open(Duration timeout, const Tell& tell) override {
     store_.emplace(runtime_, url_, timeout);
-    return open_and_tell(runtime_, *store_, tell);
+    return open_and_tell(runtime_, *store_, reads_, tell);
   }
   Task<Status> check_unused() override {
     if (unused_at_) {
@@ -124,6 +126,7 @@ class PoolReader final : public StoreReader {
  private:
   Runtime& runtime_;
   const std::string url_;
+  const Reads reads_;
   std::optional<PoolStore> store_;
   std::optional<lock::Epoch> unused_at_;  // Every new coordinator raises the epoch.
 };
@@ -135,8 +138,8 @@ std::unique_ptr<MountSource> make_pool_source(Runtime& runtime, std::string url,
   return std::make_unique<PoolSource>(runtime, std::move(url), std::move(options));
 }
 
-std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url) {
-  return std::make_unique<PoolReader>(runtime, std::move(url));
+std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url, Reads reads) {
+  return std::make_unique<PoolReader>(runtime, std::move(url), reads);
 }
 
 }  // namespace plumeria::cli

@@ -19,6 +19,6 @@ std::unique_ptr<MountSource> make_pool_source(Runtime& runtime, std::string url,
                                               StarterOptions options);
 
 // It needs no coordinator, and writes nothing.
-std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url);
+std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url, Reads reads);
 
 }  // namespace plumeria::cli

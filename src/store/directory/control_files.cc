@@ -127,6 +127,11 @@ Status make_files(const std::string& path) {
   return os::sync_directory(path + "/..");
 }
 
+Error directory_is_missing(const std::string& path) {
+  return {Errc::corrupt, absl::StrCat(path, " (missing; if a copy has left out empty directories, ",
+                                      "`plumeria fsck --repair` makes them)")};
+}
+
 // Recreates missing directories. A copy that left out the store's empty directories has left out
 // those of the snapshots too. These are created first, so that they are not taken for damage if
 // this function is interrupted.
@@ -194,12 +199,14 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only,
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(read_only));
-  TRY(const std::vector<std::string> missing, store.missing_directories());
-  if (!missing.empty() && !salvage) {
-    return fail(Errc::corrupt,
-                absl::StrCat(missing.front(), " (missing; if a copy has left out ",
-                             "empty directories, `plumeria fsck --repair` makes them)"));
+  for (const char* name : {"state", "leases", "registers"}) {
+    const std::string file = absl::StrCat(store.path_, "/", name);
+    if (::access(file.c_str(), F_OK) != 0 && errno == ENOENT) {
+      return fail(Errc::corrupt, absl::StrCat(file, " (missing)"));
+    }
   }
+  TRY(const std::vector<std::string> missing, store.missing_directories());
+  if (!missing.empty() && !salvage) return fail(directory_is_missing(missing.front()));
   if (!read_only) warn_if_open_to_all(store.path_);
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
@@ -208,15 +215,21 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only,
   return store;
 }
 
-// Returns the missing directories of data segments, which may have been empty. Anything else that
-// is missing is an error.
+Result<ControlFiles> ControlFiles::open_for_snapshots(std::string path) {
+  ControlFiles store;
+  store.path_ = std::move(path);
+  TRY_STATUS(store.read_identity());
+  TRY_STATUS(store.lock(/*read_only=*/true));
+  // Snapshots share the segments that have not changed since.
+  TRY(const std::vector<std::string> missing, store.missing_directories());
+  if (!missing.empty()) return fail(directory_is_missing(missing.front()));
+  if (!store.read_state(/*read_only=*/true)) store.was_clean_ = false;
+  return store;
+}
+
+// Returns the missing directories of data segments, which may have been empty. That of the regions
+// must be there.
 Result<std::vector<std::string>> ControlFiles::missing_directories() const {
-  for (const char* name : {"state", "leases", "registers"}) {
-    const std::string path = absl::StrCat(path_, "/", name);
-    if (::access(path.c_str(), F_OK) != 0 && errno == ENOENT) {
-      return fail(Errc::corrupt, absl::StrCat(path, " (missing)"));
-    }
-  }
   std::vector<std::string> missing;
   for (int dir = 0; dir < segment_directories; ++dir) {
     const std::string path = segment_directory(path_, dir);

@@ -65,6 +65,8 @@ class ControlFiles {
   // reported to it.
   static Result<ControlFiles> open(std::string path, bool read_only,
                                    const std::function<void(std::string_view)>& salvage = {});
+  // Opens for reading, without leases and registers. A damaged state counts as unclean.
+  static Result<ControlFiles> open_for_snapshots(std::string path);
   // Durably starts a new incarnation and marks the store unclean. Call it before any change.
   Status begin_incarnation();
 

@@ -55,6 +55,9 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
     // The previous user stopped because the store broke, not because it was killed. The host's disk
     // may still be failing, and syncing its whole file system could make that read-only.
     bool had_broken = false;
+    // The leases and registers of the present are not read, so damage to them is no error, and they
+    // seem empty. Requires: read_only.
+    bool snapshots_only = false;
   };
 
   // Creates a store in `path` and opens it. Errc::not_empty unless `path` is missing or an empty

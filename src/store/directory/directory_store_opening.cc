@@ -66,7 +66,9 @@ Result<std::unique_ptr<DirectoryStore>> DirectoryStore::open(os::RealExecutor& e
 Result<std::unique_ptr<DirectoryStore::State>> DirectoryStore::open_state(
     os::RealExecutor& executor, os::ThreadPool& pool, std::string path, Options options,
     const State* previous) {
-  TRY(ControlFiles directory, ControlFiles::open(path, options.read_only, options.salvage));
+  TRY(ControlFiles directory, options.snapshots_only
+                                  ? ControlFiles::open_for_snapshots(path)
+                                  : ControlFiles::open(path, options.read_only, options.salvage));
   std::unique_ptr<HistoryFile> history;
   if (!options.read_only) {
     TRY(history, HistoryFile::read(path));

@@ -192,6 +192,26 @@ class Commands(Backups, harness.Case):
         snapshot("rollback", self.copy, "monday")
         self.assert_holds(self.copy, self.monday)
 
+    def test_snapshots_outlast_the_records_of_the_present(self):
+        self.mount.umount()
+        for name in ("registers/view", "leases", "state"):
+            (self.store / name).write_bytes(b"x" * 4096)
+        self.assertEqual(names(self.store), ["monday", "tuesday"])
+        self.assertEqual(send(self.store, "monday"), self.full)
+        past = self.world.mount(self.store, "past", "-o", "snapshot=monday")
+        self.assertEqual(describe(past.path), self.monday)
+
+    def test_snapshots_outlast_the_superblocks_of_the_present(self):
+        self.mount.umount()
+        for segment in (0, 5):  # This is what a discard by any writer does.
+            (self.store / f"segments/regions/{segment:016x}").rename(
+                self.store / f"snapshots/{2:016x}/segments/{segment:016x}")
+        self.assertEqual(send(self.store, "tuesday", "monday"), self.incremental)
+        snapshot("delete", self.store, "monday")
+        self.assertEqual(names(self.store), ["tuesday"])
+        snapshot("rollback", self.store, "tuesday")
+        self.assert_holds(self.store, self.tuesday)
+
     def test_rollback_keeps_newer_snapshots(self):
         for target in (self.store, self.mount.path):
             self.assertEqual(snapshot("rollback", target, "monday", check=False).returncode, 3)
