@@ -186,17 +186,32 @@ TEST_P(Receive, ACutOrDamagedStreamIsUndone) {
   expect_advances(copy);
 }
 
-TEST_P(Receive, AStreamThatFillsTheDiskIsUndone) {
+TEST_P(Receive, AStreamThatWouldFillTheDiskIsRefused) {
   Cluster& cluster = original.cluster;
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "huge", filled(9u << 20, 1))));
   original.snapshot("huge");
-  if (copy.medium) copy.medium->set_capacity(copy.medium->used_bytes() + 100'000);
-  if (copy.pool) copy.pool->set_quota(copy.pool->used_bytes() + 100'000);
-  const Status received = copy.receive(original.send("huge", "monday"));
-  ASSERT_FALSE(received);
-  EXPECT_EQ(received.error().code, Errc::no_space);
-  EXPECT_THAT(copy.findings(), IsEmpty());
-  EXPECT_EQ(copy.tree(), original.monday);
+  copy.leave_room(8u << 20);
+  expect_refusal(original.send("huge", "monday"), "no space");
+  expect_advances(copy);
+  TestStore empty(GetParam());
+  empty.leave_room(8u << 20);
+  EXPECT_THAT(complaint(empty.receive(original.send("huge"))), HasSubstr("nothing was changed"));
+}
+
+TEST_P(Receive, ADiskThatOthersFillAtAnyChangeIsLeftAtOneOfTheSnapshots) {
+  ASSERT_EQ(complaint(copy.use(TestStore::idle)), "");
+  TestStore undisturbed(copy, 1);
+  expect_advances(undisturbed);
+  std::uint64_t undone = 0;
+  for (std::uint64_t changes = 0; changes < undisturbed.changes(); ++changes) {
+    TestStore store(copy, changes + 1);
+    store.fill_after(changes);
+    const Status received = store.receive(incremental);
+    undone += !received;
+    ASSERT_EQ(store.tree(), received ? original.tuesday : original.monday) << changes;
+    ASSERT_THAT(store.findings(), IsEmpty());
+  }
+  EXPECT_GT(undone, 0u);
 }
 
 TEST_P(Receive, ACutAtAnyChangeLeavesASnapshotAtMostOneRollbackAway) {
@@ -214,14 +229,15 @@ TEST_P(Receive, ACutAtAnyChangeLeavesASnapshotAtMostOneRollbackAway) {
     half_restored += !advised.empty();
     // Half of the stores that can take the same stream again do that instead.
     if (last == "monday" && changes % 2 == 0) {
-      EXPECT_THAT(advised, AnyOf("", last));
       expect_advances(store);
       continue;
     }
     if (!advised.empty()) {
-      ASSERT_EQ(complaint(store.roll_back(advised)), "");
+      ASSERT_EQ(complaint(store.repair_without_room(advised)), "");
+      ASSERT_EQ(store.snapshots().back(), advised);
     }
-    ASSERT_EQ(store.tree(), last == "monday" ? original.monday : original.tuesday);
+    ASSERT_EQ(store.tree(),
+              store.snapshots().back() == "monday" ? original.monday : original.tuesday);
     ASSERT_THAT(store.findings(), IsEmpty());
   }
   EXPECT_GT(half_restored, 10u);
@@ -237,7 +253,7 @@ TEST_P(Receive, ACutAtAnyChangeOfTheFirstOneLeavesNothingToMountAndCanBeRepeated
     if (received) break;
     ASSERT_EQ(received.error().code, Errc::shut_down);
     const std::string seen = store.tree();
-    if (store.snapshots().empty()) {
+    if (store.snapshots().empty() && advised_snapshot(seen).empty()) {
       ASSERT_THAT(seen, AnyOf(HasSubstr("the full stream again"), HasSubstr("not a Plumeria")));
       ASSERT_EQ(complaint(store.receive(full)), "");
     } else if (seen != original.monday) {

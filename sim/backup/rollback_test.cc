@@ -132,12 +132,39 @@ TEST_P(Rollback, ACutAtAnyChangeLeavesThePresentOrNeedsOneMoreRollback) {
     if (seen != present && seen != past) {
       ++half_restored;
       ASSERT_EQ(advised_snapshot(seen), "busy") << seen;
-      ASSERT_EQ(complaint(store.roll_back("busy")), "");
+      ASSERT_EQ(complaint(store.repair_without_room("busy")), "");
       ASSERT_EQ(store.tree(), past);
+    } else {
+      ASSERT_EQ(complaint(store.use(TestStore::idle)), "");
+    }
+    if (store.medium) {
+      ASSERT_LT(store.medium->used_bytes(), 3u << 20) << "the reserve is left";
     }
     ASSERT_THAT(store.findings(), IsEmpty());
   }
   EXPECT_GT(half_restored, 5u);
+}
+
+TEST_P(Rollback, WithoutRoomChangesNothingButCountsWhatItFrees) {
+  TestStore store(GetParam());
+  ASSERT_EQ(complaint(store.receive(original.send("monday"))), "");
+  ASSERT_EQ(complaint(store.receive(original.send("tuesday", "monday"))), "");
+  store.leave_room(100'000);
+  const std::uint64_t changes = store.changes();
+  EXPECT_THAT(complaint(store.roll_back("monday")), HasSubstr("nothing was changed"));
+  EXPECT_EQ(store.changes(), changes);
+
+  store.leave_room(1u << 30);
+  for (const char* path : {"one", "two"}) {
+    const auto fill = [path](EmbeddedMount& one) {
+      return write_file(&one.kernel(), path, filled(3u << 20, 1));
+    };
+    ASSERT_EQ(complaint(store.use(fill)), "");
+  }
+  store.leave_room(0);
+  ASSERT_EQ(complaint(store.roll_back("monday")), "");
+  EXPECT_EQ(complaint(store.use(TestStore::idle)), "");
+  EXPECT_EQ(store.tree(), original.monday);
 }
 
 INSTANTIATE_TEST_SUITE_P(Kinds, Rollback, testing::Values(StoreKind::disk, StoreKind::pool),

@@ -189,6 +189,29 @@ class TestStore {
     });
   }
 
+  // Others take all space but for `bytes`.
+  void leave_room(std::uint64_t bytes) {
+    if (medium) medium->set_capacity(medium->used_bytes() + bytes);
+    if (pool) pool->set_quota(pool->used_bytes() + bytes);
+  }
+  // The same with no bytes left, at that many changes into the next command.
+  void fill_after(std::uint64_t changes) {
+    const auto count = [this, changes](const auto&) mutable {
+      if (changes-- == 0) leave_room(0);
+    };
+    if (medium) medium->on_change(count);
+    if (pool) pool->on_change(count);
+  }
+  // Rolls back as a half-restored store advises, while the disk is full.
+  Status repair_without_room(const std::string& advised) {
+    const Status removed = run(mount::remove_snapshot(*disk_, advised, LeaseNumber::none));
+    EXPECT_THAT(complaint(removed), HasSubstr("is still needed"));
+    leave_room(0);
+    const Status repaired = roll_back(advised);
+    leave_room(1u << 30);
+    return repaired;
+  }
+
   // These two fail with Errc::shut_down if they were cut.
   Status receive(const Bytes& stream) { return command(receiving(stream)); }
   Status roll_back(std::string name) { return command(rolling_back(std::move(name))); }
@@ -265,6 +288,7 @@ class TestStore {
   Status command(Task<Status> task) {
     const std::optional<Status> ended = simulation.try_run(node, std::move(task));
     if (medium) medium->never_cut_power();
+    if (medium) medium->on_change({});
     if (pool) pool->on_change({});
     restart();
     return ended ? *ended : fail(Errc::shut_down);

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "base/number.h"
 #include "disk/disk.h"
+#include "disk/restore_mark.h"
 #include "format/layout.h"
 
 namespace plumeria::backup {
@@ -22,7 +23,19 @@ struct Change {
   SharedBytes data;  // as long as the range; empty: the range becomes a hole
 };
 
+// How much is written. The regions count apart, because a store keeps room to copy them.
+struct Amount {
+  std::uint64_t bytes = 0;
+  std::uint64_t region_bytes = 0;  // those of `bytes` that are not in data segments
+
+  void add(disk::Segment segment, std::uint64_t length) {
+    bytes += length;
+    if (!format::is_data_segment(raw(segment))) region_bytes += length;
+  }
+};
+
 constexpr bool holds_contents(disk::Segment segment) {
+  if (segment == disk::restore_reserve_segment) return false;
   const std::uint64_t number = raw(segment);
   const bool is_region = number >= format::alloc_group_segment && number <= format::small_segment;
   const bool is_orphan_list = number >= format::orphan_segment_base &&

@@ -23,25 +23,6 @@ struct Stretch {
 };
 using Stretches = std::vector<Stretch>;
 
-Task<Result<Ranges>> list_all_changes(Image& one, Image& other) {
-  const bool is_older = other.is_live() || (!one.is_live() && one.id() < other.id());
-  const disk::SnapshotId older = is_older ? one.id() : other.id();
-  const disk::SnapshotId newer = is_older ? other.id() : one.id();
-  Ranges all = one.replayed();
-  all.insert(all.end(), other.replayed().begin(), other.replayed().end());
-  for (disk::Address from;;) {
-    const Result<Ranges> some =
-        co_await one.disk().list_changes(older, newer, from, disk::changes_listed_max);
-    if (!some && some.error().code == Errc::stale) {
-      co_return fail_because(Errc::io, "a snapshot was deleted while it was read");
-    }
-    if (!some) co_return fail(some.error());
-    all.insert(all.end(), some->begin(), some->end());
-    if (some->size() < disk::changes_listed_max) co_return all;
-    from = disk::Address{some->back().segment, some->back().end};
-  }
-}
-
 bool contains(const Ranges& ranges, std::uint64_t offset) {
   const auto found = std::ranges::upper_bound(ranges, offset, {}, &SegmentRange::end);
   return found != ranges.end() && found->offset <= offset;
@@ -184,6 +165,25 @@ class Comparison {
 
 }  // namespace
 
+Task<Result<Ranges>> list_all_changes(Image& one, Image& other) {
+  const bool is_older = other.is_live() || (!one.is_live() && one.id() < other.id());
+  const disk::SnapshotId older = is_older ? one.id() : other.id();
+  const disk::SnapshotId newer = is_older ? other.id() : one.id();
+  Ranges all = one.replayed();
+  all.insert(all.end(), other.replayed().begin(), other.replayed().end());
+  for (disk::Address from;;) {
+    const Result<Ranges> some =
+        co_await one.disk().list_changes(older, newer, from, disk::changes_listed_max);
+    if (!some && some.error().code == Errc::stale) {
+      co_return fail_because(Errc::io, "a snapshot was deleted while it was read");
+    }
+    if (!some) co_return fail(some.error());
+    all.insert(all.end(), some->begin(), some->end());
+    if (some->size() < disk::changes_listed_max) co_return all;
+    from = disk::Address{some->back().segment, some->back().end};
+  }
+}
+
 Task<Status> compare(Executor& executor, Image* from, Image& to, ChangeConsumer consumer) {
   Task<Result<Ranges>> listing =
       from == nullptr ? to.whole_segments() : list_all_changes(*from, to);
@@ -191,6 +191,39 @@ Task<Status> compare(Executor& executor, Image* from, Image& to, ChangeConsumer 
   std::erase_if(ranges, [](const SegmentRange& range) { return !holds_contents(range.segment); });
   Comparison comparison(executor, from, to, std::move(consumer));
   co_return co_await comparison.run(joined(std::move(ranges)));
+}
+
+Task<Result<std::vector<Difference>>> list_differences(Executor& executor, Image& from, Image& to) {
+  std::vector<Difference> all;
+  ChangeConsumer note = [&all](std::vector<Change> changes) {
+    for (const Change& change : changes) all.push_back({change.range, change.data.empty()});
+    return Task<Status>::ready();
+  };
+  CO_TRY_STATUS(co_await compare(executor, &from, to, std::move(note)));
+  co_return all;
+}
+
+Task<Result<Change>> read_change(Image& to, Difference difference) {
+  Change change;
+  change.range = difference.range;
+  if (difference.is_hole) co_return change;
+  CO_TRY(Bytes bytes, co_await to.read(difference.range));
+  change.data = SharedBytes(std::move(bytes));
+  co_return change;
+}
+
+Task<Result<Ranges>> list_extents(Executor& executor, Image& image, Ranges ranges) {
+  Ranges all;
+  Pipeline<Ranges> listings(executor, segments_in_flight, [&all](Ranges some) {
+    all.insert(all.end(), some.begin(), some.end());
+    return Task<Status>::ready();
+  });
+  Status status;
+  for (auto range = ranges.begin(); status && range != ranges.end(); ++range) {
+    status = co_await listings.push(image.extents(*range));
+  }
+  CO_TRY_STATUS(co_await listings.finish(status));
+  co_return all;
 }
 
 }  // namespace plumeria::backup

@@ -19,11 +19,25 @@
 
 namespace plumeria::backup {
 
-// Gets the changes in ascending order, some at a time. It may apply them to the live disk even if
-// that is `from`, because the comparison never returns to a range.
+// Gets the changes in ascending order, some at a time.
 using ChangeConsumer = std::function<Task<Status>(std::vector<Change>)>;
 
 // A null `from` is an empty disk. Requires: otherwise the two are different states of one disk.
 Task<Status> compare(Executor& executor, Image* from, Image& to, ChangeConsumer consumer);
+
+// A change without its data, so that all of them can be known before the first one is applied.
+struct Difference {
+  disk::SegmentRange range;
+  bool is_hole = false;
+};
+// What compare() finds, in its order.
+Task<Result<std::vector<Difference>>> list_differences(Executor& executor, Image& from, Image& to);
+Task<Result<Change>> read_change(Image& to, Difference difference);
+
+// Where the disk says that two images may differ, in no order. Reads no data.
+Task<Result<std::vector<disk::SegmentRange>>> list_all_changes(Image& one, Image& other);
+// The parts of `ranges` that may hold data, in the same order. Reads no data.
+Task<Result<std::vector<disk::SegmentRange>>> list_extents(Executor& executor, Image& image,
+                                                           std::vector<disk::SegmentRange> ranges);
 
 }  // namespace plumeria::backup

@@ -60,7 +60,7 @@ Task<Result<Bytes>> Image::read(SegmentRange range) {
 }
 
 Task<Result<std::vector<SegmentRange>>> Image::extents(SegmentRange range) {
-  std::vector<SegmentRange> found = replayed_in(range);
+  std::vector<SegmentRange> found = clipped(replayed_, range);
   for (std::uint64_t at = range.offset; at < range.end;) {
     CO_TRY(const std::optional<disk::Extent> extent,
            co_await stored_.next_extent(range.segment, at));
@@ -74,7 +74,7 @@ Task<Result<std::vector<SegmentRange>>> Image::extents(SegmentRange range) {
 
 Task<Result<bool>> Image::has_extents(Segment segment) {
   const SegmentRange whole{segment, 0, disk::segment_limit};
-  if (!replayed_in(whole).empty()) co_return true;
+  if (!clipped(replayed_, whole).empty()) co_return true;
   CO_TRY(const std::optional<disk::Extent> extent, co_await stored_.next_extent(segment, 0));
   co_return extent.has_value();
 }
@@ -90,13 +90,13 @@ Task<Result<std::vector<SegmentRange>>> Image::whole_segments() {
   }
 }
 
-std::vector<SegmentRange> Image::replayed_in(SegmentRange range) const {
+std::vector<SegmentRange> clipped(const std::vector<SegmentRange>& ranges, SegmentRange range) {
   const auto ends_before = [&range](const SegmentRange& one) {
     return disk::Address{one.segment, one.end} <= range.start();
   };
   std::vector<SegmentRange> found;
-  for (auto at = std::ranges::partition_point(replayed_, ends_before);
-       at != replayed_.end() && at->segment == range.segment && at->offset < range.end; ++at) {
+  for (auto at = std::ranges::partition_point(ranges, ends_before);
+       at != ranges.end() && at->segment == range.segment && at->offset < range.end; ++at) {
     found.push_back(
         {range.segment, std::max(at->offset, range.offset), std::min(at->end, range.end)});
   }

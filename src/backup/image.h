@@ -46,8 +46,6 @@ class Image {
   Task<Result<std::vector<disk::SegmentRange>>> whole_segments();
 
  private:
-  std::vector<disk::SegmentRange> replayed_in(disk::SegmentRange range) const;
-
   disk::VirtualDisk& disk_;
   const disk::SnapshotId id_;
   // The first stays empty. The second would report each replayed block as an extent of its own, and
@@ -59,5 +57,8 @@ class Image {
 
 // Rounds the ranges out to whole blocks, sorts them, and merges those that overlap or touch.
 std::vector<disk::SegmentRange> joined(std::vector<disk::SegmentRange> ranges);
+// Returns what lies within `range` of `ranges`, which came from joined().
+std::vector<disk::SegmentRange> clipped(const std::vector<disk::SegmentRange>& ranges,
+                                        disk::SegmentRange range);
 
 }  // namespace plumeria::backup

@@ -66,10 +66,13 @@ class Receiver {
   Task<Status> run() {
     CO_TRY_STATUS(co_await restore_.check_unused());
     CO_TRY_STATUS(co_await check_stream_fits());
+    Goal goal = base_ ? Goal{&*base_, base_->superblock()} : Goal{nullptr, own_superblock()};
+    goal.incoming = header_.data;
+    CO_TRY_STATUS(co_await restore_.plan(goal, /*is_repair=*/false));
     disk::RestoreMark mark{.target = header_.snapshot.name};
     if (header_.base) mark.base = header_.base->name;
     Status status = co_await restore_.begin(mark);
-    if (status) status = co_await take_stream_or_undo();
+    if (status) status = co_await take_stream_or_undo(goal);
     co_return co_await restore_.release(status);
   }
 
@@ -123,32 +126,18 @@ class Receiver {
     co_return refusal("the store has been written to since", /*has_base=*/true);
   }
 
-  Task<Status> take_stream_or_undo() {
-    const Status taken = co_await take_stream();
-    if (taken) co_return co_await restore_.clear_mark();
-    const Status undone = co_await undo();
+  // The stream is a difference to the bytes of the base, so whatever else the disk has goes first.
+  Task<Status> take_stream_or_undo(Goal goal) {
+    Status taken = co_await restore_.carry_out();
+    if (taken) taken = co_await restore_.apply(stream_);
+    if (taken) co_return co_await restore_.finish();
+
+    goal.incoming = {};
+    Status undone = co_await restore_.plan(goal, /*is_repair=*/true);
+    if (undone) undone = co_await restore_.carry_out();
+    if (undone && base_) undone = co_await restore_.finish();
     if (!undone) log_error("the receive cannot be undone: " + undone.error().message());
     co_return taken;
-  }
-
-  // The stream is a difference to the bytes of the base, so whatever else the disk has goes first.
-  Task<Status> take_stream() {
-    if (base_) {
-      CO_TRY_STATUS(co_await restore_.become(*base_));
-    } else {
-      CO_TRY_STATUS(co_await restore_.put_superblock(own_superblock()));
-      CO_TRY_STATUS(co_await restore_.erase());
-    }
-    CO_TRY_STATUS(co_await restore_.apply(stream_));
-    CO_TRY_STATUS(co_await restore_.complete());
-    co_return co_await restore_.create_snapshot(header_.snapshot);
-  }
-
-  Task<Status> undo() {
-    if (!base_) co_return co_await restore_.erase();
-    CO_TRY_STATUS(co_await restore_.become(*base_));
-    CO_TRY_STATUS(co_await restore_.complete());
-    co_return co_await restore_.clear_mark();
   }
 
   // It differs from the sender's in what mkfs would have chosen for this disk.

@@ -8,9 +8,9 @@
 // Ownership   Borrows the disk and the stream until the call returns.
 // Threads     The executor's.
 // Errors      A stream that does not fit the store is refused before anything is written, with
-//             Errc::exist or Errc::mismatch. After a later error the receive is undone: the store
-//             returns to the base, or is erased and stays marked if the stream was full. If that
-//             fails too, or after a crash, the store is half restored (backup/restore.h).
+//             Errc::exist, mismatch or no_space. After an error before the stream's end the receive
+//             is undone: the store returns to the base, or is erased and stays marked if the stream
+//             was full. Other errors, and a crash, leave it half restored (backup/restore.h).
 #pragma once
 
 #include "backup/restore.h"

@@ -2,10 +2,12 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <functional>
 #include <utility>
 
 #include "backup/compare.h"
+#include "base/checksum.h"
 #include "base/log.h"
 #include "fsck/scan/superblocks.h"
 #include "lockd/term.h"
@@ -17,7 +19,17 @@ namespace {
 // its OSDs. Both serve many writes in the time of one.
 constexpr std::size_t writes_in_flight = 64;
 
-Change hole_over(disk::Segment segment) { return {{segment, 0, disk::segment_limit}, {}}; }
+// The holes of a stream that has arrived (docs/format.md, "Restore mark").
+constexpr disk::SegmentRange hole_list{disk::Segment{7}, 0, disk::segment_limit};
+
+Change data_at(disk::Address to, SharedBytes data) {
+  return {{to.segment, to.offset, to.offset + data.size()}, std::move(data)};
+}
+
+Task<Result<std::monostate>> as_result(Task<Status> task) {
+  CO_TRY_STATUS(co_await task);
+  co_return std::monostate();
+}
 
 void warn_of_live_leases(const lock::View& view) {
   for (const lock::LeaseRecord& record : view.leases) {
@@ -47,6 +59,13 @@ Task<Status> Restore::check_unused() {
   co_return Status();
 }
 
+Task<Status> Restore::plan(Goal goal, bool is_repair) {
+  goal_ = std::move(goal);
+  is_repair_ = is_repair;
+  CO_TRY(plan_, co_await make_plan(world_.executor, disk_, goal_));
+  co_return is_repair ? Status() : plan_.check_room();
+}
+
 // Until the mark is set, a crash leaves the other leases in the view, and the next server replays
 // their logs. From then on those logs must not count any more.
 Task<Status> Restore::begin(disk::RestoreMark mark) {
@@ -54,9 +73,31 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
       options_.is_shared ? claim_.take(use_, options_.label) : claim_.take_alone();
   CO_TRY_STATUS(co_await taking);
   warn_of_live_leases(use_.view);
-  CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, mark, claim_.lease()));
-  CO_TRY_STATUS(co_await end_other_leases());
-  co_return co_await discard_logs();
+  // A process that had stalled may have written between the plan and its fence.
+  if (options_.is_shared && !use_.view.leases.empty() && !mark.arrival) {
+    CO_TRY_STATUS(co_await plan(goal_, is_repair_));
+  }
+  // A server looks for a forgotten reserve only if the register exists.
+  CO_TRY(const disk::Register before, co_await disk_.read_register(disk::restore_register));
+  if (before.version == 0) {
+    CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease()));
+  }
+  reserve_.emplace(disk_, claim_.lease());
+  CO_TRY_STATUS(co_await fill_reserve());
+  if (!is_repair_ && disk_.traits().reserves_space) {  // Others may have taken space meanwhile.
+    CO_TRY(const disk::Usage usage, co_await disk_.usage());
+    plan_.available = reserve_->size() + usage.available;
+    CO_TRY_STATUS(plan_.check_room());
+  }
+  mark_ = std::move(mark);
+  CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, mark_, claim_.lease()));
+  co_return co_await end_other_leases();
+}
+
+// A first receive has nothing to go back to.
+Task<Status> Restore::fill_reserve() {
+  const std::uint64_t wanted = plan_.cost + plan_.margin + plan_.kept_back;
+  return reserve_->fill(goal_.snapshot != nullptr ? wanted : 0, plan_.incoming);
 }
 
 Task<Status> Restore::end_other_leases() {
@@ -66,121 +107,190 @@ Task<Status> Restore::end_other_leases() {
   return claim_.change(std::move(keep_own));
 }
 
-// The versions of blocks go back with the contents, so a record that stayed in a log would be
-// replayed over them.
-Task<Status> Restore::discard_logs() {
-  std::vector<Change> holes;
-  for (disk::Segment first{format::log_segment_base};;) {
-    CO_TRY(const std::vector<disk::Segment> next, co_await disk_.list_segments(first, 1));
-    if (next.empty() || raw(next.front()) >= format::log_segment_base + format::slot_limit) break;
-    holes.push_back(hole_over(next.front()));
-    first = disk::Segment{raw(next.front()) + 1};
+// The holes come first, because what has filled the disk may be among the things that are to go.
+Task<Status> Restore::carry_out() {
+  mark_.arrival.reset();
+  CO_TRY_STATUS(co_await make_holes(std::move(plan_.holes)));
+  CO_TRY_STATUS(co_await fill_reserve());
+  Status status = co_await put_superblock();
+  for (auto one = plan_.writes.begin(); status && one != plan_.writes.end(); ++one) {
+    status = co_await push(copy(*one));
   }
-  const Status pushed = co_await push_all(std::move(holes));
-  co_return co_await writes_.finish(pushed);
+  co_return co_await writes_.finish(status);
 }
 
-Task<Status> Restore::become(Image& snapshot) {
-  CO_TRY_STATUS(co_await put_superblock(snapshot.superblock()));
-  const Status applied = co_await apply_differences(snapshot, Changes::all);
-  if (applied || applied.error().code != Errc::no_space) co_return applied;
-  // What has filled the disk may be among the things that are to go.
-  CO_TRY_STATUS(co_await apply_differences(snapshot, Changes::holes));
-  co_return co_await apply_differences(snapshot, Changes::all);
-}
-
-Task<Status> Restore::apply_differences(Image& snapshot, Changes which) {
-  Image present(disk_, disk::SnapshotId::none);
-  ChangeConsumer push = [this, which](std::vector<Change> changes) {
-    if (which == Changes::holes) {
-      std::erase_if(changes, [](const Change& change) { return !change.data.empty(); });
-    }
-    return push_all(std::move(changes));
-  };
-  const Status pushed = co_await compare(world_.executor, &present, snapshot, std::move(push));
-  co_return co_await writes_.finish(pushed);
-}
-
-Task<Status> Restore::erase() {
-  Image present(disk_, disk::SnapshotId::none);
-  CO_TRY(const std::vector<disk::SegmentRange> ranges, co_await present.whole_segments());
-  std::vector<Change> holes;
-  for (const disk::SegmentRange& range : ranges) {
-    if (holds_contents(range.segment)) holes.push_back(hole_over(range.segment));
-  }
-  const Status pushed = co_await push_all(std::move(holes));
-  co_return co_await writes_.finish(pushed);
-}
-
-Task<Status> Restore::put_superblock(format::Superblock superblock) {
+Task<Status> Restore::put_superblock() {
   CO_TRY(const std::vector<format::BlockId> differing,
-         co_await fsck::damaged_superblocks(disk_, superblock));
+         co_await fsck::damaged_superblocks(disk_, goal_.superblock));
   if (differing.empty()) co_return Status();
-  const SharedBytes block(format::encode_superblock(superblock));
+  const SharedBytes block(format::encode_superblock(goal_.superblock));
   for (const format::BlockId id : differing) {
     const disk::Address to{disk::Segment{id.segment}, id.offset()};
-    CO_TRY_STATUS(co_await disk_.write(to, block, claim_.lease(), disk::Durability::retain));
+    CO_TRY_STATUS(co_await write_reserved(data_at(to, block)));
   }
   co_return co_await disk_.flush();
 }
 
 Task<Status> Restore::apply(StreamReader& stream) {
-  const Status pushed = co_await push_rest_of(stream);
-  co_return co_await writes_.finish(pushed);
+  std::vector<disk::SegmentRange> holes;
+  const Status pushed = co_await push_rest_of(stream, holes);
+  CO_TRY_STATUS(co_await writes_.finish(pushed));
+  mark_.arrival = disk::Arrival{.created = stream.header().snapshot.created};
+  if (!holes.empty()) CO_TRY_STATUS(co_await save_holes(std::move(holes)));
+  co_return co_await disk_.flush();
+}
+
+Task<Status> Restore::push_rest_of(StreamReader& stream, std::vector<disk::SegmentRange>& holes) {
+  while (true) {
+    CO_TRY(std::optional<Change> change, co_await stream.next());
+    if (!change) co_return Status();
+    if (change->data.empty()) {
+      holes.push_back(change->range);
+    } else {
+      CO_TRY_STATUS(co_await push(write(*std::move(change), disk::Durability::retain)));
+    }
+  }
+}
+
+Task<Status> Restore::save_holes(std::vector<disk::SegmentRange> holes) {
+  Writer writer;
+  for (const disk::SegmentRange& hole : holes) {
+    writer.put(hole.segment);
+    writer.put(hole.offset);
+    writer.put(hole.end);
+  }
+  writer.put(checksum(writer.view()));
+  const SharedBytes list(writer.take());
+  mark_.arrival->holes_size = list.size();
+  for (disk::Address to = hole_list.start(); to.offset < list.size();
+       to.offset += change_data_max) {
+    const SharedBytes part =
+        list.slice(to.offset, std::min(change_data_max, list.size() - to.offset));
+    CO_TRY_STATUS(co_await disk_.write(to, part, claim_.lease(), disk::Durability::retain));
+  }
+  co_return Status();
+}
+
+Task<Status> Restore::make_saved_holes() {
+  const Error damage{Errc::corrupt, absl::StrCat("the list of holes of ", mark_.target,
+                                                 " (roll back to another snapshot)")};
+  Bytes list;
+  while (const std::uint64_t left = mark_.arrival->holes_size - list.size()) {
+    const disk::Address from{hole_list.segment, list.size()};
+    CO_TRY(const Bytes part, co_await disk_.read(from, std::min(change_data_max, left)));
+    if (part.size() < 8 || all_zero(part)) co_return fail(damage);
+    list.insert(list.end(), part.begin(), part.end());
+  }
+  const ByteView body = ByteView(list).first(list.size() - 8);
+  if (load<std::uint64_t>(&list[body.size()]) != checksum(body)) co_return fail(damage);
+  std::vector<disk::SegmentRange> holes;
+  for (Reader reader(body); reader.left() > 0;) {
+    holes.push_back(
+        {reader.get<disk::Segment>(), reader.get<std::uint64_t>(), reader.get<std::uint64_t>()});
+    if (!reader.ok() || holes.back().offset >= holes.back().end) co_return fail(damage);
+  }
+  CO_TRY_STATUS(co_await make_holes(std::move(holes)));
+  CO_TRY_STATUS(co_await disk_.flush());
+  mark_.arrival->holes_size = 0;
+  co_return co_await disk::write_restore_mark(disk_, mark_, claim_.lease());
+}
+
+// Whole segments go first. A smaller hole needs space for a moment, if a snapshot keeps its bytes.
+Task<Status> Restore::make_holes(std::vector<disk::SegmentRange> holes) {
+  for (const bool whole : {true, false}) {
+    Status status;
+    for (auto hole = holes.begin(); status && hole != holes.end(); ++hole) {
+      const Change change{*hole, {}};
+      if ((hole->length() == disk::segment_limit) != whole) continue;
+      status = co_await push(write_reserved(change));
+    }
+    CO_TRY_STATUS(co_await writes_.finish(status));
+  }
+  co_return Status();
+}
+
+Task<Status> Restore::finish() {
+  if (mark_.arrival) {
+    // From here on the repair goes forward, because it would take space to fill the holes again.
+    CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, mark_, claim_.lease()));
+    if (mark_.arrival->holes_size > 0) CO_TRY_STATUS(co_await make_saved_holes());
+  }
+  CO_TRY_STATUS(co_await make_holes(std::vector(1, hole_list)));
+  CO_TRY_STATUS(co_await ensure_small_region());
+  CO_TRY_STATUS(co_await disk_.flush());
+  if (mark_.arrival) {
+    Attempt create = [this] { return create_snapshot(); };
+    CO_TRY_STATUS(co_await with_reserve(change_data_max, std::move(create)));
+  }
+  co_return co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease());
+}
+
+Task<Status> Restore::create_snapshot() {
+  CO_TRY_STATUS(
+      co_await disk_.create_snapshot(mark_.target, mark_.arrival->created, claim_.lease()));
+  co_return Status();
 }
 
 // Blocks of zeros have become holes. If all small blocks are zeros, their region would be missing,
 // which fsck takes for damage. So its block 0, which no file uses, is written then.
-Task<Status> Restore::complete() {
+Task<Status> Restore::ensure_small_region() {
   const disk::Address first{disk::Segment{format::small_segment}, 0};
   CO_TRY(const std::optional<disk::Extent> extent, co_await disk_.next_extent(first.segment, 0));
-  if (!extent) {
-    const SharedBytes zeros{Bytes(format::block_size)};
-    CO_TRY_STATUS(co_await disk_.write(first, zeros, claim_.lease(), disk::Durability::retain));
-  }
-  co_return co_await disk_.flush();
-}
-
-Task<Status> Restore::create_snapshot(SnapshotName snapshot) {
-  CO_TRY_STATUS(co_await disk_.create_snapshot(snapshot.name, snapshot.created, claim_.lease()));
-  co_return Status();
-}
-
-Task<Status> Restore::clear_mark() {
-  return disk::write_restore_mark(disk_, std::nullopt, claim_.lease());
+  if (extent) co_return Status();
+  const SharedBytes zeros{Bytes(format::block_size)};
+  co_return co_await write_reserved(data_at(first, zeros));
 }
 
 Task<Status> Restore::release(Status outcome) {
+  if (reserve_) {
+    const Result<std::uint64_t> whole = co_await disk::check_not_half_restored(disk_);
+    // If this fails, the next server does it.
+    if (whole) (void)co_await disk::drop_restore_reserve(disk_, claim_.lease());
+  }
   const Status released = co_await claim_.release();
   co_return outcome ? released : outcome;
 }
 
-Task<Status> Restore::push_all(std::vector<Change> changes) {
-  for (Change& change : changes) CO_TRY_STATUS(co_await writes_.push(write(std::move(change))));
-  co_return Status();
+Task<Status> Restore::copy(Plan::Write planned) {
+  const Difference difference{planned.range};
+  CO_TRY(Change change, co_await read_change(*goal_.snapshot, difference));
+  CO_TRY_STATUS(co_await write_reserved(std::move(change)));
+  co_return co_await reserve_->spend(planned.cost);
 }
 
-Task<Status> Restore::push_rest_of(StreamReader& stream) {
-  while (true) {
-    CO_TRY(std::optional<Change> change, co_await stream.next());
-    if (!change) co_return Status();
-    CO_TRY_STATUS(co_await writes_.push(write(*std::move(change))));
+// A pool reserves nothing. It takes the writes of a replay even when it is full, though, and these
+// are of that kind: their bytes are durable elsewhere, and are written again after a crash.
+Task<Status> Restore::write_reserved(Change change) {
+  return with_reserve(change.data.size() + format::block_size,
+                      [this, change] { return write(change, disk::Durability::logged); });
+}
+
+// Frees `bytes` of the reserve, and then ever more, for as long as the attempt finds no space.
+Task<Status> Restore::with_reserve(std::uint64_t bytes, Attempt attempt) {
+  for (;; bytes *= 2) {
+    const bool is_last = reserve_->size() == 0;
+    const Status done = co_await attempt();
+    if (done || done.error().code != Errc::no_space || is_last) co_return done;
+    CO_TRY_STATUS(co_await reserve_->advance(bytes));
   }
 }
 
-Task<Result<std::monostate>> Restore::write(Change change) {
-  bytes_written_ += change.data.size();
-  if (options_.progress) options_.progress(bytes_written_);
+Task<Status> Restore::write(Change change, disk::Durability durability) {
   const disk::SegmentRange range = change.range;
   // Only a discard beyond the last possible byte removes a segment.
   const std::uint64_t length =
       range.end == disk::segment_limit ? ~std::uint64_t{0} : range.length();
-  Task<Status> writing =
-      change.data.empty()
-          ? disk_.discard(range.start(), length, claim_.lease())
-          : disk_.write(range.start(), change.data, claim_.lease(), disk::Durability::retain);
+  Task<Status> writing = change.data.empty()
+                             ? disk_.discard(range.start(), length, claim_.lease())
+                             : disk_.write(range.start(), change.data, claim_.lease(), durability);
   CO_TRY_STATUS(co_await writing);
-  co_return std::monostate();
+  bytes_written_ += change.data.size();
+  if (options_.progress) options_.progress(bytes_written_);
+  co_return Status();
+}
+
+Task<Status> Restore::push(Task<Status> writing) {
+  return writes_.push(as_result(std::move(writing)));
 }
 
 }  // namespace plumeria::backup

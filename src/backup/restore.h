@@ -1,10 +1,11 @@
 // Rewrites a store in place, for a receive or a rollback (docs/protocol.md, "Restores").
 //
-// Order       check_unused(), begin(), any changes, clear_mark() if the store is whole again, and
+// Order       check_unused(), plan(), begin(), carry_out(), in a receive apply(), then finish() and
 //             release(). Once begin() has been called, release() must follow even after an error.
-// Crash       From before the first change until clear_mark() the store is marked as half restored
-//             (disk/restore_mark.h), and nobody uses it. Its snapshots are never changed, so
-//             become() of any of them repairs whatever a crash has left.
+// Crash       From before the first change until finish() the store is marked as half restored
+//             (disk/restore_mark.h), and nobody uses it. Its snapshots are never changed, so a
+//             rollback to any of them repairs whatever a crash has left.
+// Space       The repair that the mark names needs only the space that begin() has reserved.
 // Leases      Lease numbers, epochs and fences are not restored: they only grow. All leases of the
 //             earlier state are fenced, so none of their writes reaches the restored one.
 // Ownership   Borrows the disk.
@@ -14,12 +15,16 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
 
 #include "backup/image.h"
 #include "backup/pipeline.h"
+#include "backup/plan.h"
+#include "backup/reserve.h"
 #include "backup/stream_io.h"
 #include "disk/restore_mark.h"
 #include "fsck/repair/store_claim.h"
@@ -38,43 +43,55 @@ class Restore {
 
   // Writes nothing. Errc::in_use if somebody uses the store.
   Task<Status> check_unused();
-  // Ends all leases, sets the mark, and discards the logs. Errc::in_use if anybody has used the
-  // store since check_unused().
+  // Writes nothing, and borrows the goal's snapshot. Errc::no_space if the goal does not fit, but
+  // not for a repair: its space is reserved, and the store has nothing left to lose.
+  Task<Status> plan(Goal goal, bool is_repair);
+  // Ends all leases, reserves the plan's space, and sets the mark. Errc::in_use if anybody has used
+  // the store since check_unused(). Only a mark with an arrival needs no plan.
   Task<Status> begin(disk::RestoreMark mark);
 
-  // Makes the contents equal to those of a recovered snapshot of this disk.
-  Task<Status> become(Image& snapshot);
-  // Discards all contents.
-  Task<Status> erase();
-  // Writes the copies of the superblock that differ from `superblock`.
-  Task<Status> put_superblock(format::Superblock superblock);
-  // Applies the rest of the stream.
+  // Discards the logs, and makes contents and superblock equal to those of the plan's goal.
+  Task<Status> carry_out();
+  // Writes the data of the rest of the stream, and only notes its holes. So the base comes back
+  // without further space, by another plan() and carry_out(), if this fails.
   Task<Status> apply(StreamReader& stream);
-  // Makes all changes so far durable.
-  Task<Status> complete();
-  Task<Status> create_snapshot(SnapshotName snapshot);  // Requires: complete().
-
-  Task<Status> clear_mark();  // Requires: complete().
-  // Lets others have the store. Returns the first of `outcome` and its own errors.
+  // Makes the holes and the snapshot of a stream that has arrived, and clears the mark. Everything
+  // is durable then.
+  Task<Status> finish();
+  // Lets others have the store, and the reserve unless it is half restored. Returns the first of
+  // `outcome` and its own errors.
   Task<Status> release(Status outcome);
 
   std::uint64_t bytes_written() const { return bytes_written_; }
 
  private:
-  enum class Changes { all, holes };
+  using Attempt = std::function<Task<Status>()>;
 
+  Task<Status> with_reserve(std::uint64_t bytes, Attempt attempt);
+  Task<Status> fill_reserve();
   Task<Status> end_other_leases();
-  Task<Status> discard_logs();
-  Task<Status> apply_differences(Image& snapshot, Changes which);
-  Task<Status> push_all(std::vector<Change> changes);
-  Task<Status> push_rest_of(StreamReader& stream);
-  Task<Result<std::monostate>> write(Change change);
+  Task<Status> put_superblock();
+  Task<Status> save_holes(std::vector<disk::SegmentRange> holes);
+  Task<Status> make_saved_holes();
+  Task<Status> make_holes(std::vector<disk::SegmentRange> holes);
+  Task<Status> ensure_small_region();
+  Task<Status> create_snapshot();
+  Task<Status> push_rest_of(StreamReader& stream, std::vector<disk::SegmentRange>& holes);
+  Task<Status> copy(Plan::Write planned);
+  Task<Status> write_reserved(Change change);
+  Task<Status> write(Change change, disk::Durability durability);
+  Task<Status> push(Task<Status> writing);
 
   World world_;
   disk::VirtualDisk& disk_;
   const RestoreOptions options_;
   fsck::StoreUse use_;
   fsck::StoreClaim claim_;
+  Goal goal_;
+  Plan plan_;
+  bool is_repair_ = true;
+  disk::RestoreMark mark_;
+  std::optional<Reserve> reserve_;   // from begin() on
   Pipeline<std::monostate> writes_;  // empty between the calls
   std::uint64_t bytes_written_ = 0;
 };

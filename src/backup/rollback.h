@@ -1,7 +1,8 @@
 // Makes a store that nobody uses equal to one of its snapshots, in place.
 //
 // Only what differs is written, by ordinary writes. So all snapshots stay, also those that are
-// newer, and a later rollback can go forward to them.
+// newer, and a later rollback can go forward to them. If the name is that of an interrupted receive
+// whose stream had arrived, that receive is finished.
 //
 // Ownership   Borrows the disk until the call returns.
 // Threads     The executor's.
@@ -17,6 +18,7 @@
 namespace plumeria::backup {
 
 // Returns the bytes that it has written. Errc::no_entry: there is no snapshot of that name.
+// Errc::no_space, before anything is changed, if the disk has too little room.
 Task<Result<std::uint64_t>> roll_back(World world, disk::VirtualDisk& disk, std::string name,
                                       RestoreOptions options);
 

@@ -6,16 +6,73 @@
 #include <utility>
 
 #include "backup/compare.h"
+#include "backup/pipeline.h"
 
 namespace plumeria::backup {
 namespace {
 
-Task<Status> write_encoded(StreamEncoder& encoder, ByteSink& sink, const Progress& progress) {
-  std::vector<SharedBytes> parts = encoder.take();
-  if (!parts.empty()) CO_TRY_STATUS(co_await sink.write(std::move(parts)));
-  if (progress) progress(encoder.size());
-  co_return Status();
-}
+constexpr std::size_t reads_in_flight = 32;
+
+// The header tells how much follows, so that the receiver can find out whether it has room.
+class Sender {
+ public:
+  Sender(Executor& executor, ByteSink& sink, Progress progress)
+      : executor_(executor), sink_(sink), progress_(std::move(progress)) {}
+
+  // Goes by extents, and so counts blocks of zeros too, rather than read the whole store twice.
+  Task<Status> send_all(StreamHeader header, Image& image) {
+    CO_TRY(std::vector<disk::SegmentRange> ranges, co_await image.whole_segments());
+    CO_TRY(ranges, co_await list_extents(executor_, image, joined(std::move(ranges))));
+    for (const disk::SegmentRange& extent : ranges) {
+      if (holds_contents(extent.segment)) header.data.add(extent.segment, extent.length());
+    }
+    CO_TRY_STATUS(co_await begin(header));
+    ChangeConsumer encode = [this](std::vector<Change> changes) {
+      for (const Change& change : changes) encoder_.add(change);
+      return write_encoded();
+    };
+    CO_TRY_STATUS(co_await compare(executor_, nullptr, image, std::move(encode)));
+    co_return co_await end();
+  }
+
+  Task<Status> send_differences(StreamHeader header, Image& base, Image& image) {
+    CO_TRY(const std::vector<Difference> all, co_await list_differences(executor_, base, image));
+    for (const Difference& one : all) {
+      if (!one.is_hole) header.data.add(one.range.segment, one.range.length());
+    }
+    Status status = co_await begin(header);
+    Pipeline<Change> reads(executor_, reads_in_flight, [this](Change change) {
+      encoder_.add(change);
+      return write_encoded();
+    });
+    for (auto one = all.begin(); status && one != all.end(); ++one) {
+      status = co_await reads.push(read_change(image, *one));
+    }
+    CO_TRY_STATUS(co_await reads.finish(status));
+    co_return co_await end();
+  }
+
+ private:
+  Task<Status> begin(const StreamHeader& header) {
+    encoder_.begin(header);
+    return write_encoded();
+  }
+  Task<Status> end() {
+    encoder_.end();
+    return write_encoded();
+  }
+  Task<Status> write_encoded() {
+    std::vector<SharedBytes> parts = encoder_.take();
+    if (!parts.empty()) CO_TRY_STATUS(co_await sink_.write(std::move(parts)));
+    if (progress_) progress_(encoder_.size());
+    co_return Status();
+  }
+
+  Executor& executor_;
+  ByteSink& sink_;
+  const Progress progress_;
+  StreamEncoder encoder_;
+};
 
 }  // namespace
 
@@ -38,18 +95,9 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   CO_TRY_STATUS(co_await image.recover(world));
   header.superblock = image.superblock();
 
-  // The header goes out at once, so that the receiver checks it while the changes are searched.
-  StreamEncoder encoder;
-  encoder.begin(header);
-  CO_TRY_STATUS(co_await write_encoded(encoder, sink, options.progress));
-  ChangeConsumer encode = [&](std::vector<Change> changes) {
-    for (const Change& change : changes) encoder.add(change);
-    return write_encoded(encoder, sink, options.progress);
-  };
-  Image* const from = base ? &*base : nullptr;
-  CO_TRY_STATUS(co_await compare(world.executor, from, image, std::move(encode)));
-  encoder.end();
-  co_return co_await write_encoded(encoder, sink, options.progress);
+  Sender sender(world.executor, sink, std::move(options.progress));
+  if (base) co_return co_await sender.send_differences(header, *base, image);
+  co_return co_await sender.send_all(header, image);
 }
 
 }  // namespace plumeria::backup

@@ -54,7 +54,9 @@ void StreamEncoder::begin(const StreamHeader& header) {
   put_name(writer, header.snapshot);
   put_name(writer, header.base.value_or(SnapshotName()));
   writer.put_raw(format::encode_superblock(header.superblock));
-  const RecordHeader record{RecordKind::begin, {}, writer.size()};
+  // The amount takes the place of an address, which earlier versions ignore in this record.
+  const disk::Address amount{disk::Segment{header.data.bytes}, header.data.region_bytes};
+  const RecordHeader record{RecordKind::begin, amount, writer.size()};
   add_record(record, SharedBytes(writer.take()));
 }
 
@@ -146,7 +148,11 @@ Result<std::optional<Change>> StreamDecoder::take_record_header(ByteView bytes) 
 
 bool StreamDecoder::is_allowed(const RecordHeader& record) const {
   const bool fits_payload = record.length > 0 && record.length <= change_data_max;
-  if (!header_) return record.kind == RecordKind::begin && fits_payload;
+  if (!header_) {
+    const std::uint64_t bytes = raw(record.start.segment);
+    return record.kind == RecordKind::begin && fits_payload && bytes <= disk::segment_limit &&
+           record.start.offset <= bytes;
+  }
   if (record.kind == RecordKind::end) return record.length == 0;
   const bool has_right_length = (record.kind == RecordKind::data && fits_payload) ||
                                 (record.kind == RecordKind::hole && record.length > 0);
@@ -163,6 +169,7 @@ Result<std::optional<Change>> StreamDecoder::take_payload(Bytes bytes) {
   if (!header && header.error().code == Errc::version) return fail(header.error());
   if (!header) return damaged("its header makes no sense");
   header_ = *std::move(header);
+  header_->data = {raw(record_.start.segment), record_.start.offset};
   return std::nullopt;
 }
 

@@ -66,9 +66,7 @@ class EmbeddedSource final : public MountSource {
     snapshots_.emplace(world_, transport, *store_.disk, store_.disk->incarnation(), options);
   }
   Task<Status> delete_snapshot(std::string name) override {
-    CO_TRY(const disk::Snapshot snapshot,
-           co_await mount::find_snapshot(*store_.disk, std::move(name)));
-    co_return co_await store_.disk->delete_snapshot(snapshot.id, server_.locks().own_lease());
+    return mount::remove_snapshot(*store_.disk, std::move(name), server_.locks().own_lease());
   }
   void ending() override {
     is_ending_ = true;

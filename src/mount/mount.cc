@@ -569,7 +569,8 @@ Task<Status> Mount::delete_snapshot(std::string name) {
   if (!state.serving || state.stopping) co_return fail(Errc::lost, "the lease of this mount");
   CHECK(state.knows_file_system());
   ++state.snapshot_calls;
-  const Status removed = co_await remove_snapshot(*state.scope->clerk, state.disk, std::move(name));
+  const Status removed = co_await remove_snapshot(state.disk, std::move(name),
+                                                  state.scope->clerk->join_result().lease);
   --state.snapshot_calls;
   state.snapshot_call_ended.notify_all();
   co_return removed;

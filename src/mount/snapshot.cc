@@ -60,9 +60,10 @@ Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string 
   co_return fail(Errc::no_entry, absl::StrCat("snapshot ", name));
 }
 
-Task<Status> remove_snapshot(clerk::Clerk& clerk, disk::VirtualDisk& disk, std::string name) {
+Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::LeaseNumber lease) {
+  CO_TRY_STATUS(co_await disk::check_not_needed_by_restore(disk, name));
   CO_TRY(const disk::Snapshot snapshot, co_await find_snapshot(disk, std::move(name)));
-  co_return co_await disk.delete_snapshot(snapshot.id, clerk.join_result().lease);
+  co_return co_await disk.delete_snapshot(snapshot.id, lease);
 }
 
 Visit::Visit(World world, disk::VirtualDisk& disk, net::Transport& transport, net::PeerId server,

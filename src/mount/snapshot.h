@@ -32,8 +32,8 @@ using WriteBack = std::function<Task<void>(lock::LockName)>;
 // Errc::invalid: the name is not allowed.
 Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk::VirtualDisk& disk,
                                          std::string name, WriteBack write_back);
-// Errc::no_entry: there is no snapshot of that name.
-Task<Status> remove_snapshot(clerk::Clerk& clerk, disk::VirtualDisk& disk, std::string name);
+// Errc::no_entry: there is no snapshot of that name. Errc::in_use: an unfinished restore needs it.
+Task<Status> remove_snapshot(disk::VirtualDisk& disk, std::string name, lock::LeaseNumber lease);
 // Errc::no_entry: there is no snapshot of that name.
 Task<Result<disk::Snapshot>> find_snapshot(disk::VirtualDisk& disk, std::string name);
 

@@ -83,8 +83,11 @@ Task<Result<recovery::ReplayReport>> Server::State::replay_at_start() {
 }
 
 Task<Status> Server::State::start() {
-  CO_TRY_STATUS(co_await disk::check_not_half_restored(disk));
+  CO_TRY(const std::uint64_t restore_version, co_await disk::check_not_half_restored(disk));
   CO_TRY_STATUS(co_await lock_server.prepare());
+  if (restore_version > 0) {  // A restore may have been killed while it had no mark.
+    CO_TRY_STATUS(co_await disk::drop_restore_reserve(disk, lock_server.own_lease()));
+  }
   CO_TRY(const disk::Register record, co_await disk.read_register(lock::server_end_register));
   CO_TRY(const ServerEnd last_end, decode_end(record));
   was_clean = last_end == ServerEnd::closed;

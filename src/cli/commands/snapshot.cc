@@ -121,16 +121,15 @@ Result<nlohmann::json> create(const SnapshotArguments& arguments) {
   return do_at(place, arguments.timeout(), action);
 }
 
-Task<Result<nlohmann::json>> remove_unrecovered(lock::LeaseNumber lease, disk::VirtualDisk* disk,
-                                                std::string name) {
-  CO_TRY(const disk::Snapshot snapshot, co_await mount::find_snapshot(*disk, std::move(name)));
-  CO_TRY_STATUS(co_await disk->delete_snapshot(snapshot.id, lease));
+Task<Result<nlohmann::json>> remove_under(lock::LeaseNumber lease, disk::VirtualDisk* disk,
+                                          std::string name) {
+  CO_TRY_STATUS(co_await mount::remove_snapshot(*disk, std::move(name), lease));
   co_return nlohmann::json::object();
 }
 
 Result<nlohmann::json> remove_from_unused(const std::string& path, const std::string& name) {
   return change_unrecovered(path, [&name](lockd::LockServer& locks, disk::VirtualDisk& disk) {
-    return remove_unrecovered(locks.own_lease(), &disk, name);
+    return remove_under(locks.own_lease(), &disk, name);
   });
 }
 
@@ -138,15 +137,8 @@ Result<nlohmann::json> remove(const SnapshotArguments& arguments) {
   TRY(const SnapshotPlace place, find_snapshot_place(arguments.target));
   if (place.kind == Kind::mount_of_store) return ask_mount(place, "snapshot delete", arguments);
   if (place.kind == Kind::unused_store) return remove_from_unused(place.text, arguments.name);
-  struct Remove {
-    static Task<Result<nlohmann::json>> run(clerk::Clerk* clerk, disk::VirtualDisk* disk,
-                                            std::string name) {
-      CO_TRY_STATUS(co_await mount::remove_snapshot(*clerk, *disk, std::move(name)));
-      co_return nlohmann::json::object();
-    }
-  };
   const SnapshotAction action = [&](World, clerk::Clerk& clerk, disk::VirtualDisk& disk) {
-    return Remove::run(&clerk, &disk, arguments.name);
+    return remove_under(clerk.join_result().lease, &disk, arguments.name);
   };
   return do_at(place, arguments.timeout(), action);
 }

@@ -10,6 +10,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "disk/space.h"
 #include "store/directory/directory_store_state.h"
 
 namespace plumeria::stores {
@@ -18,7 +19,6 @@ namespace {
 // The most bytes that one round copies to a snapshot.
 constexpr std::uint64_t kept_at_once_max = 32u << 20;
 constexpr std::uint64_t discard_step = 4u << 20;
-constexpr std::uint64_t kept_reserve_max = 512u << 20;
 // A sequential writer is likely to continue, so up to this many bytes are copied ahead of it.
 constexpr std::uint64_t keep_ahead_max = 1u << 20;
 constexpr std::uint64_t new_segments_ahead = 64;
@@ -44,7 +44,7 @@ void add_next_new_segments(SegmentFiles& files, std::vector<std::pair<Segment, R
 // Logs and metadata may have to be copied in full before they can be overwritten.
 std::uint64_t DirectoryStore::State::snapshot_reserve() const {
   const auto regions = os::space_in(segment_directory(path, regions_directory));
-  return std::min(regions.value_or(kept_reserve_max), kept_reserve_max);
+  return std::min(regions.value_or(disk::snapshot_reserve_max), disk::snapshot_reserve_max);
 }
 
 Task<Status> DirectoryStore::State::keep(Segment segment, Range range) {

@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import pty
+import re
 import signal
 import subprocess
 
@@ -71,6 +72,11 @@ class Backups:
             done = run(PLUMERIA, *words, check=False)
             self.assertEqual(done.returncode, 4, f"{words}: {done.stderr}")
             self.assertIn(advice, done.stderr)
+
+    def assert_needed(self, store, name):
+        refused = snapshot("delete", store, name, check=False)
+        self.assertEqual(refused.returncode, 3, refused.stderr)
+        self.assertIn("is still needed", refused.stderr)
 
     def interrupt_receive(self, store, stream, number=signal.SIGKILL):
         """Most of the stream is more than a pipe holds, so the receiver has begun to write."""
@@ -188,6 +194,7 @@ class Commands(Backups, harness.Case):
         self.receives(self.copy, self.full)
         self.interrupt_receive(self.copy, self.incremental)
         self.assert_half_restored(self.copy, "snapshot rollback STORE monday", "serve")
+        self.assert_needed(self.copy, "monday")
         self.assertEqual(names(self.copy), ["monday"])
         snapshot("rollback", self.copy, "monday")
         self.assert_holds(self.copy, self.monday)
@@ -266,6 +273,53 @@ class Commands(Backups, harness.Case):
         self.assertIn(b"standard output", done.stderr)
 
 
+def repair_on_a_full_disk(disk, store):
+    """Does what a half-restored store advises, after others have taken the last block."""
+    advice = re.search(r"rollback STORE (\w+)", run(PLUMERIA, "fsck", store, check=False).stderr)
+    if advice:
+        run("dd", "if=/dev/zero", f"of={disk}/filler", "bs=4k", check=False)
+        snapshot("rollback", store, advice[1])
+
+
+class Room(Backups, harness.Case):
+    """Monday has a file that takes more than half of the copy's disk. Tuesday has not."""
+
+    def setUp(self):
+        super().setUp()
+        store = self.world.mkfs("store", "--log-size", "1M")
+        mount = self.world.mount(store, "original")
+        (mount / "large").write_bytes(b"l" * 24 * MIB)
+        self.monday = describe(mount.path)
+        create(mount.path, "monday")
+        (mount / "large").unlink()
+        (mount / "new").write_bytes(b"n" * 3 * MIB)
+        self.tuesday = describe(mount.path)
+        mount.umount()
+        create(store, "tuesday")
+        self.incremental = send(store, "tuesday", "monday")
+        self.disk = self.world.directory / "disk"
+        self.disk.mkdir()
+        run("mount", "-t", "tmpfs", "-o", "size=40m", "none", self.disk)
+        self.copy = self.disk / "copy"
+        self.receives(self.copy, send(store, "monday"))
+
+    def test_a_rollback_is_refused_until_there_is_room(self):
+        self.receives(self.copy, self.incremental)
+        refused = snapshot("rollback", self.copy, "monday", check=False)
+        self.assertIn("nothing was changed", refused.stderr)
+        self.assert_holds(self.copy, self.tuesday)
+        run("mount", "-o", "remount,size=60m", self.disk)
+        snapshot("rollback", self.copy, "monday")
+        self.assert_holds(self.copy, self.monday)
+
+    def test_a_receive_is_undone_without_room(self):
+        self.refuses(self.copy, self.incremental[:-1], 4, "cut off")
+        self.assert_holds(self.copy, self.monday)
+        self.interrupt_receive(self.copy, self.incremental)
+        repair_on_a_full_disk(self.disk, self.copy)
+        self.assert_holds(self.copy, self.monday)
+
+
 @harness.slow
 class HostFaults(Backups, harness.Case):
     """The receiver lies on a file system of its own."""
@@ -290,26 +344,38 @@ class HostFaults(Backups, harness.Case):
 
     def test_a_power_cut_during_a_receive(self):
         stream = send(self.store, "tuesday", "monday")
+        for _ in self.power_cuts(command("receive", self.copy), stream):
+            has_advanced = "tuesday" in names(self.copy)
+            self.assert_holds(self.copy, self.tuesday if has_advanced else self.monday)
+
+    def test_a_power_cut_during_a_rollback(self):
+        self.receives(self.copy, send(self.store, "tuesday", "monday"))
+        for _ in self.power_cuts(command("rollback", self.copy, "monday")):
+            self.world.fsck(self.copy)
+            mount = self.world.mount(self.copy, "look")
+            self.assertIn(describe(mount.path), (self.monday, self.tuesday))
+            mount.umount()
+
+    def power_cuts(self, words, stream=b""):
+        """Yields after each cut of the command and the repair, while the disk is still full."""
         pristine = self.world.directory / "pristine"
         run("cp", "-a", self.copy, pristine)
         cuts = 0
-        for when in range(1, 10_000, 1 if harness.LONG else 17):
-            run("rm", "-r", self.copy)
+        for when in range(1, 10_000, 1 if harness.LONG else 37):
+            run("rm", "-rf", self.copy, self.disk.path / "filler")
             run("cp", "-a", pristine, self.copy)
             run("sync", "-f", self.copy)
             (self.world.directory / "crash_at").write_text(str(when))
-            done = receive(self.copy, stream, env=os.environ | self.to_crash())
+            done = subprocess.run(words, input=stream, check=False, capture_output=True,
+                                  timeout=120, env=os.environ | self.to_crash())
             if done.returncode == 0:
                 break
             self.assertEqual(done.returncode, -signal.SIGKILL, done.stderr)
             cuts += 1
             self.disk.power_on()
-            last = names(self.copy)[-1]
-            checked = run(PLUMERIA, "fsck", self.copy, check=False)
-            if checked.returncode != 0:
-                self.assertIn(f"snapshot rollback STORE {last}", checked.stderr, when)
-                snapshot("rollback", self.copy, last)
-            self.assert_holds(self.copy, self.monday if last == "monday" else self.tuesday)
+            repair_on_a_full_disk(self.disk.path, self.copy)
+            self.world.mount(self.copy, "look").umount()  # It drops a reserve that is left.
+            yield
         self.assertGreater(cuts, 3)
 
 

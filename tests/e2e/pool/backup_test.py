@@ -3,7 +3,8 @@
 import harness
 from commands.backup_test import Backups, send
 from commands.snapshot_test import KIB, MIB, create, describe, snapshot
-from pool.case import PoolCase
+from harness.ceph import POOL
+from pool.case import TIMEOUT, PoolCase
 
 
 class Commands(Backups, PoolCase):
@@ -42,8 +43,26 @@ class Commands(Backups, PoolCase):
         self.receives(copy, send(store, "monday"))
         self.interrupt_receive(copy, incremental)
         self.assert_half_restored(copy, "snapshot rollback STORE monday", "lockd")
+        self.assert_needed(copy, "monday")
         self.receives(copy, incremental)
         self.assert_holds(copy, self.tuesday)
+
+    @harness.slow
+    def test_a_pool_over_its_quota_takes_only_the_repair(self):
+        self.world.cleanups.append(self.cluster.stop)  # The next test expects no quota.
+        store, copy = self.world.mkfs(), self.world.new_url()
+        self.make_original(store).umount()
+        incremental = send(store, "tuesday", "monday")
+        self.receives(copy, send(store, "monday"))
+        self.interrupt_receive(copy, incremental)
+        self.cluster.ceph("osd", "pool", "set-quota", POOL, "max_bytes", MIB)
+        self.eventually(lambda: "full_quota" in str(self.cluster.ceph("osd", "dump")["pools"]),
+                        TIMEOUT, "Ceph marks the pool as full")
+        self.assertIn("no space", snapshot("rollback", store, "monday", check=False).stderr)
+        self.assert_holds(store, self.tuesday)
+        snapshot("rollback", copy, "monday")
+        self.refuses(copy, incremental, 1, "nothing was changed")
+        self.assert_holds(copy, self.monday)
 
 
 if __name__ == "__main__":
