@@ -15,6 +15,8 @@ namespace {
 // Before a snapshot, dirty files are committed in rounds until a round is short.
 constexpr int preparations_max = 8;
 constexpr Duration preparation_is_short = 20ms;
+// Whoever opens a snapshot replays its logs, so a log that has more bytes is trimmed first.
+constexpr std::uint64_t snapshot_log_max = 256u << 10;
 
 }  // namespace
 
@@ -107,6 +109,9 @@ Task<Status> Revokes::prepare_for_snapshot() {
   for (int round = 0; round < preparations_max; ++round) {
     const TimePoint begun = core_.world.clock.now();
     CO_TRY_STATUS(co_await commit_files());
+    if (round == 0 && core_.log.status().used > snapshot_log_max) {
+      (void)co_await core_.cache.empty_log();  // The snapshot is right without it.
+    }
     if (core_.world.clock.now() - begun < preparation_is_short) break;
   }
   write_back_.expect_snapshot();

@@ -15,7 +15,8 @@ import subprocess
 import time
 
 import harness
-from commands.snapshot_test import change_everything, create, describe, make_tree, names, snapshot
+from commands.snapshot_test import (bytes_moved_by, change_everything, create, describe, make_tree,
+                                    names, snapshot)
 from harness import NOBODY, PLUMERIA, TREE, run
 from harness.file_handles import content_of, handle_of
 
@@ -218,6 +219,17 @@ class Shared(OnOneMount, harness.Case):
         other = self.world.mount(self.server, "other")
         self.assertEqual(content_of(other, handles["monday"]), b"old")
         self.assertErrno(errno.ESTALE, content_of, other, handles["tuesday"])
+
+    @harness.not_on_a_pool("what librados reads is not counted")
+    def test_to_open_a_snapshot_reads_little_of_its_logs(self):
+        store = self.world.mkfs("busy-store", "--log-size", "4M")
+        mount = self.world.mount(store, "busy")
+        for _ in range(1800):  # The log goes round once.
+            os.setxattr(mount.path, "user.noise", os.urandom(3000))
+        create(mount.path, "one")
+        before = bytes_moved_by(mount)
+        os.listdir(mount / ".snapshots/one")
+        self.assertLess(bytes_moved_by(mount) - before, 2 * MIB)
 
     def test_keep_prunes_only_its_own_series(self):
         others = ["daily", "daily-db-2020-01-01-000000", "daily-before-upgrade"]
