@@ -219,6 +219,22 @@ class Commands(Backups, harness.Case):
         snapshot("rollback", self.store, "tuesday")
         self.assert_holds(self.store, self.tuesday)
 
+    def test_tar_of_mounted_snapshots_is_incremental(self):
+        def saved_of(name):
+            create(self.mount.path, name)
+            past = self.world.mount(self.store, "past", "-o", f"snapshot={name}")
+            listed = run("tar", "-C", past.path, "-g", self.world.directory / "state",
+                         "--no-check-device", "-cvf", "/dev/null", "home").stdout.split()
+            past.umount()
+            return [path for path in listed if not path.endswith("/")]
+
+        (self.mount / "home").mkdir()
+        for name in ("changes", "stays"):
+            (self.mount / "home" / name).write_text("old")
+        self.assertEqual(saved_of("first"), ["home/changes", "home/stays"])
+        (self.mount / "home/changes").write_text("new")
+        self.assertEqual(saved_of("second"), ["home/changes"])
+
     def test_rollback_keeps_newer_snapshots(self):
         for target in (self.store, self.mount.path):
             self.assertEqual(snapshot("rollback", target, "monday", check=False).returncode, 3)
