@@ -58,15 +58,15 @@ void Kernel::put_entry(fs::Dentry dentry, Entry entry) {
     }
   }
   if (number != fuse::no_inode && (is_directory || !is_alone())) {
-    names_.add(number, is_directory, dentry);
+    names_.add(now(), number, is_directory, dentry, /*is_cached=*/false);
   } else {
-    names_.remove(dentry);
+    names_.contradict(dentry);
   }
   inode_at(dentry.parent).entries[std::string(dentry.name)] = std::move(entry);
 }
 
 std::optional<Kernel::Entry> Kernel::remove_entry(fs::Dentry dentry) {
-  names_.remove(dentry);
+  names_.remove(TimePoint::max(), names_.inode_at(dentry), dentry);
   auto removed = inode_at(dentry.parent).entries.extract(std::string(dentry.name));
   if (removed.empty()) return {};
   return std::move(removed.mapped());
@@ -109,7 +109,7 @@ void Kernel::renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNum
 
 // --- After a revoke ------------------------------------------------------------------------------
 
-// Invalidations do not wait for the directory's i_rwsem here, so fuse::CheckWaiters is not needed.
+// Invalidations do not wait for the directory's i_rwsem here, so nothing needs to be revalidated.
 Task<Status> Kernel::check_entries(InodeNumber directory) {
   const fuse::DentryTable::Stamp arrival = dentries_.stamp();
   if (dentries_.is_checked(now(), directory, arrival)) co_return Status{};
@@ -195,9 +195,7 @@ Task<void> Kernel::evict(InodeNumber number) {
   operations_->forget(number);
 }
 
-bool Kernel::may_hold(InodeNumber number) const {
-  return known_.contains(number) && names_.is_complete(number);
-}
+bool Kernel::may_hold(InodeNumber number) const { return known_.contains(number); }
 
 void Kernel::prune(InodeNumber number) { tasks_.spawn(prune_soon(number)); }
 

@@ -16,7 +16,7 @@
 //
 // The daemon's side decides with the production classes of fuse/cache/policy (docs/kernel.md).
 // Unlike Linux, the model takes each reply at once, never ignores a size, and always sends a
-// RENAME. So it has no use for RepliesInFlight, SizeBelief and RenameRaces.
+// RENAME. So it has no use for RepliesInFlight, SizeBelief and placeholders.
 //
 // Coverage   A reply is cached only if it carries a pin of that inode's lock.
 // Ownership  Borrows the operations, which are set before the first call and outlive the last one.
@@ -197,6 +197,10 @@ class Kernel final : public mount::KernelCache {
   Task<void> follow_rename(InodeNumber directory) override;
   bool caches_writes(InodeNumber inode) const override { return handles_.has_cached_writer(inode); }
   bool may_have_pages(InodeNumber inode) const override;
+  // The model's callers have every capability, and none is killed.
+  bool acts_as_owner(const fs::Caller&, std::uint32_t) const override { return true; }
+  bool acts_in_group(const fs::Caller&, std::uint32_t) const override { return true; }
+  bool may_take_effect(std::uint64_t) override { return true; }
   bool is_rename_source(fs::Dentry dentry, InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, InodeNumber moved, InodeNumber exchanged) override;
   void lost_data(InodeNumber inode) override;

@@ -302,6 +302,9 @@ Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, bool i
 void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
 void Clerk::give_back(LockName name) { state_->locks.give_back(name); }
 void Clerk::used_unseen(LockName name) { state_->locks.used_unseen(name); }
+void Clerk::postpone_revoke(LockName name, Duration time) {
+  state_->locks.postpone_revoke(name, time);
+}
 void Clerk::will_be_missed(LockName name) { state_->locks.will_be_missed(name); }
 
 // ---- Construction, joining and leaving ----

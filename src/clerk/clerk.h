@@ -244,6 +244,9 @@ class Clerk final : public PinOwner {
   // The kernel may go on using what this shared lock covers without any pin. If the grant was slow,
   // the lock then stays for its whole turn, however idle it looks (docs/protocol.md, "Linger").
   void used_unseen(LockName name);
+  // The lock, which need not be held yet, lingers for so long from now if it is revoked. Zero ends
+  // that. No revoke is postponed for more than half a second in all.
+  void postpone_revoke(LockName name, Duration time);
 
   // The lock for a program's name. The clerk remembers the name and sends it with each request,
   // until some time after the lock is released.

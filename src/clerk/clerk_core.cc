@@ -525,7 +525,8 @@ void ClerkCore::set_linger(Entry& entry, TimePoint due) {
 // Begins the release of a lingering lock when it is idle or has lingered long enough.
 void ClerkCore::linger_tick(TimePoint now, Entry& entry, Effects& out) {
   CHECK(entry.stage == Entry::Stage::lingering);
-  const auto next = linger_.look(now, entry.use, entry.held, entry.idle(), entry.linger_due);
+  auto next = linger_.postponed(now, entry.name, entry.use);
+  if (!next) next = linger_.look(now, entry.use, entry.held, entry.idle(), entry.linger_due);
   if (next) {
     set_linger(entry, *next);
   } else {

@@ -119,6 +119,9 @@ class ClerkCore {
   bool unpin_quietly(LockName name, Mode mode);
   void give_back(TimePoint now, LockName name, Effects& out);
   void used_unseen(LockName name);  // as in Clerk
+  void postpone_revoke(TimePoint now, LockName name, Duration time) {
+    linger_.postpone(now, name, time);
+  }
 
   // Messages of this clerk's server and epoch.
   void grant(TimePoint now, const lock::Grant& grant, Effects& out);

@@ -48,6 +48,7 @@ void Linger::begin(TimePoint now, LockUse& use, Mode held) const {
   const Duration longest =
       std::min(std::max(linger_per_release * release_cost_, options_.least), options_.max);
   use.lingers_until = held == Mode::exclusive ? now + longest : use.turn_ends;
+  use.revoked = now;
   use.came_back = false;
   use.reads_in_a_row = 0;
 }
@@ -94,6 +95,20 @@ std::optional<TimePoint> Linger::look(TimePoint now, LockUse& use, Mode held, bo
     --use.comes_back;
   }
   return std::nullopt;
+}
+
+void Linger::postpone(TimePoint now, lock::LockName name, Duration time) {
+  postponed_until_[name] = now + time;
+  std::erase_if(postponed_until_, [now](const auto& entry) { return entry.second <= now; });
+}
+
+std::optional<TimePoint> Linger::postponed(TimePoint now, lock::LockName name,
+                                           const LockUse& use) const {
+  constexpr Duration postponed_max = 500ms, look_interval = 200us;
+  const auto found = postponed_until_.find(name);
+  if (found == postponed_until_.end()) return std::nullopt;
+  if (now >= std::min(found->second, use.revoked + postponed_max)) return std::nullopt;
+  return now + look_interval;
 }
 
 void Linger::released(Duration took) {

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 
 #include "base/time.h"
@@ -30,7 +31,7 @@ struct LockUse {
   Duration usual_gap{};        // between uses, while it is held exclusively
   TimePoint turn_ends{};       // a shared lock whose grant was slow may linger until then
   TimePoint long_turn_ends{};  // the same if it is used unseen
-  TimePoint lingers_until{};
+  TimePoint revoked{}, lingers_until{};
   bool is_used_unseen = false;
   bool since_grant = false;
   std::uint8_t comes_back = comes_back_maybe;
@@ -59,6 +60,9 @@ class Linger {
   // neither pins nor waiters.
   std::optional<TimePoint> look(TimePoint now, LockUse& use, lock::Mode held, bool is_idle,
                                 TimePoint due) const;
+  // See Clerk::postpone_revoke(). The second returns when to ask again, if it is postponed.
+  void postpone(TimePoint now, lock::LockName name, Duration time);
+  std::optional<TimePoint> postponed(TimePoint now, lock::LockName name, const LockUse& use) const;
   void released(Duration took);  // Records the cost of releasing an exclusive lock.
 
  private:
@@ -66,6 +70,7 @@ class Linger {
 
   const LingerOptions options_;
   Duration release_cost_{};  // of recent releases
+  std::map<lock::LockName, TimePoint> postponed_until_;
 };
 
 }  // namespace plumeria::clerk

@@ -60,6 +60,7 @@ class Locks {
   void end_prefetches();
   void give_back(LockName name);
   void used_unseen(LockName name) { core_.used_unseen(name); }
+  void postpone_revoke(LockName name, Duration time) { core_.postpone_revoke(now(), name, time); }
   void will_be_missed(LockName name) { core_.will_be_missed(name); }
 
   // Messages of the server that has the lock.

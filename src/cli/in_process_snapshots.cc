@@ -32,6 +32,12 @@ class NothingToInvalidate final : public mount::KernelCache {
   void on_held_up(HeldUp) override {}
   void attributes_changed(fs::InodeNumber) override {}
   void lost_data(fs::InodeNumber) override {}
+  // No number is reused, and nobody may change anything.
+  std::uint64_t cached_generation(fs::InodeNumber) const override { return 0; }
+  bool acts_as_owner(const fs::Caller&, std::uint32_t) const override { return false; }
+  bool acts_in_group(const fs::Caller&, std::uint32_t) const override { return false; }
+  bool may_take_effect(std::uint64_t) override { return false; }
+  bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
 };
 
 class InProcessSnapshot final : public fuse::OpenSnapshot {

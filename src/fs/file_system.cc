@@ -168,6 +168,10 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std
 
 void FileSystem::forget(InodeNumber inode) { orphans_.use_ended(inode); }
 
+void FileSystem::postpone_revoke(InodeNumber inode, Duration time) {
+  core_.clerk.postpone_revoke(inode_lock(inode), time);
+}
+
 Task<Result<Covered<std::vector<InodeNumber>>>> FileSystem::find_names(
     InodeNumber directory, std::vector<std::string> names) {
   return lookup_.find_names(directory, std::move(names));

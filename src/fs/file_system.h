@@ -103,6 +103,7 @@ class FileSystem : public Operations {
 
   Task<Result<LookupReply>> lookup(InodeNumber parent, std::string name) override;
   void forget(InodeNumber inode) override;
+  void postpone_revoke(InodeNumber inode, Duration time) override;
   Task<Result<Covered<std::vector<InodeNumber>>>> find_names(
       InodeNumber directory, std::vector<std::string> names) override;
   Task<Result<Covered<Attributes>>> getattr(InodeNumber inode) override;

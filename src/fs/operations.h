@@ -149,6 +149,9 @@ class Operations {
   // The kernel has dropped its last reference to the inode. If that has no links and no handles, it
   // may be freed now.
   virtual void forget(InodeNumber inode) = 0;
+  // A hint that a call will need the inode's lock again, and fails if that was away in between. See
+  // Clerk::postpone_revoke().
+  virtual void postpone_revoke(InodeNumber, Duration) {}
   // The inodes that these names lead to, in their order; 0 for one that does not exist. It takes
   // only the directory's lock. A directory that has been removed has no names.
   virtual Task<Result<Covered<std::vector<InodeNumber>>>> find_names(

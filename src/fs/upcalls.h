@@ -6,7 +6,7 @@
 //            follow_rename() may suspend, or call back into the file system.
 // Ownership  FileSystem borrows the object, which outlives it.
 // Threads    The executor's.
-// Errors     None. The defaults suit a kernel that caches nothing and has checked every caller.
+// Errors     None. The defaults suit a kernel that caches nothing. No check has a default.
 #pragma once
 
 #include <cstdint>
@@ -23,11 +23,10 @@ class Upcalls {
   // The generation of the file that the kernel has cached under this number, which is the file that
   // its requests mean: the number may have been reused since. 0 if it has none or cannot tell; then
   // a request means whichever file has the number now.
-  virtual std::uint64_t cached_generation(InodeNumber) const { return 0; }
+  virtual std::uint64_t cached_generation(InodeNumber) const = 0;
 
   // Whether a process may hold the inode without a handle: by O_PATH, as its working directory, or
-  // by a bind mount. Such an inode is not freed before Operations::forget(). False also if prune()
-  // could not make the kernel drop it.
+  // by a bind mount. Such an inode is not freed before Operations::forget().
   virtual bool may_hold(InodeNumber) const { return false; }
   // All inodes that the kernel has, in an order that depends only on earlier calls.
   virtual std::vector<InodeNumber> cached_inodes() const { return {}; }
@@ -52,23 +51,23 @@ class Upcalls {
   // they are called only when the answer matters.
   //
   // Whether the caller is this user, or has the privilege to act as the owner of that user's files.
-  virtual bool acts_as_owner(const Caller&, std::uint32_t /*uid*/) const { return true; }
+  virtual bool acts_as_owner(const Caller&, std::uint32_t uid) const = 0;
   // Whether the caller is in this group, or has the privilege to act as if it were.
-  virtual bool acts_in_group(const Caller&, std::uint32_t /*gid*/) const { return true; }
+  virtual bool acts_in_group(const Caller&, std::uint32_t gid) const = 0;
 
   // An operation is about to make its first change. False if its caller has been killed, and then
   // it changes nothing. After true, the caller stays until the operation has ended.
-  virtual bool may_take_effect(std::uint64_t /*request*/) { return true; }
+  virtual bool may_take_effect(std::uint64_t request) = 0;
 
   // Whether a rename may move `file` away from the dentry. False if the kernel has cached another
   // file there and would move that one in its cache; the rename then fails with Errc::stale.
-  virtual bool is_rename_source(Dentry, InodeNumber /*file*/) const { return true; }
+  virtual bool is_rename_source(Dentry, InodeNumber file) const = 0;
 
   // These two report a committed change to an inode that the request does not name by number,
   // before the request is answered. `exchanged` is 0 unless the rename was an exchange.
   virtual void renamed(Dentry /*from*/, Dentry /*to*/, InodeNumber /*moved*/,
                        InodeNumber /*exchanged*/) {}
-  virtual void lost_link(InodeNumber) {}  // The inode has other links left.
+  virtual void lost_link(Dentry, InodeNumber, bool /*has_links*/) {}
 
   // The disk has refused the file's dirty data for good, and the kernel still shows them. Its pages
   // and attributes are to be invalidated in the background. That must not depend on a revoke, which

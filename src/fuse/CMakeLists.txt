@@ -4,7 +4,8 @@ add_subdirectory(cache/policy)
 add_layer(fuse
   SOURCES page_size.cc session.cc subdirectory.cc
     cache/attribute_cache.cc cache/dentry_cache.cc cache/directory_checks.cc
-    cache/directory_moves.cc cache/kernel_cache.cc cache/kernel_sizes.cc cache/kernel_state.cc
+    cache/directory_moves.cc cache/former_names.cc
+    cache/kernel_cache.cc cache/kernel_sizes.cc cache/kernel_state.cc
     cache/lease_invalidation.cc cache/page_cache.cc cache/pruner.cc cache/reloader.cc
     cache/request_gates.cc
     connection/call_kinds.cc connection/connection.cc connection/control_files.cc
@@ -15,6 +16,7 @@ add_layer(fuse
     connection/thread_state.cc connection/watchdog.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
+    handlers/placeholders.cc
     handlers/snapshot_requests.cc handlers/statfs_requests.cc handlers/sync_requests.cc
     handlers/status_request.cc handlers/xattr_requests.cc
     snapshots/open_snapshots.cc snapshots/snapshot_names.cc snapshots/snapshot_tree.cc

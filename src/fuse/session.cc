@@ -65,7 +65,7 @@ void Session::start(fs::Operations& operations, Duration lease_margin, Callback 
                                options_.status());
     }
     if (dispatcher_ != nullptr) return dispatcher_->dispatch(std::move(request), arguments);
-    CHECK(request.opcode == FUSE_INIT);  // The kernel sends nothing else before its reply.
+    if (request.opcode != FUSE_INIT) return connection_.replies().failed(request, EPROTO);
     initialize(request, arguments.get<fuse_init_in>());
   };
   listener.on_pause = [this] {

@@ -26,6 +26,8 @@ constexpr Duration stuck_timeout = 20ms;
 constexpr Duration reader_timeout = 10ms;
 // After this time a caller that /proc does not show is assumed to have taken its reply.
 constexpr Duration unseen_caller_timeout = 2ms;
+// How long a caller that may hold a directory waits for a thread that sleeps on a directory's lock.
+constexpr Duration holder_timeout = 500us;
 // The shortest pause between two looks at a thread. It grows up to reader_timeout.
 constexpr Duration poll_interval = 100us;
 

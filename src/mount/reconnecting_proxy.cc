@@ -135,6 +135,9 @@ Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumb
 void ReconnectingProxy::forget(InodeNumber inode) {
   if (file_system_ != nullptr) file_system_->forget(inode);
 }
+void ReconnectingProxy::postpone_revoke(InodeNumber inode, Duration time) {
+  if (file_system_ != nullptr) file_system_->postpone_revoke(inode, time);
+}
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr(InodeNumber inode) {
   return run<Result<Covered<Attributes>>>([=](FileSystem& f) { return f.getattr(inode); });
 }

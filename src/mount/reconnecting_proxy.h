@@ -68,6 +68,7 @@ class ReconnectingProxy : public fs::Operations {
 
   Task<Result<LookupReply>> lookup(fs::InodeNumber parent, std::string name) override;
   void forget(fs::InodeNumber inode) override;
+  void postpone_revoke(fs::InodeNumber inode, Duration time) override;
   Task<Result<fs::Covered<fs::Attributes>>> getattr(fs::InodeNumber inode) override;
   Task<Result<fs::Covered<std::vector<fs::InodeNumber>>>> find_names(
       fs::InodeNumber directory, std::vector<std::string> names) override;

@@ -14,7 +14,7 @@ list(APPEND quick posix/space_back)
 list(APPEND quick commands/manners commands/subdir)
 list(APPEND quick commands/observe)
 list(APPEND quick commands/backup)
-list(APPEND quick coherence/transfer)
+list(APPEND quick coherence/transfer coherence/former_names coherence/logs)
 # Too slow for the first tier, or they need a machine that is not overloaded.
 set(full applications/ccache applications/fio applications/postgresql applications/stress_ng
   coherence/claims coherence/moved_trees coherence/races coherence/serial coherence/share
@@ -42,6 +42,22 @@ foreach(name IN LISTS quick full alone)
   endif()
   string(REPLACE / . test e2e/${name})
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py ${options} LABELS e2e BUILDS plumeria-lock)
+endforeach()
+# Daemons in PID namespaces of their own, beside processes that spin. Those would disturb others.
+set(harsh PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16)
+add_mount_test(NAME e2e.harsh.sample SCRIPT coherence/claims_test.py ENVIRONMENT ${harsh} LABELS e2e
+  SAMPLE Claims.test_jobs_with_directories_of_their_own_and_several_workers_on_each_mount
+    Claims.test_two_exchanges_undo_each_other)
+if(TEST e2e.harsh.sample)
+  set_tests_properties(e2e.harsh.sample PROPERTIES RUN_SERIAL ON)
+endif()
+foreach(name former_names logs serial)
+  add_mount_test(NAME e2e.harsh.${name} SCRIPT coherence/${name}_test.py ALONE LABELS e2e
+    ENVIRONMENT ${harsh} PLUMERIA_QUICK=1)
+endforeach()
+foreach(name claims data held model moved_trees names order)
+  add_mount_test(NAME e2e.harsh.${name} SCRIPT coherence/${name}_test.py ALONE TIER long LABELS e2e
+    ENVIRONMENT ${harsh} PLUMERIA_QUICK=1 PLUMERIA_LONG=0)
 endforeach()
 # No unit test has a kernel, and with it the threads that invalidate its caches.
 add_mount_test(NAME e2e.coherence.data SCRIPT coherence/data_test.py ALONE VARIANTS asan tsan

@@ -1,9 +1,7 @@
 // The players of the classes that decide about dentries and attributes.
 #include <absl/strings/str_cat.h>
 
-#include "fuse/cache/policy/check_waiters.h"
 #include "fuse/cache/policy/dentry_table.h"
-#include "fuse/cache/policy/rename_races.h"
 #include "fuse/cache/policy/replies_in_flight.h"
 #include "fuse/timeouts.h"
 #include "player.h"
@@ -12,7 +10,6 @@ namespace plumeria::fuse_test {
 namespace {
 
 using fuse::DentryTable;
-using fuse::RenameRaces;
 
 // new MS|alone [no-absence] [max-2]     the timeout; the table holds two dentries at most
 // lookup|create DENTRY INODE [unlocked] a reply; gives its timeout
@@ -99,78 +96,6 @@ class DentryTablePlayer final : public Player {
   std::vector<std::string> stale_;
 };
 
-// getattr REQUEST THREAD [revalidated]    it begins to wait
-// locked                                  another caller is seen to have the directory locked
-// asleep MS                               the invalidation has slept so long; gives who is answered
-class CheckWaitersPlayer final : public Player {
- public:
-  CheckWaitersPlayer() {
-    on("getattr", [this](const Command& c) {
-      waiters_.add(now_, c.number(1), c.thread(2), c.has("revalidated"));
-      requests_.push_back(c.number(1));
-    });
-    on("locked", [this](const Command&) { waiters_.rule_all_out(); });
-    answer("asleep", [this](const Command& c) {
-      const bool is_found = waiters_.release_holder(now_, c.duration(1));
-      std::vector<std::string> answered;
-      std::erase_if(requests_, [&](std::uint64_t request) {
-        if (!waiters_.contains(request)) answered.push_back(absl::StrCat(request));
-        return !waiters_.contains(request);
-      });
-      return (is_found ? "answer " : "wait, and answer ") + list_of(answered);
-    });
-  }
-
- private:
-  fuse::CheckWaiters waiters_;
-  std::vector<std::uint64_t> requests_;
-};
-
-// lookup THREAD DENTRY INODE [alias]   the file system has found this; gives the verdict. `alias`:
-//                                      the kernel has cached another name of the inode;
-//                                      `parent-cached`: and the attributes of the directory
-// moving DENTRY                        from now on, inodes are directories that the kernel has
-// there getattr THREAD INODE | other THREAD  a request arrives rename-refused THREAD TARGET
-// second-try? THREAD | uncached? DIRECTORY
-class RenameRacesPlayer final : public Player {
- public:
-  RenameRacesPlayer() {
-    answer("lookup", [this](const Command& c) { return look_up(c); });
-    on("getattr", [this](const Command& c) { races_.getattr(now_, c.thread(1), c.inode(2)); });
-    on("moving", [this](const Command& c) { moving_ = {fuse::Name(c.dentry(1)), now_}; });
-    on("other", [this](const Command& c) { races_.call_ends(c.thread(1)); });
-    on("rename-refused", [this](const Command& c) {
-      races_.call_ends(c.thread(1));  // The RENAME has arrived.
-      races_.rename_refused(now_, c.thread(1), c.dentry(2));
-    });
-    answer("second-try?",
-           [this](const Command& c) { return yes_or_no(races_.is_second_try(now_, c.thread(1))); });
-    answer("uncached?", [this](const Command& c) {
-      return yes_or_no(races_.expects_getattr(now_, c.inode(1)));
-    });
-  }
-
- private:
-  // As NameRequests::lookup() does it.
-  std::string look_up(const Command& c) {
-    RenameRaces::Decision decision;
-    if (c.inode(3) != fuse::no_inode) {
-      decision = races_.decide(now_, c.thread(1), c.dentry(2), c.inode(3), c.has("alias"), moving_,
-                               c.has("parent-cached"));
-    }
-    if (decision.verdict == RenameRaces::Verdict::refuse) return "ESTALE";
-    if (decision.verdict == RenameRaces::Verdict::reply_with_source) {
-      return absl::StrCat("reply with what ", text_of(decision.source.parent), "/",
-                          decision.source.text, " leads to");
-    }
-    races_.looked_up(now_, c.thread(1), c.dentry(2), c.inode(3));
-    return "reply";
-  }
-
-  RenameRaces races_;
-  std::optional<RenameRaces::Moving> moving_;
-};
-
 // sent THREAD EFFECT INODE [BYTES]     a reply; EFFECT is attributes, creates, size or pages
 // request THREAD                       it sends its next request
 // proc THREAD runnable [CPU_MS]|blocked|asleep   what /proc shows from now on; at first nothing
@@ -213,14 +138,6 @@ class RepliesInFlightPlayer final : public Player {
 
 std::unique_ptr<Player> play_dentry_table(const Command& options) {
   return std::make_unique<DentryTablePlayer>(options);
-}
-
-std::unique_ptr<Player> play_check_waiters(const Command&) {
-  return std::make_unique<CheckWaitersPlayer>();
-}
-
-std::unique_ptr<Player> play_rename_races(const Command&) {
-  return std::make_unique<RenameRacesPlayer>();
 }
 
 std::unique_ptr<Player> play_replies_in_flight(const Command&) {

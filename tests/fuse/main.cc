@@ -53,11 +53,9 @@ void register_transcripts(const char* directory, MakePlayer make) {
 }
 
 void register_all() {
-  register_transcripts("check_waiters", play_check_waiters);
   register_transcripts("dentry_table", play_dentry_table);
   register_transcripts("open_handles", play_open_handles);
   register_transcripts("page_gate", play_page_gate);
-  register_transcripts("rename_races", play_rename_races);
   register_transcripts("replies_in_flight", play_replies_in_flight);
   register_transcripts("size_belief", play_size_belief);
 }

@@ -62,8 +62,6 @@ class Player {
 
 // Each takes the command `new`.
 std::unique_ptr<Player> play_dentry_table(const Command& options);
-std::unique_ptr<Player> play_check_waiters(const Command& options);
-std::unique_ptr<Player> play_rename_races(const Command& options);
 std::unique_ptr<Player> play_replies_in_flight(const Command& options);
 std::unique_ptr<Player> play_page_gate(const Command& options);
 std::unique_ptr<Player> play_open_handles(const Command& options);

@@ -53,8 +53,8 @@ PROGRAMS = {
 HARMLESS = re.compile(
     r"algorithm|array|atomic|bit|bitset|charconv|chrono|compare|concepts|coroutine|deque|exception|"
     r"functional|initializer_list|iterator|limits|list|map|memory|memory_resource|new|numeric|"
-    r"optional|queue|random|regex|set|source_location|span|stdexcept|string|string_view|tuple|"
-    r"type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
+    r"optional|ranges|queue|random|regex|set|source_location|span|stdexcept|string|string_view|"
+    r"tuple|type_traits|unordered_map|unordered_set|utility|variant|vector|version|"
     r"c(assert|errno|inttypes|limits|math|signal|stdarg|stddef|stdint|stdio|stdlib|string)|"
     r"(errno|fcntl|malloc|xxhash|linux/falloc|linux/fs|linux/fuse|sys/stat|sys/xattr)\.h|"
     r"tl/expected\.hpp|g(test|mock)/.*|absl/(?!synchronization/|time/|random/).*")

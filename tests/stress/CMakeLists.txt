@@ -24,6 +24,9 @@ add_program_test(NAME stress.kernel_protocol
 set(stress_program PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>)
 add_mount_test(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
   LABELS stress fuse BUILDS plumeria-coherence-stress)
+add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py ALONE LABELS stress fuse
+  ENVIRONMENT ${stress_program} PLUMERIA_CONTAINED=1 PLUMERIA_BUSY=16 PLUMERIA_QUICK=1
+  BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
 # The parts of the stress to run, if not all.

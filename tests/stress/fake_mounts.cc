@@ -35,10 +35,10 @@ struct FakeMount {
 void print(fuse::Session& session) {
   const fuse::SessionStatistics s = session.statistics();
   std::printf(
-      "connection %u: requests %lu, drops %lu in %lu rounds, invalidated dentries %lu, refused "
-      "lookups %lu, failed invalidations %lu, expired waits %lu, longest drop %ld us\n",
+      "connection %u: requests %lu, drops %lu in %lu rounds, invalidated dentries %lu, "
+      "placeholders %lu, failed invalidations %lu, expired waits %lu, longest drop %ld us\n",
       session.connection(), s.requests, s.cache.page_drops, s.cache.page_rounds,
-      s.cache.invalidated_dentries, s.cache.refused_lookups, s.cache.failed_invalidations,
+      s.cache.invalidated_dentries, s.cache.placeholders, s.cache.failed_invalidations,
       s.cache.expired_waits,
       static_cast<long>(
           std::chrono::duration_cast<std::chrono::microseconds>(s.cache.longest_drop).count()));

@@ -93,7 +93,7 @@ Task<Status> Links::remove(InodeNumber parent, std::string name, bool directory,
   drop_link(transaction, child->child, now);
   auto position = transaction.commit(*reservation);
   if (!position) co_return fail(std::move(position).error());
-  after_link_drop(child->child);
+  after_link_drop({parent, name}, child->child);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
   if (!directory) {
     child->directory_pin.drop();
@@ -131,11 +131,11 @@ void Links::drop_link(Transaction& transaction, const BlockRef& child, std::int6
   if (is_last) orphans_.add(transaction, Orphan{OrphanKind::inode, view.number()});
 }
 
-void Links::after_link_drop(const BlockRef& child) {
+void Links::after_link_drop(Dentry name, const BlockRef& child) {
   const InodeView view(child.bytes());
   const InodeNumber inode{view.number()};
-  if (view.links() > 0) return upcalls_.lost_link(inode);
-  orphans_.reclaim_when_unused(inode);
+  upcalls_.lost_link(name, inode, /*has_links=*/view.links() > 0);
+  if (view.links() == 0) orphans_.reclaim_when_unused(inode);
 }
 
 }  // namespace plumeria::fs

@@ -48,7 +48,7 @@ class Links {
   // Removing a link takes two steps, which rename uses too: drop_link() in the transaction, and
   // after_link_drop() after its commit. Requires: the orphan list has a free entry.
   void drop_link(Transaction& transaction, const BlockRef& child, std::int64_t now);
-  void after_link_drop(const BlockRef& child);
+  void after_link_drop(Dentry name, const BlockRef& child);
 
  private:
   Task<Status> remove(InodeNumber parent, std::string name, bool directory, Caller caller);

@@ -301,7 +301,7 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
   if (target && !exchange) links_.drop_link(transaction, target, now);
   auto position = transaction.commit(reservation);
   if (!position) co_return fail(std::move(position).error());
-  if (target && !exchange) links_.after_link_drop(target);
+  if (target && !exchange) links_.after_link_drop(new_name, target);
   CO_TRY_STATUS(co_await change_gate_.end_change_of_names());
   upcalls_.renamed(old_name, new_name, source_number,
                    exchange ? peek.target->inode : InodeNumber{});

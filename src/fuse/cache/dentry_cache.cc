@@ -12,129 +12,204 @@ namespace {
 // Only the lookups of file handles (name_to_handle_at(2)) ask for these. They make no dentry.
 bool is_dot(std::string_view name) { return name == "." || name == ".."; }
 
-bool has_one_name(const fs::Attributes& file) { return S_ISDIR(file.mode) || file.links == 1; }
-
 }  // namespace
 
-DentryCache::DentryCache(KernelState& kernel)
+DentryCache::DentryCache(KernelState& kernel, Reloader& reloader)
     : kernel_(kernel),
+      settled_(kernel.connection.executor()),
       table_({.timeout = kernel.options.timeout, .caches_absence = kernel.options.caches_absence}),
-      moves_(kernel, table_),
+      former_names_(kernel, settled_),
+      moves_(kernel, table_, reloader, settled_),
       checks_(kernel, table_, moves_) {}
 
 void DentryCache::heard_from(const Request& request) {
   switch (request.opcode) {
     case FUSE_GETATTR:
-    case opcode_statx:
-      return races_.getattr(kernel_.now(), request.thread, request.inode);
     case FUSE_LOOKUP:
     case FUSE_GETXATTR:
-    case FUSE_READLINK:
       return;
-    default:
-      moves_.call_ends(request.thread);
-      checks_.call_ends(request.thread);
-      return races_.call_ends(request.thread);
+    case FUSE_RENAME:
+    case FUSE_RENAME2:
+      locked(request.inode, request.new_parent);
+      break;
+    case FUSE_UNLINK:
+    case FUSE_RMDIR:
+    case FUSE_MKDIR:
+    case FUSE_MKNOD:
+    case FUSE_SYMLINK:
+    case FUSE_LINK:
+    case FUSE_CREATE:
+      locked(request.inode, request.inode);
   }
+  if (request.thread != 0 || request.new_parent != no_inode) restart_ends(request.thread);
+}
+
+// See Documentation/filesystems/directory-locking.rst of Linux.
+void DentryCache::locked(fs::InodeNumber directory, fs::InodeNumber other) {
+  if (kernel_.is_alone()) return;
+  const TimePoint now = kernel_.now();
+  kernel_.names.passed_barrier(now, directory);
+  if (other != directory) kernel_.names.passed_barrier(now, other);
+  moves_.locked(directory, other);
+}
+
+bool DentryCache::is_own(const Request& request) const {
+  return moves_.is_mover(request.thread) || checks_.revalidated_by(request.thread) != no_inode;
 }
 
 Task<Status> DentryCache::wait_until_passable(const Request& request) {
-  const bool is_passable = !moves_.concerns(request.inode) &&
-                           table_.is_checked(kernel_.now(), request.inode, table_.stamp());
-  if (is_passable || moves_.is_mover(request.thread)) return Task<Status>::ready();
-  return wait_for_moves_and_check(request);
+  const fs::InodeNumber inode = request.inode;
+  if (checks_.restarts(request)) return Task<Status>::ready(fail(Errc::stale));
+  if (is_own(request)) return Task<Status>::ready();
+  if (kernel_.names.wants_barrier(inode) && barriers_.insert(inode).second) {
+    tasks_.spawn(pass_barrier(inode));
+  }
+  if (moves_.concerns(inode)) return make_way_and_check(request);
+  if (table_.is_checked(kernel_.now(), inode, table_.stamp())) return Task<Status>::ready();
+  return checks_.wait(inode);
 }
 
-Task<Status> DentryCache::wait_for_moves_and_check(Request request) {
-  if (moves_.concerns(request.inode)) co_await moves_.delay(request);
-  co_return co_await checks_.wait(request);
+Task<Status> DentryCache::make_way_and_check(Request request) {
+  const auto restart = restarts_.find(request.thread);
+  const bool begins_anew = restart != restarts_.end() && kernel_.now() < restart->second.ends &&
+                           !std::exchange(restart->second.has_begun, true);
+  co_await moves_.make_way(request, /*has_no_lock=*/begins_anew);
+  co_return co_await checks_.wait(request.inode);
 }
 
-bool DentryCache::notices_move(const Request& request, const fs::Attributes& attributes) {
-  if (!moves_.is_misplaced(attributes) || moves_.is_mover(request.thread)) return false;
-  moves_.start(attributes.inode, attributes.parent);
+// A LOOKUP has its directory locked, so it is too late then to end a former name in the same one.
+// With this barrier, only a call that races with another mount's rename meets a placeholder.
+Task<void> DentryCache::pass_barrier(fs::InodeNumber directory) {
+  Connection& connection = kernel_.connection;
+  kernel_.names.barrier_tried(directory);
+  if (!connection.replies().may_lock(directory)) {
+    const auto call = kernel_.invalidate_dentries(std::vector(1, Name({directory, {}})));
+    for (const TimePoint began = kernel_.now(); !call->is_done() && !connection.has_ended();) {
+      co_await connection.pause(began, &call->ended());
+      if (call->blocked_for(kernel_.now()) > Duration()) break;
+    }
+  }
+  barriers_.erase(directory);
+  settled_.notify_all();
+}
+
+bool DentryCache::holds_back(const Request& request, const fs::Attributes& attributes,
+                             bool is_repeated) {
+  if (!S_ISDIR(attributes.mode) || is_own(request)) return false;
+  moves_.passes(request);
+  if (!moves_.is_misplaced(attributes)) return !is_repeated && barriers_.contains(request.inode);
+  moves_.start(attributes.inode, {attributes.parent, {}});
   return true;
+}
+
+Task<Status> DentryCache::wait_until_placed(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  if (barriers_.contains(inode)) {
+    while (barriers_.contains(inode)) co_await settled_.next();
+    co_return Status();
+  }
+  const std::uint64_t failures = kernel_.statistics.failed_invalidations;
+  const bool has_begun = moves_.is_following(inode) && !kernel_.connection.has_ended();
+  const bool has_ended = co_await moves_.wait_unless_in_the_way(request, inode);
+  if (has_begun && has_ended && kernel_.statistics.failed_invalidations == failures)
+    co_return Status();
+  co_await keep_locks(request.thread, inode, moves_.new_parent_of(inode),
+                      kernel_.names.last_parent(inode));
+  co_return fail(Errc::stale);
 }
 
 bool DentryCache::lets_paths_pass(const fs::Attributes& attributes) const {
   const fs::InodeNumber inode = attributes.inode;
   return !S_ISDIR(attributes.mode) ||
          (table_.is_checked(kernel_.now(), inode, table_.stamp()) && !moves_.concerns(inode) &&
-          !races_.expects_getattr(kernel_.now(), inode) && !moves_.is_misplaced(attributes));
+          !kernel_.names.wants_barrier(inode) && !moves_.is_misplaced(attributes));
 }
 
-std::vector<Name> DentryCache::cached_aliases(fs::Dentry dentry, const fs::Attributes& file) const {
-  if (kernel_.is_alone() || !has_one_name(file)) return {};
-  std::vector<Name> names = kernel_.names.names_of(file.inode);
-  std::erase_if(names, [&](const Name& name) {
-    return name.is(dentry) || table_.cached_at(kernel_.now(), name.dentry()) != file.inode;
-  });
-  return names;
+bool DentryCache::may_give(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
+                           bool is_covered) {
+  if (is_dot(dentry.name)) return request.opcode == FUSE_LOOKUP;
+  if (kernel_.is_alone() || kernel_.inodes.generation(file.inode) != file.generation) return true;
+  if (!S_ISDIR(file.mode)) return former_names_.are_gone(dentry, file, is_covered);
+  if (moves_.may_give(request.thread, dentry, file.inode)) return true;
+  moves_.start(file.inode, dentry);
+  return false;
 }
 
-// mkdir(2), link(2) and their like do not start over after ESTALE, as rename(2) does. A rename that
-// uses a former name has that name's directory locked, and then the invalidation does not end.
-Task<void> DentryCache::drop_aliases(fs::Dentry dentry, const fs::Attributes& file) {
-  if (S_ISDIR(file.mode) || is_dot(dentry.name)) return {};
-  std::vector<Name> aliases = cached_aliases(dentry, file);
-  if (aliases.empty() || std::ranges::count(aliases, dentry.parent, &Name::parent) > 0) return {};
-  return invalidate_aliases(file.inode, std::move(aliases));
-}
-
-Task<void> DentryCache::invalidate_aliases(fs::InodeNumber inode, std::vector<Name> aliases) {
-  const std::shared_ptr<BlockingCall> call = invalidate_dentries(kernel_.connection, aliases);
-  const auto is_over = [&] {
-    return call->is_done() || call->asleep_for(kernel_.now()) >= unseen_caller_timeout;
-  };
-  (void)co_await kernel_.connection.poll(reply_timeout, is_over, &call->ended());
-  if (!call->is_done()) co_return;
-  if (call->error() != 0) {
-    co_return kernel_.report_failure(inode, "invalidate a former name", call->error());
+Task<bool> DentryCache::settle(fs::InodeNumber inode, Duration blocked_max) {
+  for (const TimePoint began = kernel_.now();
+       former_names_.is_working(inode) || moves_.is_following(inode);) {
+    const Duration blocked = std::max(former_names_.blocked_for(inode), moves_.blocked_for(inode));
+    if (blocked >= blocked_max || kernel_.connection.has_ended()) co_return false;
+    co_await kernel_.connection.pause(began, &settled_);
   }
-  for (const Name& alias : aliases) {
-    if (kernel_.names.inode_at(alias.dentry()) == inode) kernel_.names.remove(alias.dentry());
-  }
+  co_return true;
 }
 
-void DentryCache::lookup_arrives(const Request& request, fs::Dentry dentry) {
+fs::InodeNumber DentryCache::displaced(fs::Dentry dentry, fs::InodeNumber found) {
+  const fs::InodeNumber held = kernel_.names.inode_at(dentry);
+  if (held == found || held == no_inode) return no_inode;
+  moves_.start(held);
+  return moves_.is_following(held) ? held : no_inode;
+}
+
+// The first round may take long. The second catches up with what has changed meanwhile.
+Task<void> DentryCache::prepare_restart(Request request, Name name, fs::InodeNumber inode,
+                                        fs::InodeNumber former_parent) {
+  for (int round = 0; round < 2; ++round) {
+    co_await keep_locks(request.thread, inode, name.parent, former_parent);
+    auto found = co_await kernel_.operations.lookup(name.parent, name.text);
+    if (!found || !found->attributes) break;
+    const fs::Attributes file = *found->attributes;
+    inode = file.inode;
+    if (may_give(request, name.dentry(), file, covers(found->pins, file.inode))) break;
+    found->pins.clear();
+    // Of the calls that ask about a file, only link(2) has a directory locked.
+    const Duration timeout = request.opcode == FUSE_LINK ? holder_timeout : history_timeout;
+    Task<bool> wait = S_ISDIR(file.mode) ? moves_.wait_unless_in_the_way(request, file.inode)
+                                         : settle(file.inode, timeout);
+    const bool is_settled = co_await wait;
+    if (!is_settled) break;
+  }
+  co_await keep_locks(request.thread, inode, name.parent, former_parent);
+}
+
+// They are taken in the order of locks. Otherwise another mount's rename could wait for one of them
+// while it has pinned another that the second try needs.
+Task<void> DentryCache::keep_locks(std::uint32_t thread, fs::InodeNumber file,
+                                   fs::InodeNumber parent, fs::InodeNumber former_parent) {
+  std::set<fs::InodeNumber> inodes{file, parent, former_parent};
+  inodes.erase(no_inode);
+  inodes.erase(Reloader::private_directory);
+  for (const fs::InodeNumber inode : inodes) {
+    kernel_.operations.postpone_revoke(inode, reply_timeout);
+    const auto found = co_await kernel_.operations.getattr(inode);
+    if (found && moves_.is_misplaced(found->value)) moves_.start(inode, {found->value.parent, {}});
+  }
   const TimePoint now = kernel_.now();
-  if (!kernel_.is_alone() && table_.is_fresh(now, dentry) &&
-      !races_.is_second_try(now, request.thread)) {
-    checks_.revalidates(request);
+  for (const fs::InodeNumber inode : inodes)
+    kernel_.operations.postpone_revoke(inode, reply_timeout);
+  std::erase_if(restarts_, [now](const auto& entry) { return entry.second.ends <= now; });
+  inodes.merge(restarts_[thread].inodes);
+  restarts_[thread] = {file, std::move(inodes), now + reply_timeout};
+}
+
+void DentryCache::restart_ends(std::uint32_t thread) {
+  const auto ended = restarts_.extract(thread);
+  if (!ended) return;
+  for (const fs::InodeNumber inode : ended.mapped().inodes) {
+    const auto needs_it = [inode](const auto& other) {
+      return other.second.inodes.contains(inode);
+    };
+    if (std::ranges::none_of(restarts_, needs_it)) kernel_.operations.postpone_revoke(inode, {});
   }
 }
 
-RenameRaces::Decision DentryCache::judge(const Request& request, fs::Dentry dentry,
-                                         const fs::Attributes& file, bool is_parent_cached) {
-  if (kernel_.is_alone() || is_dot(dentry.name) || !has_one_name(file)) return {};
-  if (moves_.is_mover(request.thread)) return {};
-  // To refuse the revalidation of a directory would detach what is mounted inside it. No rename can
-  // have it under another name, because a directory has only one dentry.
-  const bool is_in_place = S_ISDIR(file.mode) && kernel_.names.inode_at(dentry) == file.inode;
-  if (is_in_place && !moves_.is_refused(file.inode)) return {};
-  notices_move(request, file);
-  const RenameRaces::Decision decision =
-      races_.decide(kernel_.now(), request.thread, dentry, file.inode,
-                    has_cached_alias(dentry, file), moves_.moving(file.inode), is_parent_cached);
-  if (decision.verdict != RenameRaces::Verdict::refuse) return decision;
-  ++kernel_.statistics.refused_lookups;
-  if (moves_.is_following(file.inode)) moves_.met_by(request.thread, file.inode);
-  // No other caller may have a name cached that the second try would find stale.
-  table_.set_contended(kernel_.now(), dentry.parent);
-  kernel_.invalidate_attributes(dentry.parent);
-  return decision;
-}
-
-bool DentryCache::may_list(fs::Dentry dentry, const fs::Attributes& file) const {
-  return !is_dot(dentry.name) && !moves_.is_misplaced(file) && !has_cached_alias(dentry, file);
-}
-
-void DentryCache::place(fs::InodeNumber inode, fs::Dentry dentry) {
+void DentryCache::place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached) {
   const bool is_directory = kernel_.inodes.is_directory(inode);
   if (kernel_.inodes.contains(inode) && (is_directory || !kernel_.is_alone())) {
-    kernel_.names.add(inode, is_directory, dentry);
+    kernel_.names.add(kernel_.now(), inode, is_directory, dentry, is_cached);
   } else {
-    kernel_.names.remove(dentry);
+    kernel_.names.contradict(dentry);
     if (inode != no_inode) kernel_.recent_names.add(inode, dentry, kernel_.handles);
   }
 }
@@ -145,19 +220,43 @@ Duration DentryCache::replied(const Request& request, fs::Dentry dentry, const f
   const TimePoint now = kernel_.now();
   const fs::InodeNumber inode = file == nullptr ? no_inode : file->inode;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
-  // Only the revalidation of a positive dentry comes without a lock of the directory.
-  if (!is_lookup || kernel_.names.inode_at(dentry) == no_inode) checks_.is_locked(dentry.parent);
-  if (is_lookup && !kernel_.is_alone()) races_.looked_up(now, request.thread, dentry, inode);
-  place(inode, dentry);
-  return table_.replied(now, dentry, inode,
-                        is_covered && !races_.is_second_try(now, request.thread),
-                        /*is_new=*/!is_lookup && request.opcode != FUSE_READDIRPLUS);
+  if (is_revalidation(request)) {
+    former_names_.doubt(inode);
+    place(inode, dentry, /*is_cached=*/false);
+    return {};
+  }
+  if (const auto found = restarts_.find(request.thread); found != restarts_.end() && is_covered) {
+    Restart& restart = found->second;
+    if (file != nullptr) {
+      restart.has_found |= inode == restart.file;
+    } else if (!restart.has_found) {
+      restart_ends(request.thread);  // with ENOENT
+    }
+  }
+  const bool is_move = moves_.is_moved_by_reply(request.thread, inode);
+  const Duration timeout =
+      table_.replied(now, dentry, inode, is_covered && !is_move,
+                     /*is_new=*/!is_lookup && request.opcode != FUSE_READDIRPLUS);
+  const bool is_cached = timeout > Duration();
+  if (is_lookup && is_cached && file != nullptr && kernel_.names.inode_at(dentry) == inode) {
+    kernel_.in_flight.sent(now, request.thread, Effect::renews_name, inode);
+  }
+  place(is_move ? no_inode : inode, dentry, is_cached);
+  return timeout;
+}
+
+// The kernel adjusts the links and times of the inode that it has, which may be a placeholder.
+void DentryCache::changes(fs::Dentry dentry, fs::InodeNumber inode) {
+  const fs::InodeNumber held = kernel_.names.inode_at(dentry);
+  if (kernel_.is_alone() || held == inode) return;
+  for (const fs::InodeNumber one : {held, inode}) {
+    if (kernel_.inodes.contains(one)) kernel_.invalidate_attributes(one);
+  }
 }
 
 void DentryCache::removed(fs::Dentry dentry) {
-  checks_.is_locked(dentry.parent);
   table_.removed(kernel_.now(), dentry);
-  kernel_.names.remove(dentry);
+  kernel_.names.remove(TimePoint::max(), kernel_.names.inode_at(dentry), dentry);
 }
 
 bool DentryCache::may_rename(fs::Dentry dentry, fs::InodeNumber file) const {
@@ -169,8 +268,6 @@ void DentryCache::rename_refused(const Request& request, fs::Dentry target) {
   for (const fs::InodeNumber directory : {request.inode, target.parent}) {
     table_.set_contended(kernel_.now(), directory);
   }
-  races_.rename_refused(kernel_.now(), request.thread, target);
-  kernel_.invalidate_attributes(target.parent);
 }
 
 // If the kernel has another file under a name, it moves that one. The next use of the new name
@@ -178,34 +275,48 @@ void DentryCache::rename_refused(const Request& request, fs::Dentry target) {
 void DentryCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                           fs::InodeNumber exchanged) {
   const fs::InodeNumber source = kernel_.names.inode_at(from);
-  const fs::InodeNumber target = exchanged == no_inode ? no_inode : kernel_.names.inode_at(to);
-  checks_.is_locked(from.parent);
-  checks_.is_locked(to.parent);
-  table_.renamed(kernel_.now(), from, to, moved, exchanged);
-  kernel_.names.remove(to);
-  place(target, from);
-  place(source, to);
-  moves_.moved_here(target, from);
-  moves_.moved_here(source, to);
+  const fs::InodeNumber replaced = kernel_.names.inode_at(to);
+  const fs::InodeNumber target = exchanged == no_inode ? no_inode : replaced;
+  const TimePoint now = kernel_.now();
+  changes(from, moved);
+  if (exchanged != no_inode) changes(to, exchanged);
+  table_.renamed(now, from, to, moved, exchanged);
+  kernel_.names.remove(TimePoint::max(), source, from);
+  kernel_.names.remove(TimePoint::max(), replaced, to);
+  place(target, from, table_.cached_at(now, from).has_value());
+  place(source, to, table_.cached_at(now, to).has_value());
   kernel_.recent_names.add(moved, to, kernel_.handles);
   if (exchanged != no_inode) kernel_.recent_names.add(exchanged, from, kernel_.handles);
   if (kernel_.is_alone() || (source == moved && target == exchanged)) return;
   for (const fs::InodeNumber inode : {source, moved, target, exchanged}) {
-    if (!kernel_.inodes.is_directory(inode)) continue;
-    kernel_.invalidate_attributes(inode);
+    former_names_.doubt(inode);
     moves_.start(inode);
   }
 }
 
-void DentryCache::revoked(fs::InodeNumber directory) { table_.revoked(kernel_.now(), directory); }
+void DentryCache::revoked(fs::InodeNumber inode) {
+  if (kernel_.is_alone()) return;
+  table_.revoked(kernel_.now(), inode);
+  kernel_.names.revoked(inode);
+  former_names_.doubt(inode);
+}
+
+void DentryCache::revoke_all() {
+  table_.revoke_all();
+  kernel_.names.revoke_all();
+  former_names_.doubt_all();
+}
 
 Task<void> DentryCache::follow_rename(fs::InodeNumber directory) {
   moves_.start(directory);
-  return moves_.wait(directory);
+  const auto is_over = [this, directory] { return !moves_.is_following(directory); };
+  const bool has_ended = co_await kernel_.connection.poll(follow_timeout, is_over, &settled_);
+  if (!has_ended) kernel_.report_expired_wait(directory, "the kernel to follow a rename");
 }
 
 void DentryCache::forget(fs::InodeNumber inode) {
   table_.forgotten(inode);
+  former_names_.doubt(inode);
   if (const std::optional<Name> name = kernel_.names.last_name(inode)) {
     kernel_.recent_names.add(inode, name->dentry(), kernel_.handles);
   }

@@ -1,23 +1,26 @@
 // The kernel's dentries: what the handlers of names, the file system and a revoke have to tell
 // about them and to ask (docs/kernel.md, "Dentries", "Two renames").
 //
-// Invariant  While a directory may have stale dentries, the kernel has not cached its attributes.
-//            Whoever replies with attributes sees to that, by lets_paths_pass().
+// Invariant  While a directory may have stale dentries or a former parent, the kernel has not
+//            cached its attributes. Whoever replies with attributes sees to that, by
+//            lets_paths_pass().
+//            No LOOKUP gives the kernel an inode of which it has an active former name.
+//            Thread ids and timeouts decide only how long a caller waits, and whether it fails.
 // Threads    The executor's.
 // Ownership  Borrows the KernelState.
 #pragma once
 
 #include "fuse/cache/directory_checks.h"
 #include "fuse/cache/directory_moves.h"
+#include "fuse/cache/former_names.h"
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/policy/dentry_table.h"
-#include "fuse/cache/policy/rename_races.h"
 
 namespace plumeria::fuse {
 
 class DentryCache {
  public:
-  explicit DentryCache(KernelState& kernel);
+  DentryCache(KernelState& kernel, Reloader& reloader);
 
   // For every request, when it arrives.
   void heard_from(const Request& request);
@@ -25,26 +28,43 @@ class DentryCache {
   // For a GETATTR: waits until its caller may walk through the inode, if that is a directory.
   // Requires: nothing is pinned.
   Task<Status> wait_until_passable(const Request& request);
-  // Whether that has to be repeated, because these attributes show that the directory has moved.
-  bool notices_move(const Request& request, const fs::Attributes& attributes);
+  // Whether the GETATTR must not be answered with these attributes yet. Its handler then drops its
+  // pins, calls wait_until_placed(), and gets them again.
+  bool holds_back(const Request& request, const fs::Attributes& attributes, bool is_repeated);
+  // Errc::stale: the directory cannot be moved to its place, at least while this caller waits.
+  Task<Status> wait_until_placed(Request request);
   // Whether these attributes may be cached, as far as paths are concerned.
   bool lets_paths_pass(const fs::Attributes& attributes) const;
 
-  void lookup_arrives(const Request& request, fs::Dentry dentry);
-  // Before judge(): tries to invalidate the former names of a file that a LOOKUP has found, so that
-  // it need not be refused. Never waits for a caller, so pins may be held.
-  Task<void> drop_aliases(fs::Dentry dentry, const fs::Attributes& file);
-  // What to do with a LOOKUP that has found this file.
-  RenameRaces::Decision judge(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
-                              bool is_parent_cached);
-  // Whether a listing may give the kernel this file under this name.
-  bool may_list(fs::Dentry dentry, const fs::Attributes& file) const;
+  // Whether the request comes from a thread of the daemon, which others wait for.
+  bool is_own(const Request& request) const;
+  // Whether the LOOKUP must be answered with what the kernel has, and without a timeout.
+  bool is_revalidation(const Request& request) const {
+    return checks_.revalidated_by(request.thread) == request.inode;
+  }
+  // Whether a reply may give the kernel this file under this name. If not, the work begins that
+  // settle() waits for. `is_covered`: the file's lock is pinned.
+  bool may_give(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
+                bool is_covered);
+  // Returns false once that work has waited so long for a lock of the kernel. Requires: nothing is
+  // pinned.
+  Task<bool> settle(fs::InodeNumber inode, Duration blocked_max);
+  // The directory that the kernel has under this name, unless that is `found`; else no_inode. It
+  // should move before a reply contradicts the name, which would detach the mounts inside it.
+  fs::InodeNumber displaced(fs::Dentry dentry, fs::InodeNumber found);
+  // Before a request for a placeholder of this name gets ESTALE. The kernel starts a call over only
+  // once, so the second try should find the name settled.
+  Task<void> prepare_restart(Request request, Name name, fs::InodeNumber inode,
+                             fs::InodeNumber former_parent);
   // A reply is about to tell the kernel what a name leads to (null: nothing). Returns the name's
   // timeout. `is_covered`: the directory's lock is pinned.
   Duration replied(const Request& request, fs::Dentry dentry, const fs::Attributes* file,
                    bool is_covered);
 
   // Changes by this mount, before their replies.
+  //
+  // The name that is removed or renamed leads to this inode, whichever the kernel has there.
+  void changes(fs::Dentry dentry, fs::InodeNumber inode);
   void removed(fs::Dentry dentry);
   // Whether a RENAME may move this file away from the dentry. The kernel moves whatever it has
   // there, with its timeout.
@@ -52,27 +72,40 @@ class DentryCache {
   void rename_refused(const Request& request, fs::Dentry target);
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved, fs::InodeNumber exchanged);
 
-  // The caller invalidates the attributes of the directory, or of all, next.
-  void revoked(fs::InodeNumber directory);
-  void revoke_all() { table_.revoke_all(); }
+  // The caller invalidates the attributes of the inode, or of all, next.
+  void revoked(fs::InodeNumber inode);
+  void revoke_all();
   // See fs::Upcalls.
   Task<void> follow_rename(fs::InodeNumber directory);
   void forget(fs::InodeNumber inode);
 
  private:
-  std::vector<Name> cached_aliases(fs::Dentry dentry, const fs::Attributes& file) const;
-  bool has_cached_alias(fs::Dentry dentry, const fs::Attributes& file) const {
-    return !cached_aliases(dentry, file).empty();
-  }
-  Task<void> invalidate_aliases(fs::InodeNumber inode, std::vector<Name> aliases);
-  void place(fs::InodeNumber inode, fs::Dentry dentry);
-  Task<Status> wait_for_moves_and_check(Request request);
+  // A call that has got ESTALE. The locks of `inodes` are kept for its second try.
+  struct Restart {
+    fs::InodeNumber file{};
+    std::set<fs::InodeNumber> inodes;
+    TimePoint ends{};
+    bool has_begun = false;
+    bool has_found = false;  // the file that it was about
+  };
+
+  void place(fs::InodeNumber inode, fs::Dentry dentry, bool is_cached);
+  void locked(fs::InodeNumber directory, fs::InodeNumber other);
+  Task<Status> make_way_and_check(Request request);
+  Task<void> pass_barrier(fs::InodeNumber directory);
+  Task<void> keep_locks(std::uint32_t thread, fs::InodeNumber file, fs::InodeNumber parent,
+                        fs::InodeNumber former_parent);
+  void restart_ends(std::uint32_t thread);
 
   KernelState& kernel_;
+  Event settled_;
   DentryTable table_;
-  RenameRaces races_;
+  FormerNames former_names_;
   DirectoryMoves moves_;
   DirectoryChecks checks_;
+  std::set<fs::InodeNumber> barriers_;         // the directories for which pass_barrier() runs
+  std::map<std::uint32_t, Restart> restarts_;  // by thread
+  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

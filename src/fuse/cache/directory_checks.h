@@ -1,13 +1,16 @@
-// Compares the cached dentries of a directory with its entries after a revoke, and invalidates
-// those that differ (docs/kernel.md, "Dentries"). DentryTable and CheckWaiters decide; this class
-// acts.
+// Compares the cached dentries of a directory with its entries after a revoke, and takes those that
+// differ out of use (docs/kernel.md, "Dentries"). DentryTable decides; this class acts.
 //
-// Threads    The executor's. Invalidations sleep in the kernel on threads of the pool.
+// To invalidate a dentry the kernel locks its directory, whose holder may be among the callers that
+// wait for the check. Then threads of the daemon revalidate the dentries instead, which needs no
+// lock. No caller is let through before that on the guess that it is the holder.
+//
+// Threads    The executor's. Invalidations and revalidations run on threads of the pool.
 // Ownership  Borrows everything that it is made with.
-// Errors     If an invalidation fails or stays blocked, that is reported, and callers wait until
-//            the dentries have timed out.
+// Errors     If neither succeeds, that is reported, and callers wait until the dentries time out.
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <memory>
 #include <string>
@@ -15,13 +18,9 @@
 
 #include "fuse/cache/directory_moves.h"
 #include "fuse/cache/kernel_state.h"
-#include "fuse/cache/policy/check_waiters.h"
 #include "fuse/cache/policy/dentry_table.h"
 
 namespace plumeria::fuse {
-
-// Invalidates these dentries on a thread. The call's error is the first one that matters.
-std::shared_ptr<BlockingCall> invalidate_dentries(Connection& connection, std::vector<Name> names);
 
 class DirectoryChecks {
  public:
@@ -30,42 +29,43 @@ class DirectoryChecks {
 
   // For a GETATTR of a directory: waits until its caller can find no stale dentry in it. Fails if
   // the directory cannot be read. Requires: nothing is pinned.
-  Task<Status> wait(Request request);
+  Task<Status> wait(fs::InodeNumber directory);
 
-  // What tells the holder of a directory from other callers; see CheckWaiters.
-  //
-  // This LOOKUP is for a dentry that has not timed out.
-  void revalidates(const Request& request);
-  void call_ends(std::uint32_t thread) { revalidating_.erase(thread); }
-  // A request is being answered whose caller has the directory locked.
-  void is_locked(fs::InodeNumber directory);
+  // The directory whose dentries this thread of the daemon is revalidating, or no_inode. Its
+  // LOOKUPs there must be answered with what the kernel has, and without a timeout.
+  fs::InodeNumber revalidated_by(std::uint32_t thread) const;
+  // For a GETATTR of such a thread: whether it must get ESTALE (see revalidate()).
+  bool restarts(const Request& request);
 
  private:
   struct Check {
-    explicit Check(Executor& executor) : changed(executor) {}
-    CheckWaiters waiters;
-    Status status;
-    bool is_over = false;
-    bool has_timed_out = false;  // Nobody waits for it any more.
-    Event changed;
+    explicit Check(Executor& executor) : ended(executor) {}
+    std::optional<Status> status;
+    Event ended;
   };
+  struct Revalidator {
+    fs::InodeNumber directory{};
+    std::vector<std::string> names;
+    bool is_negative = false;  // Then there is one name, because the thread blocks after it.
+    std::atomic<Revalidation> progress = Revalidation::none;
+    std::shared_ptr<BlockingCall> call;
+  };
+  using Revalidators = std::vector<std::shared_ptr<Revalidator>>;
 
   Task<void> run(fs::InodeNumber directory, std::shared_ptr<Check> check);
-  Task<Status> compare_and_invalidate(fs::InodeNumber directory, Check* check);
-  Task<bool> wait_for_moves(fs::InodeNumber directory, std::vector<fs::InodeNumber> moved,
-                            Check* check);
-  void release_holder(fs::InodeNumber directory, Duration blocked, Check* check);
-  Task<void> invalidate(fs::InodeNumber directory, std::vector<Name> stale, Check* check);
+  Task<Status> compare_and_retire(fs::InodeNumber directory);
+  Task<void> retire(fs::InodeNumber directory, std::vector<Name> stale);
+  Task<bool> invalidate(fs::InodeNumber directory, std::vector<Name> stale,
+                        std::shared_ptr<BlockingCall>* call);
+  Revalidators start_revalidation(fs::InodeNumber directory, const std::vector<Name>& stale);
+  bool has_succeeded(Revalidator& revalidator) const;
+  Revalidator* revalidator_of(std::uint32_t thread) const;
 
   KernelState& kernel_;
   DentryTable& table_;
   DirectoryMoves& moves_;
   std::map<fs::InodeNumber, std::shared_ptr<Check>> checks_;
-  struct Revalidation {
-    fs::InodeNumber directory{};
-    TimePoint when{};
-  };
-  std::map<std::uint32_t, Revalidation> revalidating_;  // by thread
+  Revalidators revalidators_;
   TaskScope tasks_;
 };
 

@@ -74,7 +74,7 @@ Task<void> KernelCache::drop(fs::InodeNumber inode, mount::Invalidation what) {
   co_await yield_to(parts_->kernel.connection.executor());
   co_await parts_->attributes.wait_for_creation(inode);
   const bool has_invalidated = co_await parts_->pages.drop(inode, what);
-  if (what.names) parts_->dentries.revoked(inode);
+  if (what.attributes || what.names) parts_->dentries.revoked(inode);
   if (what.attributes) co_await parts_->attributes.revoke(inode, has_invalidated);
 }
 
@@ -119,9 +119,7 @@ bool KernelCache::may_have_pages(fs::InodeNumber inode) const {
 }
 
 bool KernelCache::may_hold(fs::InodeNumber inode) const {
-  if (!is_serving()) return false;
-  const KernelState& kernel = parts_->kernel;
-  return kernel.inodes.contains(inode) && kernel.names.is_complete(inode);
+  return is_serving() && parts_->kernel.inodes.contains(inode);
 }
 
 std::vector<fs::InodeNumber> KernelCache::cached_inodes() const {
@@ -171,7 +169,10 @@ void KernelCache::renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
   if (exchanged != no_inode) parts_->attributes.changed(exchanged);
 }
 
-void KernelCache::lost_link(fs::InodeNumber inode) { parts_->attributes.lost_link(inode); }
+void KernelCache::lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_links) {
+  parts_->dentries.changes(dentry, inode);
+  if (has_links) parts_->attributes.lost_link(inode);
+}
 
 void KernelCache::lost_data(fs::InodeNumber inode) {
   if (is_serving()) parts_->pages.discard_soon(inode);

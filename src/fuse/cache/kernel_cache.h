@@ -2,9 +2,8 @@
 // docs/kernel.md explains them.
 //
 //   decide (policy/)        act
-//   DentryTable             DentryCache, DirectoryChecks, DirectoryMoves
-//   CheckWaiters
-//   RenameRaces
+//   DentryTable             DentryCache, DirectoryChecks
+//   InodeNames              FormerNames, DirectoryMoves
 //   RepliesInFlight         AttributeCache
 //   PageGate                RequestGates, PageCache, LeaseInvalidation
 //   OpenHandles
@@ -53,7 +52,7 @@ struct CacheParts {
   PageCache pages{kernel, gates, sizes};
   LeaseInvalidation lease{kernel, gates, sizes, pages};
   AttributeCache attributes{kernel};
-  DentryCache dentries{kernel};
+  DentryCache dentries{kernel, sizes.reloader()};
   Pruner pruner{kernel, sizes};
 };
 
@@ -88,7 +87,7 @@ class KernelCache final : public mount::KernelCache {
   bool is_rename_source(fs::Dentry dentry, fs::InodeNumber file) const override;
   void renamed(fs::Dentry from, fs::Dentry to, fs::InodeNumber moved,
                fs::InodeNumber exchanged) override;
-  void lost_link(fs::InodeNumber inode) override;
+  void lost_link(fs::Dentry dentry, fs::InodeNumber inode, bool has_links) override;
   void lost_data(fs::InodeNumber inode) override;
 
  private:

@@ -41,14 +41,34 @@ void KernelSizes::will_be(const Request& request, std::uint64_t size) {
   SizeBelief* belief = sizes_.find(request.inode);
   if (belief == nullptr || belief->settled() == size) return;
   belief->will_be(setter_of(request), size);
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
+                         {0, size});
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
 }
 
 void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
+  overshooting_.erase(request.inode);
+  // Also a write below the end raises a size that is made smaller before its caller runs again.
+  kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::raises_size, request.inode,
+                         {0, end});
   SizeBelief* belief = sizes_.find(request.inode);
   if (belief == nullptr || !belief->may_be_less_than(end)) return;
   belief->will_be_at_least(setter_of(request), end);
   kernel_.in_flight.sent(kernel_.now(), request.thread, Effect::sets_size, request.inode);
+}
+
+// A thread queues behind the appender, and sets the true size when that has taken its reply.
+Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end) {
+  overshooting_.insert(inode);
+  co_await wait_for_reload(inode);
+  size_replied(inode, end);
+  if (!reloader_.is_kept_out(inode)) (void)co_await reload(inode, ReloadBy::setattr);
+}
+
+bool KernelSizes::may_be_raised(fs::InodeNumber inode, std::uint64_t size) {
+  return overshooting_.contains(inode) ||
+         kernel_.in_flight.any(kernel_.now(), Effect::raises_size, inode, {size, Range::no_end},
+                               reply_timeout);
 }
 
 void KernelSizes::heard_from(const Request& request) {
@@ -56,6 +76,11 @@ void KernelSizes::heard_from(const Request& request) {
 }
 
 void KernelSizes::is_settled(fs::InodeNumber inode) {
+  kernel_.in_flight.taken(Effect::raises_size, inode);
+  seems_settled(inode);
+}
+
+void KernelSizes::seems_settled(fs::InodeNumber inode) {
   if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
 }
 
@@ -84,7 +109,7 @@ Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
     const SizeBelief* belief = sizes_.find(inode);
     if (belief == nullptr || belief->waits_for() == 0) return true;
     if (kernel_.is_in_flight(Effect::sets_size, inode)) return !belief->waits_for_setter();
-    is_settled(inode);
+    seems_settled(inode);
     return true;
   };
   (void)co_await kernel_.connection.poll(stuck_timeout, is_taken);
@@ -100,7 +125,8 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   bool is_reloaded = false;
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);
-    if (!kernel_.handles.has_cached_writer(inode) || insists) {
+    if (!may_be_raised(inode, attributes.size) &&
+        (!kernel_.handles.has_cached_writer(inode) || insists)) {
       if (gate == nullptr || !gate->writing()) {
         is_reloaded = co_await reload(inode, ReloadBy::lookup);
       }
@@ -148,7 +174,7 @@ Task<bool> KernelSizes::reload(fs::InodeNumber inode, ReloadBy by) {
   // A SETATTR comes after everybody who was changing the size.
   if (size && by == ReloadBy::setattr) is_settled(inode);
   SizeBelief* belief = sizes_.find(inode);
-  if (size && belief != nullptr) belief->is(*size);
+  if (size && belief != nullptr && !overshooting_.contains(inode)) belief->is(*size);
   co_return size.has_value();
 }
 
@@ -159,7 +185,7 @@ Task<void> KernelSizes::wait_for_reload(fs::InodeNumber inode) {
 
 Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
   (void)co_await kernel_.wait_until_taken(Effect::sets_size, inode);
-  is_settled(inode);
+  seems_settled(inode);
   const auto is_cut = [this, inode] {
     if (!reloader_.is_cutting(inode)) return true;
     kernel_.connection.drain_waiting();
@@ -171,6 +197,7 @@ Task<void> KernelSizes::wait_until_still(fs::InodeNumber inode) {
 }
 
 void KernelSizes::revoked(fs::InodeNumber inode) {
+  ++revokes_;
   if (sizes_.contains(inode)) outdated_.insert(inode);
 }
 

@@ -28,11 +28,13 @@ class KernelSizes {
   // When the caller takes this one, the kernel sets the size, or makes it at least `end`.
   void will_be(const Request& request, std::uint64_t size);
   void will_be_at_least(const Request& request, std::uint64_t end);
+  // The reply to an append is going to raise the size to `end`, which is beyond the true one. No
+  // size counts as exact until will_be_at_least(). Requires: the lock stays held.
+  Task<void> will_overshoot(fs::InodeNumber inode, std::uint64_t end);
 
   // Requests, when they arrive.
   void heard_from(const Request& request);
-  // No caller can be in the middle of changing the size, for example because the kernel has let the
-  // next one in.
+  // The kernel has let the next caller in, so no earlier one is still changing the size.
   void is_settled(fs::InodeNumber inode);
 
   bool may_be_more(fs::InodeNumber inode, std::uint64_t size) const;
@@ -40,6 +42,8 @@ class KernelSizes {
   bool is_exact(fs::InodeNumber inode, std::uint64_t size) const {
     return !may_be_more(inode, size) && !may_be_less(inode, size);
   }
+  // Whether a caller may yet take a reply that undoes a correction to this size.
+  bool may_be_raised(fs::InodeNumber inode, std::uint64_t size);
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
   // One attempt to make the kernel believe the size of these attributes, and take their mode and
@@ -57,6 +61,7 @@ class KernelSizes {
   Task<void> wait_until_still(fs::InodeNumber inode);
   // Another mount may change the size from now on.
   void revoked(fs::InodeNumber inode);
+  std::uint64_t revokes() const { return revokes_; }  // of all files
   // Whether that has happened since the kernel was last known to have the true size.
   bool may_be_outdated(fs::InodeNumber inode) const { return outdated_.contains(inode); }
   void is_up_to_date(fs::InodeNumber inode) { outdated_.erase(inode); }
@@ -79,6 +84,7 @@ class KernelSizes {
   };
 
   const SizeBelief* belief_about(fs::InodeNumber inode) const;  // null: nothing to correct
+  void seems_settled(fs::InodeNumber inode);
   Task<void> wait_for_setter(fs::InodeNumber inode);
   Task<void> extend(fs::InodeNumber inode, std::uint64_t size);
 
@@ -86,7 +92,8 @@ class KernelSizes {
   RequestGates& gates_;
   Reloader reloader_;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
-  NumberSet<fs::InodeNumber> outdated_;
+  NumberSet<fs::InodeNumber> outdated_, overshooting_;
+  std::uint64_t revokes_ = 0;
 };
 
 }  // namespace plumeria::fuse

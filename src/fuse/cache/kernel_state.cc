@@ -28,6 +28,32 @@ bool KernelState::invalidate_attributes(fs::InodeNumber inode) {
   return error != ENOENT;
 }
 
+std::shared_ptr<BlockingCall> KernelState::invalidate_dentries(std::vector<Name> dentries) {
+  auto call = connection.threads().start([&device = connection.device(), dentries] {
+    int first_error = 0;
+    for (const Name& name : dentries) {
+      // No dentry has a slash in its name.
+      const int error =
+          device.invalidate_dentry(raw(name.parent), name.text.empty() ? "/" : name.text);
+      if (first_error == 0 && error != ENOENT && error != ENOTDIR) first_error = error;
+    }
+    return first_error;
+  });
+  tasks_.spawn(record_invalidation(call, std::move(dentries)));
+  return call;
+}
+
+Task<void> KernelState::record_invalidation(std::shared_ptr<BlockingCall> call,
+                                            std::vector<Name> dentries) {
+  const TimePoint began = now();
+  const int error = co_await ThreadPool::finish(call);
+  if (error != 0) co_return report_failure(dentries.front().parent, "invalidate dentries", error);
+  for (const Name& name : dentries) {
+    names.remove(began, names.inode_at(name.dentry()), name.dentry());
+    names.passed_barrier(began, name.parent);
+  }
+}
+
 Task<bool> KernelState::wait_until_taken(Effect effect, fs::InodeNumber inode) {
   const auto is_taken = [this, effect, inode] { return !is_in_flight(effect, inode); };
   const bool has_ended = co_await connection.poll(reply_timeout, is_taken);

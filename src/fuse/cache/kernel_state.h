@@ -4,6 +4,7 @@
 // Threads  The executor's.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string_view>
 
@@ -31,9 +32,16 @@ struct CacheStatistics {
   std::uint64_t expired_waits = 0;         // Bounded waits that have run out.
   std::uint64_t page_drops = 0, page_rounds = 0;
   std::uint64_t invalidated_dentries = 0;
-  std::uint64_t refused_lookups = 0;
+  std::uint64_t placeholders = 0;
   Duration longest_drop{};
 };
+
+// Whether the inode's lock is among the pins, so that what it covers may be cached.
+inline bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
+  const lock::LockName name{lock::LockClass::inode, raw(inode)};
+  return std::ranges::any_of(
+      pins, [&](const clerk::Pin& pin) { return pin.holds() && pin.name() == name; });
+}
 
 class KernelState {
  public:
@@ -47,6 +55,9 @@ class KernelState {
   // the inode. It would wait for an inode that is evicted with dirty pages, so the file must be
   // open, be held by an unanswered request, or have no pages.
   bool invalidate_attributes(fs::InodeNumber inode);
+  // Invalidates these dentries on a thread, and removes them from `names` afterwards. The kernel
+  // locks each parent for that, so the call is also a barrier; with an empty text it is only that.
+  std::shared_ptr<BlockingCall> invalidate_dentries(std::vector<Name> dentries);
   // Whether there is such a reply in flight.
   bool is_in_flight(Effect effect, fs::InodeNumber inode, Range pages = Range()) {
     return in_flight.any(now(), effect, inode, pages);
@@ -77,8 +88,10 @@ class KernelState {
 
  private:
   void warn(fs::InodeNumber inode, const std::string& text);
+  Task<void> record_invalidation(std::shared_ptr<BlockingCall> call, std::vector<Name> dentries);
 
   ThrottledLog log_;
+  TaskScope tasks_;
 };
 
 }  // namespace plumeria::fuse

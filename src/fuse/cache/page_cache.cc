@@ -1,11 +1,13 @@
 #include "fuse/cache/page_cache.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
 #include <cerrno>
 
 #include "base/fault.h"
+#include "base/log.h"
 #include "base/number.h"
 #include "fuse/timeouts.h"
 
@@ -47,7 +49,7 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
   if (!is_revoke) co_await wait_for_revoke(inode);
   const bool everything =
       has_pages && (gate.may_have_pages() || kernel_.handles.has_cached_writer(inode));
-  if (is_revoke && everything) kernel_.contended.revoked(kernel_.now(), inode, gate);
+  if (is_revoke && everything) note_contention(inode);
   const bool has_invalidated =
       co_await invalidate_in_rounds(inode, gate.begin_invalidation(everything), is_revoke);
   // What was answered meanwhile may have set a size. A READ that has locked a page which is to be
@@ -69,6 +71,16 @@ Task<bool> PageCache::drop(fs::InodeNumber inode, mount::Invalidation what, bool
     gate.end_forgetting();
   }
   co_return has_invalidated;
+}
+
+void PageCache::note_contention(fs::InodeNumber inode) {
+  kernel_.contended.revoked(kernel_.now(), inode, gates_[inode]);
+  if (!kernel_.handles.may_be_mapped(inode)) return;
+  if (!kernel_.contended.revoked_from_reader(kernel_.now(), inode)) return;
+  log_warning(absl::StrCat(absl::Utf8SafeCEscape(kernel_.path_of(inode)),
+                           ": reading is slow, because the file is open O_RDWR here, and so its "
+                           "pages cannot be shared with other machines; open it O_RDONLY if it is "
+                           "only read (numpy.memmap: mode='r')"));
 }
 
 // The pages that answers have touched are the revoke's to invalidate, because it releases the lock
@@ -228,6 +240,17 @@ Task<void> PageCache::after_write(const Turn& turn, Range where_it_went, SharedB
   if (own.empty()) return {};
   pending_writes_.add(request.unique, inode, where_it_went, std::move(bytes));
   return invalidate_own(inode, std::move(own));
+}
+
+Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, std::uint64_t size) {
+  const PageGate::OwnRange tail{pages_touched(Range::of(size, 1)), /*may_wait_for_reply=*/true};
+  co_await invalidate_own(inode, std::vector(1, tail));
+  // A reader that has just been given the page looks at the size only afterwards.
+  const auto has_read = [&] {
+    return !kernel_.in_flight.any(kernel_.now(), Effect::fills_pages, inode, tail.range,
+                                  follow_timeout);
+  };
+  (void)co_await kernel_.connection.poll(reply_timeout, has_read);
 }
 
 Task<void> PageCache::after_failed_write(const Turn& turn) {

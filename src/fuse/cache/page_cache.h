@@ -48,6 +48,8 @@ class PageCache {
 
   // Between the end of a WRITE and its reply: invalidates the pages that may lack its bytes.
   Task<void> after_write(const Turn& turn, Range where_it_went, SharedBytes bytes);
+  // Invalidates the page that the file ends in, unless an unanswered READ has it locked.
+  Task<void> invalidate_tail(fs::InodeNumber inode, std::uint64_t size);
   Task<void> after_failed_write(const Turn& turn);
   // Meanwhile nobody may be told the size that the WRITE has made, because they would look for its
   // bytes in those pages.
@@ -77,6 +79,7 @@ class PageCache {
                                                    std::vector<Range> ranges);
   Task<void> wait_for_revoke(fs::InodeNumber inode);
   Task<void> invalidate_own(fs::InodeNumber inode, std::vector<PageGate::OwnRange> ranges);
+  void note_contention(fs::InodeNumber inode);
   void want_discard(fs::InodeNumber inode);
   Task<void> discard_while_wanted(fs::InodeNumber inode);
   Task<void> look_after_hole(fs::InodeNumber inode);

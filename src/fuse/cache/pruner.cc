@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "fuse/cache/directory_checks.h"
-
 namespace plumeria::fuse {
 namespace {
 
@@ -24,28 +22,17 @@ Task<void> Pruner::prune_queued() {
     return kernel_.connection.replies().may_lock(name.parent);
   };
   while (!queued_.empty() && !kernel_.connection.has_ended()) {
-    std::vector<fs::InodeNumber> inodes, nameless;
+    std::vector<fs::InodeNumber> nameless;
     std::vector<Name> names;
     while (!queued_.empty() && names.size() < names_pruned_together) {
       const fs::InodeNumber inode = queued_.extract(queued_.begin()).value();
       const std::vector<Name> its_names = kernel_.names.names_of(inode);
       if (its_names.empty()) nameless.push_back(inode);
       if (std::ranges::any_of(its_names, may_be_locked)) continue;
-      inodes.insert(inodes.end(), its_names.size(), inode);
       names.insert(names.end(), its_names.begin(), its_names.end());
     }
-    if (!names.empty()) co_await drop_dentries(std::move(inodes), std::move(names));
+    if (!names.empty()) (void)co_await ThreadPool::finish(kernel_.invalidate_dentries(names));
     for (const fs::InodeNumber inode : nameless) co_await end_watches(inode);
-  }
-}
-
-// `inodes` has the inode of each name. After an error all stay, and are pruned at the next try.
-Task<void> Pruner::drop_dentries(std::vector<fs::InodeNumber> inodes, std::vector<Name> names) {
-  const int error = co_await ThreadPool::finish(invalidate_dentries(kernel_.connection, names));
-  if (error != 0) co_return kernel_.report_failure(inodes.front(), "drop a removed file", error);
-  for (std::size_t i = 0; i < names.size(); ++i) {
-    const fs::Dentry dentry = names[i].dentry();
-    if (kernel_.names.inode_at(dentry) == inodes[i]) kernel_.names.remove(dentry);
   }
 }
 

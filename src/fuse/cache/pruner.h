@@ -25,7 +25,6 @@ class Pruner {
 
  private:
   Task<void> prune_queued();
-  Task<void> drop_dentries(std::vector<fs::InodeNumber> inodes, std::vector<Name> names);
   Task<void> end_watches(fs::InodeNumber inode);
 
   KernelState& kernel_;

@@ -39,6 +39,7 @@ Task<std::optional<std::uint64_t>> Reloader::reload(fs::InodeNumber inode, Reloa
   std::erase_if(reloads_, [](const auto& one) { return !one->is_wanted && one->call->is_done(); });
   Connection& connection = kernel_.connection;
   const std::shared_ptr<Reload> reload = reloads_.emplace_back(std::make_shared<Reload>());
+  const bool is_directory = kernel_.inodes.is_directory(inode);
   reload->inode = inode;
   reload->by = by;
   reload->call = connection.threads().start(
@@ -49,7 +50,7 @@ Task<std::optional<std::uint64_t>> Reloader::reload(fs::InodeNumber inode, Reloa
     co_await connection.pause(began, &reload->call->ended());
     connection.drain_waiting();
     if (reload->call->is_done() || reload->size_taken != no_size) break;
-    if (reload->is_being_answered) continue;
+    if (reload->is_being_answered || (is_directory && reload->is_looked_up)) continue;
     const Duration asleep = reload->call->asleep_for(kernel_.now());
     // Once it has found the file, it sleeps only behind a writer or a locked page.
     if (asleep > (reload->is_looked_up ? Duration() : reply_timeout)) break;
@@ -96,7 +97,13 @@ std::shared_ptr<Reloader::Reload> Reloader::reload_of(std::uint32_t thread) cons
 }
 
 bool Reloader::owns(const Request& request) const {
-  return request.inode == private_directory || reload_of(request.thread) != nullptr;
+  return request.inode == private_directory ||
+         (reload_of(request.thread) != nullptr && !is_late(request));
+}
+
+bool Reloader::is_late(const Request& request) const {
+  const auto reload = request.opcode == FUSE_SETATTR ? reload_of(request.thread) : nullptr;
+  return reload != nullptr && !reload->is_wanted;
 }
 
 Task<void> Reloader::answer(Request request) {
@@ -104,12 +111,13 @@ Task<void> Reloader::answer(Request request) {
   const std::shared_ptr<Reload> reload = reload_of(request.thread);
   const bool is_root = request.inode == kernel_.connection.root();
   const bool is_private = request.inode == private_directory;
-  if (request.opcode == FUSE_GETATTR && (is_root || is_private)) {
-    replies.with(request,
-                 is_root ? encode_attributes(root_, {}) : encode_attributes(directory_, for_ever));
+  if (reload == nullptr) {
+    replies.failed(request, ENOENT);
+  } else if (request.opcode == FUSE_GETATTR && (is_root || is_private)) {
+    replies.with(request, encode_attributes(is_root ? root_ : directory_, {}));
   } else if (request.opcode == FUSE_LOOKUP && is_root) {
-    replies.with(request, encode_entry(directory_, {for_ever, for_ever}));
-  } else if (reload && reload->is_wanted &&
+    replies.with(request, encode_entry(directory_, {.name = for_ever}));
+  } else if (reload->is_wanted &&
              request.opcode == (reload->is_looked_up ? FUSE_SETATTR : FUSE_LOOKUP)) {
     co_await answer_with_file(request, reload);
   } else {

@@ -2,7 +2,8 @@
 // no notification (docs/kernel.md, "Sizes").
 //
 // A thread of the daemon looks up a name in a private directory of the root, and is answered with
-// the file. That directory has a random name, is not listed, and answers no other thread.
+// the file. That directory has a random name, is not listed, and answers no other thread. A
+// directory that is reloaded stays there, so that its ".." leads nowhere.
 //
 // Threads    The executor's.
 // Ownership  Borrows the KernelState.
@@ -44,6 +45,9 @@ class Reloader {
   // go to answer(), which never waits for a lock.
   bool owns(const Request& request) const;
   Task<void> answer(Request request);
+  // Whether this is the SETATTR of a thread that a writer has kept out. It is not owned, and is to
+  // be answered with the file's present attributes.
+  bool is_late(const Request& request) const;
   // The root's attributes are needed on the way, and its lock may be elsewhere.
   void remember_root(const fs::Attributes& attributes) { root_ = attributes; }
 

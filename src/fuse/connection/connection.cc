@@ -98,7 +98,7 @@ void Connection::drain_waiting() {
 void Connection::handle(ByteView bytes) {
   Arguments arguments(bytes);
   const auto header = arguments.get<fuse_in_header>();
-  CHECK(arguments.ok() && header.len == bytes.size());  // The kernel keeps to its own protocol.
+  if (!arguments.ok()) return log_error("the kernel has sent a request without a header");
   Request request;
   request.unique = request.caller.request = header.unique;
   request.opcode = header.opcode;
@@ -119,7 +119,6 @@ void Connection::handle(ByteView bytes) {
   }
   const Arguments unread = arguments;
   listener_.on_request(std::move(request), arguments);
-  CHECK(arguments.ok());
   replies_.describe(header.unique, unread);
 }
 

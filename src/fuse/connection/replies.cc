@@ -97,9 +97,11 @@ void Replies::finish(std::uint64_t unique, int error, ByteView body) {
   unanswered_.erase(found);
 }
 
-bool Replies::is_waiting(std::uint32_t thread) const {
-  return std::ranges::any_of(unanswered_,
-                             [thread](const auto& entry) { return entry.second.thread == thread; });
+bool Replies::has_name_request_since(TimePoint then) const {
+  return std::ranges::any_of(unanswered_, [then](const auto& entry) {
+    const Unanswered& request = entry.second;
+    return !request.name.empty() && request.opcode != FUSE_LINK && request.since < then;
+  });
 }
 
 bool Replies::may_lock(fs::InodeNumber directory) const {

@@ -64,7 +64,8 @@ class Replies {
   // Whether an unanswered request other than a GETATTR is about this directory. Its caller may have
   // the directory locked in the kernel.
   bool may_lock(fs::InodeNumber directory) const;
-  bool is_waiting(std::uint32_t thread) const;  // for a reply
+  // Whether a request that changes a name or looks one up has been waiting since before then.
+  bool has_name_request_since(TimePoint then) const;
 
   // For a caller whose privileges cannot be seen: the owner that the kernel has checked it against.
   void set_owner_checked(std::uint64_t unique, std::uint32_t owner) {

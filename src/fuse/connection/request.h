@@ -3,6 +3,7 @@
 
 #include <cstring>
 #include <string>
+#include <utility>
 
 #include "base/bytes.h"
 #include "fs/operations.h"
@@ -45,6 +46,11 @@ class Arguments {
     }
     bytes_ = bytes_.subspan(length + 1);
     return std::string(all.substr(0, length));
+  }
+  ByteView bytes(std::size_t count) {
+    if (bytes_.size() >= count) return std::exchange(bytes_, bytes_.subspan(count)).first(count);
+    ok_ = false;
+    return {};
   }
   ByteView rest() const { return bytes_; }
   bool ok() const { return ok_; }

@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -36,6 +37,37 @@ int reload_once(const os::FileDescriptor& root, const std::string& path, ReloadB
   return error;
 }
 
+// Takes `directory` from the root to the end of the path. EXDEV: a mount covers a step.
+int walk_from(const Device& device, const std::vector<PathStep>& path, bool enters_last,
+              os::FileDescriptor& directory) {
+  if (!directory) return ENXIO;
+  for (const PathStep& step : path) {
+    if (step.is_stale) device.invalidate_dentry(step.parent, step.name);
+    os::FileDescriptor next = open_path(directory, step.name);
+    if (!next) return errno == ENOENT || errno == ELOOP || errno == EINTR ? ESTALE : errno;
+    struct statx status {};
+    if (const int error = cached_status(next, status); error != 0) return error;
+    // The name was looked up before the mount on top of it was entered.
+    const bool is_covered = (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+    if (is_covered && !enters_last && &step == &path.back()) return 0;
+    const bool is_ours = (status.stx_dev_major << 20 | status.stx_dev_minor) == device.connection();
+    if (is_covered || !is_ours || status.stx_ino != step.inode) return is_covered ? EXDEV : ESTALE;
+    directory = std::move(next);
+  }
+  return 0;
+}
+
+// A clone of a mount has nothing mounted on it. Only a privileged daemon gets one.
+int walk(const Device& device, const std::vector<PathStep>& path, bool enters_last,
+         os::FileDescriptor& directory) {
+  directory = device.open_root();
+  const int error = walk_from(device, path, enters_last, directory);
+  if (error != EXDEV) return error;
+  constexpr unsigned flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH;
+  directory = os::FileDescriptor(::open_tree(device.open_root().get(), "", flags));
+  return directory ? walk_from(device, path, enters_last, directory) : error;
+}
+
 }  // namespace
 
 int reload_attributes(const Device& device, const std::string& directory, ReloadBy by,
@@ -49,20 +81,20 @@ int reload_attributes(const Device& device, const std::string& directory, Reload
 }
 
 int walk_path(const Device& device, const std::vector<PathStep>& path) {
-  os::FileDescriptor directory = device.open_root();
-  if (!directory) return ENXIO;
-  for (const PathStep& step : path) {
-    if (step.is_stale) device.invalidate_dentry(step.parent, step.name);
-    os::FileDescriptor next = open_path(directory, step.name);
-    if (!next) return errno == ENOENT || errno == ELOOP || errno == EIO ? ESTALE : errno;
-    struct statx status {};
-    if (const int error = cached_status(next, status); error != 0) return error;
-    // The name was looked up before the mount on top of it was entered.
-    const bool is_covered = (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-    if (is_covered && &step == &path.back()) return 0;
-    const bool is_ours = (status.stx_dev_major << 20 | status.stx_dev_minor) == device.connection();
-    if (!is_ours || status.stx_ino != step.inode) return is_covered ? EXDEV : ESTALE;
-    directory = std::move(next);
+  os::FileDescriptor directory;
+  return walk(device, path, /*enters_last=*/false, directory);
+}
+
+int revalidate(const Device& device, const std::vector<PathStep>& path,
+               const std::vector<std::string>& names, std::atomic<Revalidation>& progress) {
+  os::FileDescriptor directory;
+  if (const int error = walk(device, path, /*enters_last=*/true, directory)) return error;
+  for (const std::string& name : names) {
+    // This waits for a caller that has yet to take the reply which makes the dentry.
+    open_path(directory, name);
+    progress = Revalidation::wants_estale;
+    if (!open_path(directory, name) && errno != ENOENT) return errno;
+    if (progress.exchange(Revalidation::none) != Revalidation::looks_up) return EAGAIN;
   }
   return 0;
 }

@@ -1,5 +1,5 @@
 // System calls that the daemon makes on its own mount, to have the kernel do what no notification
-// asks for: take a smaller size, or move a directory.
+// asks for: take a smaller size, move a directory, or revalidate a dentry.
 //
 // Each sends requests to the daemon and sleeps until they are answered. So they run on a thread of
 // the ThreadPool, never on the executor's. They need no capability, only the permission to search
@@ -35,5 +35,15 @@ struct PathStep {
 // Looks a directory up from the root on, which makes the kernel move it there. ESTALE: the kernel
 // cannot move it at present, or the path has changed.
 int walk_path(const Device& device, const std::vector<PathStep>& path);
+
+// How far revalidate() is with a name. The daemon makes each step but the first.
+enum class Revalidation : std::uint8_t { none, wants_estale, restarted, looks_up };
+
+// Looks these names up in the directory at `path`, whose attributes must not be cached. The daemon
+// refuses the GETATTR that begins each lookup with ESTALE, so the kernel starts over without
+// trusting its dentry (LOOKUP_REVAL in Documentation/filesystems/path-lookup.rst of Linux). That
+// takes no lock of the directory for a positive dentry, and drops a negative one before it does.
+int revalidate(const Device& device, const std::vector<PathStep>& path,
+               const std::vector<std::string>& names, std::atomic<Revalidation>& progress);
 
 }  // namespace plumeria::fuse

@@ -22,6 +22,7 @@ Duration BlockingCall::asleep_for(TimePoint now) {
   if (const std::uint32_t id = thread_; id != 0) {
     const ThreadState state = state_of(id).value_or(ThreadState());
     is_asleep = state.activity != ThreadState::Activity::runnable;
+    awaits_reply_ = state.activity == ThreadState::Activity::idle;
     if (std::exchange(cpu_time_, state.cpu_time) != state.cpu_time) asleep_since_.reset();
   }
   if (!is_asleep || is_done_) {
@@ -30,6 +31,11 @@ Duration BlockingCall::asleep_for(TimePoint now) {
   }
   if (!asleep_since_) asleep_since_ = now;
   return now - *asleep_since_;
+}
+
+Duration BlockingCall::blocked_for(TimePoint now) {
+  const Duration asleep = asleep_for(now);
+  return awaits_reply_ ? Duration() : asleep;
 }
 
 ThreadPool::ThreadPool(os::RealExecutor& executor, std::size_t threads_kept)

@@ -40,6 +40,8 @@ class BlockingCall {
   // Looks at its thread, and returns for how long all looks have found it asleep without having
   // run in between. A call for which the system refuses a thread counts as asleep.
   Duration asleep_for(TimePoint now);
+  // The same, but only if it sleeps on a lock of the kernel, and not for a reply of the daemon.
+  Duration blocked_for(TimePoint now);
 
  private:
   friend class ThreadPool;
@@ -49,7 +51,7 @@ class BlockingCall {
   std::atomic<std::uint32_t> thread_ = 0;
   // The rest belongs to the executor's thread.
   Event ended_;
-  bool is_done_ = false, is_starved_ = false;
+  bool is_done_ = false, is_starved_ = false, awaits_reply_ = false;
   std::optional<TimePoint> asleep_since_;
   std::optional<Duration> cpu_time_;
 };

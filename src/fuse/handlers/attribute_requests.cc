@@ -42,7 +42,10 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
     if (!is_settling() && (!sizes.is_exact(inode, attributes.size) ||
                            kernel_.inodes.has_other_permissions(attributes))) {
       if (!first_attempt) first_attempt = kernel_.now();
-      is_last = ++attempts >= size_attempts_min && kernel_.now() - *first_attempt >= stuck_timeout;
+      is_last = ++attempts >= size_attempts_min &&
+                kernel_.now() - *first_attempt >= stuck_timeout &&
+                !(sizes.may_be_more(inode, attributes.size) &&
+                  sizes.may_be_raised(inode, attributes.size));
       co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last);
     }
     const bool is_exact = sizes.is_exact(inode, attributes.size);
@@ -60,6 +63,16 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
   }
 }
 
+Task<void> AttributeRequests::revalidate_size(Request request) {
+  const fs::InodeNumber inode = request.inode;
+  if (!cache_.sizes.may_be_outdated(inode)) co_return;
+  Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
+  const Found found = co_await get_with_exact_size(turn);
+  if (found && covers(found->pins, inode) && cache_.sizes.is_exact(inode, found->value.size)) {
+    cache_.sizes.is_up_to_date(inode);
+  }
+}
+
 Task<void> AttributeRequests::catch_up(fs::InodeNumber inode) {
   if (!cache_.sizes.may_be_outdated(inode)) co_return;
   const Found found = co_await operations_.getattr_under_revoke(inode);
@@ -70,14 +83,16 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
   const fs::InodeNumber inode = request.inode;
   const std::uint64_t version = kernel_.attribute_version;
   for (bool is_repeated = false;; is_repeated = true) {
-    const Status passable = co_await cache_.dentries.wait_until_passable(request);
+    Task<Status> wait = is_repeated ? cache_.dentries.wait_until_placed(request)
+                                    : cache_.dentries.wait_until_passable(request);
+    const Status passable = co_await wait;
     if (!passable) co_return replies_.failed(request, passable.error());
     Turn turn(cache_.gates, inode, {request.unique, DataKind::attributes, {0, 0}});
     const Found found = co_await get_with_exact_size(turn);
     if (!found) co_return replies_.failed(request, found.error());
     if (is_killed(request)) co_return replies_.done(request);
     const fs::Attributes& attributes = found->value;
-    if (!is_repeated && cache_.dentries.notices_move(request, attributes)) continue;
+    if (cache_.dentries.holds_back(request, attributes, is_repeated)) continue;
 
     const bool is_covered = covers(found->pins, inode);
     const bool is_exact = cache_.sizes.is_exact(inode, attributes.size);
@@ -157,7 +172,8 @@ Task<void> AttributeRequests::setattr(Request request, fuse_setattr_in in) {
   if (changes.mtime && !changes.size && cache_.pages.may_have_dirty_pages(inode)) {
     co_await cache_.pages.flush(inode, Range());
   }
-  Task<Found> call = changes.size
+  Task<Found> call = cache_.sizes.reloader().is_late(request) ? operations_.getattr(inode)
+                     : changes.size
                          ? truncate(turn, request, changes, undoes_write)
                          : operations_.setattr(inode, changes, request.caller, fs::Access::normal);
   const Found done = co_await call;

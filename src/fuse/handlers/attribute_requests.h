@@ -22,6 +22,9 @@ class AttributeRequests : public Handler {
   // The same, after the kernel was made to believe their size. That can fail for as long as another
   // caller is changing the file; KernelSizes::is_exact() tells.
   Task<Found> get_with_exact_size(Turn& turn);
+  // Before a file lock is granted: the kernel uses its own size for the position after an append,
+  // for RWF_APPEND, mappings and sendfile(2). The caller's next use of the file reports any error.
+  Task<void> revalidate_size(Request request);
   // After an operation for which the kernel zeroes pages from the end that it knows: lets it know
   // what other mounts have added.
   Task<void> catch_up(fs::InodeNumber inode);

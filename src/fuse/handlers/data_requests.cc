@@ -131,6 +131,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
 }
 
 Task<void> DataRequests::write(Request request, fuse_write_in in, SharedBytes bytes) {
+  kernel_.contended.written(request.inode);
   return (in.write_flags & FUSE_WRITE_CACHE) != 0
              ? write_pages_back(std::move(request), in, std::move(bytes))
              : write_for_caller(std::move(request), in, std::move(bytes));
@@ -166,6 +167,16 @@ Task<void> DataRequests::flush_before_append(Turn& turn) {
   found->pins.clear();
   co_await cache_.pages.flush(turn.inode(),
                               Range::of(found->value.size, expected.end - expected.begin));
+}
+
+// At the reply the kernel raises the size to the end of the WRITE as it has sent it. After another
+// mount's truncation that is too far, and readers would get the zeros that fill up the last page.
+Task<void> DataRequests::before_overshoot(Turn& turn) {
+  const auto found = co_await attributes_.get(turn, lock::Mode::shared);
+  const std::uint64_t end = turn.request().range.end;
+  if (!found || found->value.size >= end) co_return;
+  co_await cache_.sizes.will_overshoot(turn.inode(), end);
+  co_await cache_.pages.invalidate_tail(turn.inode(), found->value.size);
 }
 
 Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
@@ -219,8 +230,12 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
     co_return replies_.failed(request, written.error());
   }
   const Range where = Range::of(written->offset, written->written);
+  const std::uint64_t revokes = cache_.sizes.revokes();
   co_await cache_.pages.after_write(turn, where, bytes);
   cache_.pages.pending_writes().remove(request.unique);
+  const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;
+  if (may_overshoot && is_direct(in) && appends(in)) co_await before_overshoot(turn);
+  if (written->offset != in.offset) cache_.sizes.revoked(inode);
   cache_.sizes.will_be_at_least(request, in.offset + written->written);
   replies_.with(request, fuse_write_out{.size = static_cast<std::uint32_t>(written->written)});
 }

@@ -31,6 +31,7 @@ class DataRequests : public Handler {
                                           SharedBytes bytes, fs::Access access);
   Task<Status> fallocate_once(const Request& request, const fuse_fallocate_in& in,
                               fs::Access access);
+  Task<void> before_overshoot(Turn& turn);
   Task<void> flush_before_append(Turn& turn);
 
   AttributeRequests& attributes_;

@@ -25,24 +25,31 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (reloader.owns(request)) return tasks_.spawn(reloader.answer(std::move(request)));
   cache_.heard_from(request);
   attributes_.heard_from(request);
-  if (snapshots_ != nullptr && SnapshotRequests::owns(request, arguments)) {
-    if (!snapshots_->dispatch(request, arguments)) dispatch_rest(request, arguments);
-    return;
+  if (const std::optional<fs::InodeNumber> node = placeholders_.named_by(request, arguments)) {
+    return tasks_.spawn(placeholders_.answer(std::move(request), *node));
   }
-  if (dispatch_names(request, arguments) || dispatch_data(request, arguments)) return;
-  if (!dispatch_xattrs(request, arguments)) dispatch_rest(request, arguments);
+  const bool is_in_snapshot = snapshots_ != nullptr && SnapshotRequests::owns(request, arguments);
+  if (is_in_snapshot && snapshots_->dispatch(request, arguments)) return;
+  Task<void> handler =
+      is_in_snapshot ? handle_rest(request, arguments) : handle_names(request, arguments);
+  if (arguments.ok()) return tasks_.spawn(std::move(handler));
+  replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
+}
+
+void Dispatcher::forget(fs::InodeNumber inode, std::uint64_t count) {
+  if (!placeholders_.forget(inode)) cache_.forget(inode, count);
 }
 
 bool Dispatcher::dispatch_unanswered(const Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_FORGET:
-      cache_.forget(request.inode, arguments.get<fuse_forget_in>().nlookup);
+      forget(request.inode, arguments.get<fuse_forget_in>().nlookup);
       return true;
     case FUSE_BATCH_FORGET: {
       const auto in = arguments.get<fuse_batch_forget_in>();
       for (std::uint32_t i = 0; i < in.count && arguments.ok(); ++i) {
         const auto one = arguments.get<fuse_forget_one>();
-        cache_.forget(kernel_.connection.inode_of_node(one.nodeid), one.nlookup);
+        forget(kernel_.connection.inode_of_node(one.nodeid), one.nlookup);
       }
       return true;
     }
@@ -57,60 +64,50 @@ bool Dispatcher::dispatch_unanswered(const Request& request, Arguments& argument
   }
 }
 
-bool Dispatcher::dispatch_names(Request& request, Arguments& arguments) {
+Task<void> Dispatcher::handle_names(Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_LOOKUP:
-      tasks_.spawn(names_.lookup(request, arguments.text()));
-      return true;
+      return names_.lookup(request, arguments.text());
     // Without a reply to these the kernel would cache the listing.
     case FUSE_OPENDIR:
       replies_.with(request, fuse_open_out{});
-      return true;
+      return {};
     case FUSE_RELEASEDIR:
       replies_.done(request);
-      return true;
+      return {};
     case FUSE_READDIR:
     case FUSE_READDIRPLUS:
-      tasks_.spawn(names_.readdir(request, arguments.get<fuse_read_in>()));
-      return true;
+      return names_.readdir(request, arguments.get<fuse_read_in>());
     case FUSE_READLINK:
-      tasks_.spawn(names_.readlink(request));
-      return true;
+      return names_.readlink(request);
     case FUSE_MKNOD: {
       const auto in = arguments.get<fuse_mknod_in>();
       request.caller.umask = in.umask;
-      tasks_.spawn(names_.make(request, arguments.text(), in.mode, in.rdev));
-      return true;
+      return names_.make(request, arguments.text(), in.mode, in.rdev);
     }
     case FUSE_MKDIR: {
       const auto in = arguments.get<fuse_mkdir_in>();
       request.caller.umask = in.umask;
-      tasks_.spawn(names_.make(request, arguments.text(), S_IFDIR | (in.mode & 07777), 0));
-      return true;
+      return names_.make(request, arguments.text(), S_IFDIR | (in.mode & 07777), 0);
     }
     case FUSE_SYMLINK: {
       std::string name = arguments.text();
-      tasks_.spawn(names_.symlink(request, std::move(name), arguments.text()));
-      return true;
+      return names_.symlink(request, std::move(name), arguments.text());
     }
     case FUSE_LINK: {
       const fs::InodeNumber inode{arguments.get<fuse_link_in>().oldnodeid};
-      tasks_.spawn(names_.link(request, inode, arguments.text()));
-      return true;
+      return names_.link(request, inode, arguments.text());
     }
     case FUSE_CREATE:
     case FUSE_TMPFILE: {
       const auto in = arguments.get<fuse_create_in>();
       request.caller.umask = in.umask;
       // The name that comes with TMPFILE means nothing.
-      tasks_.spawn(
-          names_.create(request, request.opcode == FUSE_CREATE ? arguments.text() : "", in));
-      return true;
+      return names_.create(request, request.opcode == FUSE_CREATE ? arguments.text() : "", in);
     }
     case FUSE_UNLINK:
     case FUSE_RMDIR:
-      tasks_.spawn(names_.remove(request, arguments.text()));
-      return true;
+      return names_.remove(request, arguments.text());
     case FUSE_RENAME:
     case FUSE_RENAME2: {
       std::uint32_t flags = 0;
@@ -120,74 +117,61 @@ bool Dispatcher::dispatch_names(Request& request, Arguments& arguments) {
         arguments.get<fuse_rename_in>();
       }
       std::string name = arguments.text();
-      tasks_.spawn(names_.rename(request, std::move(name), arguments.text(), flags));
-      return true;
+      return names_.rename(request, std::move(name), arguments.text(), flags);
     }
     default:
-      return false;
+      return handle_data(request, arguments);
   }
 }
 
-bool Dispatcher::dispatch_data(Request& request, Arguments& arguments) {
+Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_GETATTR:
     case opcode_statx: {  // Its arguments begin like those of GETATTR.
       const std::uint32_t flags = arguments.get<fuse_getattr_in>().getattr_flags;
-      tasks_.spawn(attributes_.getattr(request, (flags & FUSE_GETATTR_FH) != 0));
-      return true;
+      return attributes_.getattr(request, (flags & FUSE_GETATTR_FH) != 0);
     }
     case FUSE_SETATTR:
-      tasks_.spawn(attributes_.setattr(request, arguments.get<fuse_setattr_in>()));
-      return true;
+      return attributes_.setattr(request, arguments.get<fuse_setattr_in>());
     case FUSE_OPEN:
-      tasks_.spawn(data_.open(request, arguments.get<fuse_open_in>().flags));
-      return true;
+      return data_.open(request, arguments.get<fuse_open_in>().flags);
     case FUSE_FLUSH:
-      tasks_.spawn(data_.flush(request, arguments.get<fuse_flush_in>()));
-      return true;
+      return data_.flush(request, arguments.get<fuse_flush_in>());
     case FUSE_RELEASE:
-      tasks_.spawn(data_.release(request, arguments.get<fuse_release_in>()));
-      return true;
+      return data_.release(request, arguments.get<fuse_release_in>());
     case FUSE_READ: {
       const auto in = arguments.get<fuse_read_in>();
-      tasks_.spawn(data_.read(request, in));
+      if (arguments.ok()) tasks_.spawn(data_.read(request, in));
       // The kernel sends these in the background, and then no INTERRUPT follows.
       if ((in.flags & O_DIRECT) != 0) killed_callers_.watch(request.unique);
-      return true;
+      return {};
     }
     case FUSE_WRITE: {
       const auto in = arguments.get<fuse_write_in>();
-      CHECK(arguments.rest().size() >= in.size);
-      tasks_.spawn(data_.write(request, in, SharedBytes::copy_of(arguments.rest().first(in.size))));
-      return true;
+      return data_.write(request, in, SharedBytes::copy_of(arguments.bytes(in.size)));
     }
     case FUSE_FALLOCATE:
-      tasks_.spawn(data_.fallocate(request, arguments.get<fuse_fallocate_in>()));
-      return true;
+      return data_.fallocate(request, arguments.get<fuse_fallocate_in>());
     case FUSE_LSEEK:
-      tasks_.spawn(data_.seek(request, arguments.get<fuse_lseek_in>()));
-      return true;
+      return data_.seek(request, arguments.get<fuse_lseek_in>());
     case FUSE_FSYNC:
     case FUSE_FSYNCDIR: {
       const std::uint32_t flags = arguments.get<fuse_fsync_in>().fsync_flags;
-      tasks_.spawn(data_.fsync(request, (flags & FUSE_FSYNC_FDATASYNC) != 0));
-      return true;
+      return data_.fsync(request, (flags & FUSE_FSYNC_FDATASYNC) != 0);
     }
     default:
-      return false;
+      return handle_xattrs(request, arguments);
   }
 }
 
-bool Dispatcher::dispatch_xattrs(Request& request, Arguments& arguments) {
+Task<void> Dispatcher::handle_xattrs(Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_GETXATTR: {
       const auto in = arguments.get<fuse_getxattr_in>();
-      tasks_.spawn(xattrs_.get(request, in.size, arguments.text()));
-      return true;
+      return xattrs_.get(request, in.size, arguments.text());
     }
     case FUSE_LISTXATTR:
-      tasks_.spawn(xattrs_.list(request, arguments.get<fuse_getxattr_in>().size));
-      return true;
+      return xattrs_.list(request, arguments.get<fuse_getxattr_in>().size);
     case FUSE_SETXATTR: {
       fuse_setxattr_in in{};
       if (is_setxattr_extended_) {
@@ -197,38 +181,35 @@ bool Dispatcher::dispatch_xattrs(Request& request, Arguments& arguments) {
         in.flags = arguments.get<std::uint32_t>();
       }
       std::string name = arguments.text();
-      CHECK(arguments.rest().size() >= in.size);
-      tasks_.spawn(
-          xattrs_.set(request, in, std::move(name), to_bytes(arguments.rest().first(in.size))));
-      return true;
+      return xattrs_.set(request, in, std::move(name), to_bytes(arguments.bytes(in.size)));
     }
     case FUSE_REMOVEXATTR:
-      tasks_.spawn(xattrs_.remove(request, arguments.text()));
-      return true;
+      return xattrs_.remove(request, arguments.text());
     default:
-      return false;
+      return handle_rest(request, arguments);
   }
 }
 
-void Dispatcher::dispatch_rest(Request& request, Arguments& arguments) {
+Task<void> Dispatcher::handle_rest(Request& request, Arguments& arguments) {
   switch (request.opcode) {
     case FUSE_GETLK:
-      return tasks_.spawn(locks_.test(request, arguments.get<fuse_lk_in>()));
+      return locks_.test(request, arguments.get<fuse_lk_in>());
     case FUSE_SETLK:
     case FUSE_SETLKW:
-      return tasks_.spawn(
-          locks_.set(request, arguments.get<fuse_lk_in>(), request.opcode == FUSE_SETLKW));
+      return locks_.set(request, arguments.get<fuse_lk_in>(), request.opcode == FUSE_SETLKW);
     case FUSE_STATFS:
-      return tasks_.spawn(statfs_.statfs(request));
+      return statfs_.statfs(request);
     case FUSE_SYNCFS:
-      return tasks_.spawn(syncs_.syncfs(request));
+      return syncs_.syncfs(request);
     case FUSE_IOCTL:
-      return tasks_.spawn(syncs_.ioctl(request, arguments.get<fuse_ioctl_in>().cmd));
+      return syncs_.ioctl(request, arguments.get<fuse_ioctl_in>().cmd);
     case FUSE_DESTROY:
-      return replies_.done(request);
+      replies_.done(request);
+      return {};
     default:
       // The kernel does not ask again. It does the work itself, or reports EOPNOTSUPP.
-      return replies_.failed(request, ENOSYS);
+      replies_.failed(request, ENOSYS);
+      return {};
   }
 }
 

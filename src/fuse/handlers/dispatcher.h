@@ -30,19 +30,22 @@ class Dispatcher : public Handler {
   std::size_t open_snapshots() const { return snapshots_ ? snapshots_->open_snapshots() : 0; }
 
  private:
-  // Each returns false if the request is not of its group.
-  bool dispatch_names(Request& request, Arguments& arguments);
-  bool dispatch_data(Request& request, Arguments& arguments);
-  bool dispatch_xattrs(Request& request, Arguments& arguments);
+  // Returns false if the request needs a reply.
   bool dispatch_unanswered(const Request& request, Arguments& arguments);
-  void dispatch_rest(Request& request, Arguments& arguments);
+  void forget(fs::InodeNumber inode, std::uint64_t count);
+  // Each returns the handler, not yet started, and leaves what is not of its group to the next.
+  Task<void> handle_names(Request& request, Arguments& arguments);
+  Task<void> handle_data(Request& request, Arguments& arguments);
+  Task<void> handle_xattrs(Request& request, Arguments& arguments);
+  Task<void> handle_rest(Request& request, Arguments& arguments);
 
   const bool is_setxattr_extended_;
-  LockRequests locks_{operations_, replies_};
   AttributeRequests attributes_{cache_};
+  LockRequests locks_{operations_, replies_, attributes_};
   DataRequests data_{cache_, attributes_, locks_};
   const std::unique_ptr<SnapshotRequests> snapshots_;
-  NameRequests names_{cache_, snapshots_.get()};
+  Placeholders placeholders_{cache_};
+  NameRequests names_{cache_, placeholders_, snapshots_.get()};
   XattrRequests xattrs_{cache_};
   SyncRequests syncs_{cache_};
   StatfsRequests statfs_{cache_};

@@ -8,21 +8,11 @@
 // Ownership  Borrows the CacheParts.
 #pragma once
 
-#include <algorithm>
-#include <vector>
-
 #include "base/number.h"
 #include "fuse/cache/kernel_cache.h"
 #include "fuse/connection/encode.h"
 
 namespace plumeria::fuse {
-
-// Whether the inode's lock is among the pins, so that what it covers may be cached.
-inline bool covers(const std::vector<clerk::Pin>& pins, fs::InodeNumber inode) {
-  const lock::LockName name{lock::LockClass::inode, raw(inode)};
-  return std::ranges::any_of(
-      pins, [&](const clerk::Pin& pin) { return pin.holds() && pin.name() == name; });
-}
 
 class Handler {
  public:

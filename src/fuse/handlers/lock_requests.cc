@@ -37,6 +37,7 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
   const Status done = co_await operations_.set_file_lock(lock, wait, request.unique);
   if (wait) waiting_.erase(request.unique);
   meter(request, lock, done, began);
+  if (done && !is_unlock) co_await attributes_.revalidate_size(request);
 
   if (done && replies_.is_killed(request.unique)) {
     calls.has_granted_to_killed = true;
@@ -51,7 +52,9 @@ Task<void> LockRequests::set(Request request, fuse_lk_in in, bool wait) {
       calls.has_granted_to_living || (calls.had_locks && is_owner(inode, lock.owner));
   const bool must_drop = calls.has_granted_to_killed && !is_wanted;
   calls_.erase(key);
-  if (must_drop) (void)co_await operations_.drop_file_locks(inode, lock.is_flock, lock.owner);
+  if (!must_drop) co_return;
+  replies_.meters().file_locks.dropped({lock.inode, lock.is_flock, lock.owner});
+  (void)co_await operations_.drop_file_locks(inode, lock.is_flock, lock.owner);
 }
 
 void LockRequests::meter(const Request& request, const clerk::FileLock& lock, const Status& done,

@@ -1,6 +1,6 @@
 // Requests of the kernel for file locks: flock(2), and fcntl(2) locks of whole processes.
 //
-// Threads     The executor's. Ownership: borrows operations and replies.
+// Threads     The executor's. Ownership: borrows everything that it is made with.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -12,13 +12,14 @@
 #include "base/task.h"
 #include "fuse/connection/encode.h"
 #include "fuse/connection/replies.h"
+#include "fuse/handlers/attribute_requests.h"
 
 namespace plumeria::fuse {
 
 class LockRequests {
  public:
-  LockRequests(fs::Operations& operations, Replies& replies)
-      : operations_(operations), replies_(replies) {}
+  LockRequests(fs::Operations& operations, Replies& replies, AttributeRequests& attributes)
+      : operations_(operations), replies_(replies), attributes_(attributes) {}
 
   Task<void> test(Request request, fuse_lk_in in);
   Task<void> set(Request request, fuse_lk_in in, bool wait);
@@ -47,6 +48,7 @@ class LockRequests {
 
   fs::Operations& operations_;
   Replies& replies_;
+  AttributeRequests& attributes_;
   // The owners that have had fcntl locks of a file, and the handle by which each locked last.
   absl::flat_hash_map<fs::InodeNumber, std::map<std::uint64_t, std::uint64_t>> owners_;
   absl::flat_hash_set<std::uint64_t> waiting_;  // requests that INTERRUPT can end

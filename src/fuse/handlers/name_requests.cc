@@ -13,6 +13,9 @@
 namespace plumeria::fuse {
 namespace {
 
+// How often a LOOKUP waits for former names that another mount keeps making.
+constexpr int lookup_waits_max = 3;
+
 absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& pins) {
   absl::flat_hash_set<fs::InodeNumber> covered(pins.size());
   for (const clerk::Pin& pin : pins) {
@@ -29,14 +32,17 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
                                        const fs::Attributes& attributes, Covered covered) {
   const bool is_found = request.opcode == FUSE_LOOKUP || request.opcode == FUSE_READDIRPLUS;
   if (!is_found) cache_.attributes.changed(request.inode);
-  cache_.sizes.entry_replied(attributes, /*is_new=*/kernel_.inodes.add(attributes));
+  const bool is_new = kernel_.inodes.add(attributes);
+  if (is_new && kernel_.inodes.is_reused(attributes.inode))
+    cache_.dentries.forget(attributes.inode);
+  cache_.sizes.entry_replied(attributes, is_new);
   if (covered.attributes) kernel_.inodes.set_owner(attributes);
   Timeouts timeouts;
+  timeouts.name =
+      cache_.dentries.replied(request, {request.inode, name}, &attributes, covered.name);
   timeouts.attributes = cache_.attributes.grant(
       request, attributes, covered.attributes && cache_.dentries.lets_paths_pass(attributes),
       is_found ? Effect::caches_attributes : Effect::creates);
-  timeouts.name =
-      cache_.dentries.replied(request, {request.inode, name}, &attributes, covered.name);
   fuse_entry_out entry = encode_entry(attributes, timeouts);
   if (attributes.inode == kernel_.connection.root()) {
     // The kernel has made its root inode without a LOOKUP, and given it the generation 0.
@@ -59,23 +65,47 @@ void NameRequests::reply_entry(const Request& request, std::string_view name,
   if (replies_.with(request, entry) != 0) cache_.forget(attributes.inode, 1);
 }
 
-Task<void> NameRequests::lookup(Request request, std::string name) {
+void NameRequests::reply_found(const Request& request, std::string_view name,
+                               const fs::Attributes& attributes, Covered covered) {
+  if (cache_.must_be_ignored(attributes)) {
+    kernel_.invalidate_attributes(attributes.inode);
+    covered.attributes = false;
+  }
+  reply_entry(request, name, attributes, covered);
+}
+
+Task<void> NameRequests::repeat_what_is_held(Request request, std::string name) {
   const fs::Dentry dentry{request.inode, name};
-  cache_.dentries.lookup_arrives(request, dentry);
+  for (fs::InodeNumber held; (held = kernel_.names.inode_at(dentry)) != no_inode;) {
+    const Made found = co_await operations_.getattr(held);
+    if (!found) break;
+    if (kernel_.names.inode_at(dentry) == held)
+      co_return reply_found(request, name, found->value, {});
+  }
+  replies_.failed(request, ENOENT);
+}
+
+Task<void> NameRequests::lookup(Request request, std::string name) {
+  DentryCache& dentries = cache_.dentries;
+  if (dentries.is_revalidation(request)) co_return co_await repeat_what_is_held(request, name);
+  const fs::Dentry dentry{request.inode, name};
+  const bool is_own = dentries.is_own(request);
   auto found = co_await operations_.lookup(request.inode, name);
-  if (found && found->attributes) co_await cache_.dentries.drop_aliases(dentry, *found->attributes);
-  bool is_own_name = true;
-  while (found && found->attributes && !is_killed(request)) {
-    const RenameRaces::Decision decision = cache_.dentries.judge(
-        request, dentry, *found->attributes, cache_.attributes.may_be_cached(request.inode));
-    if (decision.verdict == RenameRaces::Verdict::reply) break;
-    if (decision.verdict == RenameRaces::Verdict::refuse)
-      co_return replies_.failed(request, ESTALE);
-    // If the file is back at the source, this name is worth another look.
+  for (int waits_left = is_own ? 0 : lookup_waits_max; found && !is_killed(request);) {
+    const std::optional<fs::Attributes> file = found->attributes;
+    fs::InodeNumber awaited = file ? file->inode : no_inode;
+    if (!file || dentries.may_give(request, dentry, *file, covers(found->pins, awaited))) {
+      awaited = waits_left == lookup_waits_max ? dentries.displaced(dentry, awaited) : no_inode;
+      if (awaited == no_inode) break;
+    } else if (is_own) {
+      co_return replies_.failed(request, EINTR);  // After any other error a dentry is dropped.
+    } else if (waits_left == 0) {
+      co_return placeholders_.reply(request, name, *file);
+    }
     found->pins.clear();
-    is_own_name = !is_own_name;
-    const Name next = is_own_name ? Name(dentry) : decision.source;
-    found = co_await operations_.lookup(next.parent, next.text);
+    const bool is_settled = co_await dentries.settle(awaited, holder_timeout);
+    waits_left = is_settled ? waits_left - 1 : 0;
+    found = co_await operations_.lookup(request.inode, name);
   }
   if (!found) co_return replies_.failed(request, found.error());
   if (is_killed(request)) co_return replies_.done(request);
@@ -86,17 +116,14 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
     found->pins.clear();
     co_return co_await lookup_snapshot_directory(request, dentry);
   }
-  const bool is_covered = is_own_name && covers(found->pins, request.inode);
+  const bool is_covered = covers(found->pins, request.inode);
   if (!found->attributes) {
     const Duration timeout = cache_.dentries.replied(request, dentry, nullptr, is_covered);
     replies_.with(request, encode_absence(timeout));
     co_return;
   }
-  const fs::Attributes& attributes = *found->attributes;
-  const bool is_ignored = cache_.must_be_ignored(attributes);
-  if (is_ignored) kernel_.invalidate_attributes(attributes.inode);
-  reply_entry(request, name, attributes,
-              {is_covered, !is_ignored && covers(found->pins, attributes.inode)});
+  reply_found(request, name, *found->attributes,
+              {is_covered, covers(found->pins, found->attributes->inode)});
 }
 
 // The snapshot directory's dentry is never cached, so DentryCache need not know of it. It has only
@@ -128,7 +155,8 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
     fuse_entry_out head{};  // Without an inode, the kernel only passes the name on.
     if (entry.attributes && !is_beyond_root(entry.name, entry.inode) &&
         !cache_.must_be_ignored(*entry.attributes) &&
-        cache_.dentries.may_list({request.inode, entry.name}, *entry.attributes)) {
+        cache_.dentries.may_give(request, {request.inode, entry.name}, *entry.attributes,
+                                 covered.contains(entry.inode))) {
       head = add_entry(request, entry.name, *entry.attributes,
                        {covered.contains(request.inode), covered.contains(entry.inode)});
       named.push_back(entry.inode);
@@ -145,13 +173,22 @@ Task<void> NameRequests::readlink(Request request) {
   replies_.send(request, target->data(), target->size());
 }
 
+// A LINK or a CREATE may name a file that has an active former name. A rename must then ask.
+bool NameRequests::may_cache_name(const Request& request, std::string_view name,
+                                  const fs::Covered<fs::Attributes>& made) {
+  return covers(made.pins, request.inode) &&
+         cache_.dentries.may_give(request, {request.inode, name}, made.value,
+                                  covers(made.pins, made.value.inode));
+}
+
 // The kernel takes the attributes of these replies even if they are invalidated before the caller
 // runs again. Those of a new inode are cached all the same, because opening it needs them.
 void NameRequests::reply_made(const Request& request, std::string_view name, const Made& made) {
   if (!made) return replies_.failed(request, made.error());
   const bool is_new = request.opcode != FUSE_LINK;
-  reply_entry(request, name, made->value,
-              {covers(made->pins, request.inode), is_new && covers(made->pins, made->value.inode)});
+  reply_entry(
+      request, name, made->value,
+      {may_cache_name(request, name, *made), is_new && covers(made->pins, made->value.inode)});
 }
 
 Task<void> NameRequests::make(Request request, std::string name, std::uint32_t mode,
@@ -205,8 +242,9 @@ Task<void> NameRequests::create(Request request, std::string name, fuse_create_i
     fuse_entry_out entry;
     fuse_open_out open;
   } out{};
-  out.entry = add_entry(request, name, made->entry.value,
-                        {covers(pins, request.inode), !must_open && covers(pins, inode)});
+  out.entry =
+      add_entry(request, name, made->entry.value,
+                {may_cache_name(request, name, made->entry), !must_open && covers(pins, inode)});
   out.open = {.fh = raw(made->handle), .open_flags = kernel_.handles.reply_flags(in.flags)};
   // This cannot wait for an invalidation, as it has pins. Without the flag the kernel makes one.
   if (cache_.lease.has_old_pages(inode)) out.open.open_flags &= ~std::uint32_t{FOPEN_KEEP_CACHE};

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "fuse/handlers/handler.h"
+#include "fuse/handlers/placeholders.h"
 
 namespace plumeria::fuse {
 
@@ -15,8 +16,8 @@ class SnapshotRequests;
 class NameRequests : public Handler {
  public:
   // `snapshots` is null if the mount has no snapshot directory.
-  NameRequests(CacheParts& cache, SnapshotRequests* snapshots)
-      : Handler(cache), snapshots_(snapshots) {}
+  NameRequests(CacheParts& cache, Placeholders& placeholders, SnapshotRequests* snapshots)
+      : Handler(cache), placeholders_(placeholders), snapshots_(snapshots) {}
 
   Task<void> lookup(Request request, std::string name);
   Task<void> readdir(Request request, fuse_read_in in);
@@ -40,11 +41,17 @@ class NameRequests : public Handler {
                            const fs::Attributes& attributes, Covered covered);
   void reply_entry(const Request& request, std::string_view name, const fs::Attributes& attributes,
                    Covered covered);
+  void reply_found(const Request& request, std::string_view name, const fs::Attributes& attributes,
+                   Covered covered);
+  bool may_cache_name(const Request& request, std::string_view name,
+                      const fs::Covered<fs::Attributes>& made);
+  Task<void> repeat_what_is_held(Request request, std::string name);
   void reply_made(const Request& request, std::string_view name, const Made& made);
   Task<void> lookup_snapshot_directory(const Request& request, fs::Dentry dentry);
   bool is_beyond_root(std::string_view name, fs::InodeNumber inode) const;
   bool is_second_create(const Request& request, const std::string& name);
 
+  Placeholders& placeholders_;
   SnapshotRequests* const snapshots_;
   // The names whose CREATE was refused with ESTALE, and when.
   std::map<std::pair<fs::InodeNumber, std::string>, TimePoint> refused_creates_;

@@ -11,7 +11,7 @@ import time
 import harness
 from harness.posix_tree import AT_FDCWD
 
-ROUNDS = 3000 if harness.LONG else 300
+ROUNDS = 3000 if harness.LONG else 30 if harness.QUICK else 300
 EXCHANGE = 2
 libc = ctypes.CDLL(None, use_errno=True)
 fork = harness.fork
@@ -80,6 +80,67 @@ class Claims(harness.SharedCase):
     def test_a_file_that_replaces_one_in_another_directory(self):
         self.each_is_claimed_once(os.mknod, "d", replaces=True)
 
+    def test_a_file_with_more_links(self):
+        def make(name):
+            os.mknod(name)
+            for i in range(random.choice((1, 12))):
+                os.link(name, f"d/{name}.{i}")
+
+        self.each_is_claimed_once(make, "d")
+
+    def test_a_directory_that_goes_to_another_parent(self):
+        self.each_is_claimed_once(os.mkdir, "d")
+
+    def test_two_exchanges_of_directories_between_parents_undo_each_other(self):
+        os.mkdir(self.a / "x")
+        os.makedirs(self.a / "d/y")
+        self.two_exchanges_undo_each_other("x", "d/y")
+
+    def test_jobs_with_directories_of_their_own_and_several_workers_on_each_mount(self):
+        def step(who, i, wait):
+            if who == i % 2:
+                os.makedirs(f"{i}/run")
+                (os.mkdir if i % 3 == 0 else os.mknod)(f"{i}/job")
+            wait()
+            os.stat(f"{i}/job")
+            wait()
+            return is_renamed(f"{i}/job", f"{i}/run/job")
+
+        self.assertEqual(self.in_rounds(step, count=6), ROUNDS)
+
+    def test_a_name_that_a_known_file_is_renamed_to_cannot_be_made(self):
+        def step(side, i, wait):
+            if side == 0:
+                os.mkdir(str(i))
+                os.mknod(f"{i}/new")
+                os.mknod(f"{i}/current")
+            wait()
+            os.stat(f"{i}/new")
+            wait()
+            if side == 0:
+                return is_renamed(f"{i}/new", f"{i}/current")
+            make = (os.mkdir, lambda to: os.symlink("x", to), lambda to: os.link("file", to))[i % 3]
+            for _ in range(30):
+                self.assertErrno(errno.EEXIST, make, f"{i}/current")
+            return 0
+
+        os.mknod(self.a / "file")
+        self.assertEqual(self.in_rounds(step), ROUNDS)
+
+    def test_files_that_are_exchanged_all_the_time_can_be_opened(self):
+        def step(who, _i, wait):
+            wait()
+            for _ in range(5):
+                if who % 2:
+                    exchange_soon("x", "y")
+                else:
+                    os.close(os.open(random.choice("xy"), os.O_RDONLY))
+            return 0
+
+        os.mknod(self.a / "x")
+        os.mknod(self.a / "y")
+        self.in_rounds(step, count=5)
+
     def test_a_directory(self):
         self.each_is_claimed_once(os.mkdir, ".")
 
@@ -93,17 +154,20 @@ class Claims(harness.SharedCase):
             harness.NOBODY)
         self.assertEqual(moves, os.path.exists(self.a / "here"))
 
-    def test_two_exchanges_undo_each_other(self):
+    def two_exchanges_undo_each_other(self, x, y):
         def step(_side, _i, wait):
-            before = os.stat("x").st_ino
+            before = os.stat(x).st_ino
             wait()
-            exchange_soon("x", "y")
+            exchange_soon(x, y)
             wait()
-            return os.stat("x").st_ino != before
+            return os.stat(x).st_ino != before
 
+        self.assertEqual(self.in_rounds(step), 0)
+
+    def test_two_exchanges_undo_each_other(self):
         os.mknod(self.a / "x")
         os.mknod(self.a / "y")
-        self.assertEqual(self.in_rounds(step), 0)
+        self.two_exchanges_undo_each_other("x", "y")
 
     def test_exchanges_that_queue_in_each_kernel_undo_each_other(self):
         """Those who wait for the directory go on by names that have not expired yet."""

@@ -186,7 +186,7 @@ class Dentries(harness.Case):
 
     @harness.stops_daemons
     def test_a_lookup_that_waits_for_a_stopped_mount_holds_no_other_up(self):
-        """The invalidation cannot begin. That is counted and logged, and the name times out."""
+        """The invalidation cannot begin. So the name is revalidated, or else times out."""
         stopped = self.world.mount(self.server, "c")
         os.mknod(self.a / "f")
         os.mkdir(self.a / "later")  # Its lock is not kept while that of an older file is awaited.
@@ -200,6 +200,14 @@ class Dentries(harness.Case):
         self.assertFalse((self.a / "later/x").exists())
         os.mknod(self.b / "later/x")
         self.assertTrue((self.a / "later/x").exists())
+        self.assertEqual(self.a.status()["kernel"]["expired_waits"], 0)
+        # These are more absent names than the daemon spends threads on.
+        time.sleep(TIMEOUT)
+        for i in range(40):
+            self.assertFalse((self.a / f"later/{i}").exists())
+        for i in range(40):
+            os.mknod(self.b / f"later/{i}")
+        self.assertTrue((self.a / "later/39").exists())
         self.assertFalse(waiter.is_done(0.2))
         stopped.signal(signal.SIGCONT)
         waiter.result()

@@ -18,6 +18,8 @@ Environment:
   PLUMERIA_SEED        Repeats the run with this seed.
   PLUMERIA_POOL        memstore or bluestore: the stores are on a Ceph cluster of that kind, which
                        the program starts (harness/pool.py).
+  PLUMERIA_CONTAINED=1 Each mount has a PID namespace of its own, and cannot see its callers.
+  PLUMERIA_BUSY        The number of processes that spin beside the tests.
   PLUMERIA_KEEP=1      Keeps the directories of failed tests.
 """
 import contextlib
@@ -43,6 +45,9 @@ TREE = pathlib.Path(__file__).resolve().parents[3]
 PLUMERIA = os.environ.get("PLUMERIA", str(TREE / "build/release/plumeria"))
 LONG = os.environ.get("PLUMERIA_LONG") == "1"
 QUICK = os.environ.get("PLUMERIA_QUICK") == "1"
+CONTAINED = os.environ.get("PLUMERIA_CONTAINED") == "1"
+BUSY = int(os.environ.get("PLUMERIA_BUSY", 0))
+CLONE_NEWPID = 0x20000000
 POOL_BACKEND = os.environ.get("PLUMERIA_POOL")
 ON_A_POOL = bool(POOL_BACKEND)
 HAS_EXACT_HOLES = POOL_BACKEND != "memstore"  # which reports no holes inside an object
@@ -347,14 +352,30 @@ class Server(Process):
             raise AssertionError(f"serve ended with {code}\n{self.messages()[-3000:]}")
 
 
+@contextlib.contextmanager
+def new_pid_namespace():
+    """The process that this thread starts meanwhile is the first of a new PID namespace."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/self/ns/pid", "rb") as own:
+        if libc.unshare(CLONE_NEWPID) != 0:
+            raise OSError(ctypes.get_errno(), "unshare")
+        try:
+            yield
+        finally:
+            libc.setns(own.fileno(), CLONE_NEWPID)
+
+
 class Mount(Process):
     def __init__(self, world, target, name, *options):
         self.path = world.directory / name
         self.connection = None
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
-        super().__init__(world, f"mount-{name}", "mount", target, self.path, "--foreground",
-                         *world.mount_options, *options)
+        if CONTAINED:
+            self.command = ("unshare", "--propagation=unchanged", "--mount-proc", *self.command)
+        with new_pid_namespace() if CONTAINED else contextlib.nullcontext():
+            super().__init__(world, f"mount-{name}", "mount", target, self.path, "--foreground",
+                             *world.mount_options, *options)
         self.wait_usable()
 
     def wait_usable(self):
@@ -733,6 +754,17 @@ def isolate():
     for point in reversed(mount_table()):
         if not any(path.is_relative_to(point) for path in needed):
             run("umount", "-cil", point, check=False)
+    if CONTAINED:
+        run("mount", "--make-rshared", "/")
+
+
+def start_spinners():
+    """Each has a session of its own, so that the scheduler does not treat them as one group."""
+    for _ in range(BUSY):
+        spinner = subprocess.Popen(
+            ["setpriv", "--pdeathsig=KILL", "sh", "-c", "while :; do :; done"],
+            start_new_session=True)
+        final_cleanups.extend((spinner.wait, spinner.kill))
 
 
 def main():
@@ -747,6 +779,7 @@ def main():
     signal.signal(signal.SIGTERM, end_early)
     isolate()
     janitor = start_janitor()
+    start_spinners()
     try:
         unittest.main(verbosity=2, testLoader=Loader(), testRunner=Runner)
     except KeyboardInterrupt:

@@ -2,7 +2,7 @@
 # links it too. Transcript tests are in tests/fuse.
 add_layer(fuse_policy
   SOURCES dentry_table.cc inode_names.cc known_inodes.cc new_files.cc open_handles.cc page_gate.cc
-    contended_files.cc pending_writes.cc range.cc rename_races.cc replies_in_flight.cc
+    contended_files.cc pending_writes.cc range.cc replies_in_flight.cc
   LINKS base absl::btree absl::flat_hash_map absl::flat_hash_set absl::hash absl::inlined_vector
     absl::strings)
 add_unit_tests(fuse_policy

@@ -20,12 +20,19 @@ class ContendedFiles {
 
   // A revoke is about to invalidate all pages of the file that has this gate.
   void revoked(TimePoint now, fs::InodeNumber inode, const PageGate& gate);
+  // The same, of a file that is open O_RDWR here. Returns true, once, when that keeps happening
+  // although this mount only reads it.
+  bool revoked_from_reader(TimePoint now, fs::InodeNumber inode);
+  void written(fs::InodeNumber inode);
   bool contains(TimePoint now, fs::InodeNumber inode) const;
 
  private:
   struct File {
-    TimePoint revoke_counts_until{}, contended_until{};
+    TimePoint revoke_counts_until{}, contended_until{}, kept_until{};
+    std::uint32_t revokes_from_reader = 0;
   };
+
+  File& remember(TimePoint now, fs::InodeNumber inode);
 
   absl::flat_hash_map<fs::InodeNumber, File> files_;
   TimePoint next_sweep_{};

@@ -108,8 +108,7 @@ std::optional<fs::InodeNumber> DentryTable::cached_at(TimePoint now, fs::Dentry 
 
 bool DentryTable::is_fresh(TimePoint now, fs::Dentry dentry) const {
   const Entry* entry = find(dentry);
-  return entry != nullptr && entry->is_cached &&
-         is_kept(now + cache_timeout_max + stuck_timeout, entry->kept_until);
+  return entry != nullptr && is_kept(now + cache_timeout_max - reply_timeout, entry->kept_until);
 }
 
 void DentryTable::revoked(TimePoint now, fs::InodeNumber directory) {

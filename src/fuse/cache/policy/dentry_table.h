@@ -52,7 +52,7 @@ class DentryTable {
 
   // What the kernel has under this name if it may use that without asking, or did so lately.
   std::optional<fs::InodeNumber> cached_at(TimePoint now, fs::Dentry dentry) const;
-  // Whether its timeout has surely not passed.
+  // Whether its timeout may not have passed.
   bool is_fresh(TimePoint now, fs::Dentry dentry) const;
 
   // Another mount may change the directory from now on. If that happens twice within

@@ -2,22 +2,18 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <cstring>
-
 #include "base/checksum.h"
 #include "base/number.h"
 #include "fuse/cache/policy/recent_names.h"
+#include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
 namespace {
 
 // Last names were recorded at different times, and may form a cycle.
 constexpr std::size_t logged_path_max = 4096;
-
-void append_name(std::string& to, fs::Dentry dentry) {
-  to.append(reinterpret_cast<const char*>(&dentry.parent), sizeof dentry.parent);
-  to.append(dentry.name).push_back('\0');
-}
+// A timeout begins only when the caller takes the reply.
+constexpr Duration cached_name_lifetime = 2 * cache_timeout_max;
 
 }  // namespace
 
@@ -30,25 +26,73 @@ void InodeNames::set_root(fs::InodeNumber inode, std::string path) {
   root_path_ = std::move(path);
 }
 
-void InodeNames::add(fs::InodeNumber inode, bool is_directory, fs::Dentry dentry) {
-  if (inode_at(dentry) == inode) return;
-  std::vector<Name> others = names_of(inode);
-  if (others.size() >= (is_directory ? 1 : names_max)) {
-    if (!is_directory) incomplete_.insert(inode);
-    remove(others.front().dentry());
-    others.erase(others.begin());
+void InodeNames::add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs::Dentry dentry,
+                     bool is_cached) {
+  const std::uint64_t hash = hash_of(dentry);
+  if (std::exchange(by_name_[hash], inode) != inode) {
+    // Records that mean nothing any more go now. The search ends at the first live one of a file,
+    // which may have thousands.
+    for (auto at = by_inode_.lower_bound({inode, 0});
+         at != by_inode_.end() && at->first.first == inode;) {
+      const bool is_current = inode_at(at->second.name.dentry()) == inode;
+      if (is_current && at->first.second != hash) {
+        if (!is_directory) break;
+        by_name_.erase(at->first.second);
+      }
+      at = is_active(at->second) ? std::next(at) : by_inode_.erase(at);
+    }
   }
-  std::string& all = by_inode_[inode];
-  all.clear();
-  for (const Name& other : others) append_name(all, other.dentry());
-  append_name(all, dentry);
-  by_name_[hash_of(dentry)] = inode;
+  const auto [at, is_new] = by_inode_.try_emplace({inode, hash});
+  Record& record = at->second;
+  if (is_new) record.name = Name(dentry);
+  record.given = now + Duration(1);  // A barrier of this very instant may have come first.
+  record.usable_until =
+      std::max(record.usable_until, is_cached ? now + cached_name_lifetime : record.given);
+  TimePoint& latest = directories_[dentry.parent].usable_until;
+  latest = std::max(latest, record.usable_until);
+}
+
+void InodeNames::remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry) {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  if (found == by_inode_.end() || found->second.given > when) return;
+  if (inode_at(dentry) == inode) contradict(dentry);
+  found->second.usable_until = {};
+  const auto is_later = [&](const auto& other) { return other.second.given > found->second.given; };
+  if (std::ranges::any_of(records_of(inode), is_later)) by_inode_.erase(found);  // for last_name()
 }
 
 void InodeNames::forget(fs::InodeNumber inode) {
-  for (const Name& name : names_of(inode)) remove(name.dentry());
-  by_inode_.erase(inode);
-  incomplete_.erase(inode);
+  for (auto at = by_inode_.lower_bound({inode, 0});
+       at != by_inode_.end() && at->first.first == inode; at = by_inode_.erase(at)) {
+    if (inode_at(at->second.name.dentry()) == inode) by_name_.erase(at->first.second);
+  }
+  directories_.erase(inode);
+}
+
+void InodeNames::passed_barrier(TimePoint when, fs::InodeNumber directory) {
+  const auto found = directories_.find(directory);
+  if (found != directories_.end()) found->second.barrier = std::max(found->second.barrier, when);
+}
+
+// A directory that the kernel has forgotten has no dentries.
+TimePoint InodeNames::barrier_of(fs::InodeNumber directory) const {
+  const auto found = directories_.find(directory);
+  return found == directories_.end() ? TimePoint::max() : found->second.barrier;
+}
+
+void InodeNames::revoked(fs::InodeNumber directory) {
+  const auto found = directories_.find(directory);
+  if (found == directories_.end()) return;
+  found->second.is_revoked = found->second.usable_until > found->second.barrier;
+}
+
+void InodeNames::revoke_all() {
+  for (auto& [inode, directory] : directories_) revoked(inode);
+}
+
+bool InodeNames::wants_barrier(fs::InodeNumber directory) const {
+  const auto found = directories_.find(directory);
+  return found != directories_.end() && found->second.is_revoked;
 }
 
 fs::InodeNumber InodeNames::inode_at(fs::Dentry dentry) const {
@@ -56,29 +100,39 @@ fs::InodeNumber InodeNames::inode_at(fs::Dentry dentry) const {
   return found == by_name_.end() ? no_inode : found->second;
 }
 
-std::vector<Name> InodeNames::recorded(fs::InodeNumber inode) const {
+std::vector<Name> InodeNames::names_of(fs::InodeNumber inode) const {
   std::vector<Name> names;
-  const auto found = by_inode_.find(inode);
-  if (found == by_inode_.end()) return names;
-  for (std::size_t at = 0; at < found->second.size();) {
-    Name& name = names.emplace_back();
-    std::memcpy(&name.parent, &found->second[at], sizeof name.parent);
-    name.text = &found->second[at + sizeof name.parent];
-    at += sizeof name.parent + name.text.size() + 1;
+  for (const auto& [key, record] : records_of(inode)) {
+    if (inode_at(record.name.dentry()) == inode) names.push_back(record.name);
   }
   return names;
 }
 
-std::vector<Name> InodeNames::names_of(fs::InodeNumber inode) const {
-  std::vector<Name> names = recorded(inode);
-  std::erase_if(names, [&](const Name& name) { return inode_at(name.dentry()) != inode; });
+std::vector<Name> InodeNames::active_names(fs::InodeNumber inode, fs::Dentry but) const {
+  std::vector<Name> names;
+  for (const auto& [key, record] : records_of(inode)) {
+    if (!record.name.is(but) && is_active(record)) names.push_back(record.name);
+  }
   return names;
 }
 
+bool InodeNames::is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const {
+  return std::ranges::any_of(records_of(inode), [&](const auto& entry) {
+    return entry.second.given > when && !entry.second.name.is(but);
+  });
+}
+
+bool InodeNames::may_be_in_flight(fs::InodeNumber inode, fs::Dentry dentry) const {
+  const auto found = by_inode_.find({inode, hash_of(dentry)});
+  return found != by_inode_.end() && found->second.given > barrier_of(dentry.parent);
+}
+
 std::optional<Name> InodeNames::last_name(fs::InodeNumber inode) const {
-  std::vector<Name> names = recorded(inode);
-  if (names.empty()) return {};
-  return std::move(names.back());
+  const Record* last = nullptr;
+  for (const auto& [key, record] : records_of(inode)) {
+    if (last == nullptr || record.given > last->given) last = &record;
+  }
+  return last == nullptr ? std::nullopt : std::optional(last->name);
 }
 
 std::string InodeNames::path_of(fs::InodeNumber inode, const RecentNames* recent) const {

@@ -1,19 +1,25 @@
-// The names under which the kernel has each inode, whether or not their timeouts have passed. A
-// dentry keeps its inode in memory until somebody looks the name up again. Does no I/O.
+// The names under which the kernel may hold each inode, whether or not their timeouts have passed
+// (docs/kernel.md, "Two renames"). Does no I/O and reads no clock.
 //
-// Invariant  Every positive dentry of the kernel is among names_of() its inode, unless
-//            !is_complete(). The reverse does not hold: the kernel drops dentries without notice.
-// Memory     About 100 bytes for each name.
+// A name is *active* while a rename(2) may have it, or could get it without a LOOKUP. A rename
+// keeps its directories locked. So a name stays active until somebody else has locked its directory
+// after the name's timeout, whatever later LOOKUPs of it were told.
+//
+// Invariant  Every positive dentry of the kernel is among names_of() its inode. The reverse does
+//            not hold: the kernel drops dentries without notice.
+// Memory     About 120 bytes for each name.
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/flat_hash_map.h>
 
 #include <cstdint>
 #include <optional>
+#include <ranges>
 #include <string>
 #include <vector>
 
-#include "base/number_set.h"
+#include "base/time.h"
 #include "fs/operations.h"
 
 namespace plumeria::fuse {
@@ -36,36 +42,68 @@ class RecentNames;
 
 class InodeNames {
  public:
-  static constexpr std::size_t names_max = 8;  // of one inode
-
   // The mount shows this directory of the store, and the kernel has no name for it.
   void set_root(fs::InodeNumber inode, std::string path);
-  // The kernel has this inode under the name now, and no other. A directory loses its former name.
-  void add(fs::InodeNumber inode, bool is_directory, fs::Dentry dentry);
-  // The kernel has no inode under this name any more.
-  void remove(fs::Dentry dentry) { by_name_.erase(hash_of(dentry)); }
+  // A reply gives the kernel this inode under the name. A directory leaves its former name.
+  void add(TimePoint now, fs::InodeNumber inode, bool is_directory, fs::Dentry dentry,
+           bool is_cached);
+  // A reply says that the name no longer leads to its inode. It stays active.
+  void contradict(fs::Dentry dentry) { by_name_.erase(hash_of(dentry)); }
+  // The kernel has dropped or moved the dentry under its directory's lock, at `when` or later. Does
+  // nothing if a reply has given it since.
+  void remove(TimePoint when, fs::InodeNumber inode, fs::Dentry dentry);
   void forget(fs::InodeNumber inode);
+  // Every call that had the directory locked at `when` has ended, or has sent its last request.
+  void passed_barrier(TimePoint when, fs::InodeNumber directory);
+  // Another mount may change the directory, or any, from now on.
+  void revoked(fs::InodeNumber directory);
+  void revoke_all();
 
   fs::InodeNumber inode_at(fs::Dentry dentry) const;
   std::vector<Name> names_of(fs::InodeNumber inode) const;
-  // False if the inode has had more than names_max names at once.
-  bool is_complete(fs::InodeNumber inode) const { return !incomplete_.contains(inode); }
+  // The active names of the inode other than `but`.
+  std::vector<Name> active_names(fs::InodeNumber inode, fs::Dentry but) const;
+  // Whether the inode was given under another name than `but` after `when`.
+  bool is_given_since(TimePoint when, fs::InodeNumber inode, fs::Dentry but) const;
+  // Whether a reply that gave this name may not have been taken by a caller that locks its parent.
+  bool may_be_in_flight(fs::InodeNumber inode, fs::Dentry dentry) const;
+  // Whether the directory has been revoked with active names in it since barrier_tried().
+  bool wants_barrier(fs::InodeNumber directory) const;
+  void barrier_tried(fs::InodeNumber directory) { directories_[directory].is_revoked = false; }
   // The name that was added last, even if it has been removed since. That is where the kernel has a
   // directory which is still in use.
   std::optional<Name> last_name(fs::InodeNumber inode) const;
+  fs::InodeNumber last_parent(fs::InodeNumber inode) const {
+    return last_name(inode).value_or(Name()).parent;
+  }
   // For messages: the path in the store by last names, or from the nearest inode without a name.
   // `recent`, if given, is asked for the names that are missing here.
   std::string path_of(fs::InodeNumber inode, const RecentNames* recent = nullptr) const;
 
  private:
-  static std::uint64_t hash_of(fs::Dentry dentry);
-  std::vector<Name> recorded(fs::InodeNumber inode) const;
+  struct Record {
+    Name name;
+    TimePoint given{}, usable_until{};
+  };
+  struct Directory {
+    TimePoint barrier{}, usable_until{};  // the latest of each
+    bool is_revoked = false;
+  };
+  using Key = std::pair<fs::InodeNumber, std::uint64_t>;  // with hash_of() the name
 
-  // The names of an inode, oldest first: 8 bytes of the parent, the text, a zero. One counts only
-  // while `by_name_` agrees.
-  absl::btree_map<fs::InodeNumber, std::string> by_inode_;
+  static std::uint64_t hash_of(fs::Dentry dentry);
+  auto records_of(fs::InodeNumber inode) const {
+    return std::ranges::subrange(by_inode_.lower_bound({inode, 0}),
+                                 by_inode_.upper_bound({inode, UINT64_MAX}));
+  }
+  TimePoint barrier_of(fs::InodeNumber directory) const;
+  bool is_active(const Record& record) const {
+    return record.usable_until > barrier_of(record.name.parent);
+  }
+
+  absl::btree_map<Key, Record> by_inode_;
   absl::btree_map<std::uint64_t, fs::InodeNumber> by_name_;  // by hash_of()
-  NumberSet<fs::InodeNumber> incomplete_;
+  absl::flat_hash_map<fs::InodeNumber, Directory> directories_;
   fs::InodeNumber root_ = fs::root_inode;
   std::string root_path_;
 };

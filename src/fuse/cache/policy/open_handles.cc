@@ -57,7 +57,7 @@ void OpenHandles::opened(fs::InodeNumber inode, fs::HandleId handle, std::uint32
 
 void OpenHandles::closed(fs::InodeNumber inode, fs::HandleId handle) {
   const auto flags = flags_.extract(handle);
-  CHECK(!flags.empty());
+  if (flags.empty() || !is_open(inode)) return;  // Both numbers come from the kernel.
   count(files_.at(inode), flags.mapped(), -1);
   if (!may_be_mapped(inode)) with_mapped_pages_.erase(inode);
   open_failed(inode);

@@ -10,7 +10,7 @@ constexpr fs::InodeNumber directory{5}, file{7}, of_same_slot{7 + RecentNames::s
 TEST(RecentNamesTest, TheyCompleteAPath) {
   InodeNames names;
   RecentNames recent;
-  names.add(directory, true, {fs::root_inode, "dir"});
+  names.add({}, directory, true, {fs::root_inode, "dir"}, false);
   EXPECT_EQ(names.path_of(file, &recent), "inode 7");
   recent.add(file, {directory, "file"}, OpenHandles(OpenHandles::Options()));
   EXPECT_EQ(names.path_of(file, &recent), "/dir/file");

@@ -3,7 +3,7 @@
 // (docs/kernel.md, "Replies in flight"). Does no I/O and reads no clock.
 //
 // A reply counts as taken when its thread sends another request, is seen asleep, or has had a CPU
-// since it was first looked at. If the thread cannot be seen, unseen_caller_timeout must pass.
+// since it was first looked at. If the thread cannot be seen, only time can tell.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -16,6 +16,7 @@
 #include "fs/operations.h"
 #include "fuse/cache/policy/range.h"
 #include "fuse/connection/thread_state.h"
+#include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
 
@@ -23,8 +24,10 @@ namespace plumeria::fuse {
 enum class Effect : std::uint8_t {
   caches_attributes,  // unless they were invalidated since the request
   creates,            // It caches the attributes of a new inode, even if they were invalidated.
+  renews_name,        // It gives a dentry of the inode a new timeout.
   drops_link,         // It takes one off the number of links that it has.
   sets_size,          // It sets or raises the size, and may cut pages off.
+  raises_size,        // It would raise a size that has been made smaller meanwhile.
   fills_pages,        // It unlocks pages that have been read.
 };
 
@@ -37,8 +40,12 @@ class RepliesInFlight {
             Range pages = Range());
   // The thread has sent a request.
   void heard_from(std::uint32_t thread);
-  // Whether there may be such a reply. Looks at the threads concerned.
-  bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range());
+  // Such replies to thread 0 are proven to be taken.
+  void taken(Effect effect, fs::InodeNumber inode) { unseen_.erase({inode, effect}); }
+  // Whether there may be such a reply. Looks at the threads concerned. `unseen_timeout`, which is
+  // at most cache_timeout_max, is how long a thread may take that cannot be seen.
+  bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
+           Duration unseen_timeout = unseen_caller_timeout);
 
  private:
   struct Reply {
@@ -51,14 +58,15 @@ class RepliesInFlight {
     TimePoint answered{};
     std::optional<Duration> cpu_time;  // at the first look
   };
-  // A thread, or all callers of thread 0 that were answered in one unseen_caller_timeout.
-  using Key = std::uint64_t;
   enum class Progress { none, blocked, taken };
 
-  Progress progress_of(TimePoint now, Key key, Caller& caller) const;
+  Progress progress_of(TimePoint now, std::uint32_t thread, Caller& caller,
+                       Duration unseen_timeout) const;
 
   Look look_;
-  absl::flat_hash_map<Key, Caller> callers_;
+  absl::flat_hash_map<std::uint32_t, Caller> callers_;  // by thread
+  // When the last such reply was sent to thread 0, and a range that covers all recent ones.
+  absl::flat_hash_map<std::pair<fs::InodeNumber, Effect>, std::pair<TimePoint, Range>> unseen_;
   TimePoint next_sweep_{};
 };
 

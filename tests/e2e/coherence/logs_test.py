@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""Files that are appended to while another mount changes their size (docs/kernel.md, "Sizes")."""
+import fcntl
+import mmap
+import os
+import random
+import time
+
+import harness
+
+SECONDS = 60 if harness.LONG else 2 if harness.QUICK else 6
+
+
+class Logs(harness.SharedCase):
+    seconds = SECONDS + 90
+
+    def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
+        log = self.open(self.b / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
+        follower, end = self.open(self.b / "log", os.O_RDONLY), time.monotonic() + SECONDS
+        steps = ((0.0005, lambda: os.write(log, b"x" * 499 + b"\n")),
+                 (0.1, lambda: os.truncate(self.a / "log", 0)),
+                 (0.001, lambda: self.assertEqual((self.b / "log").read_bytes().count(0), 0)),
+                 (0.001, lambda: self.assertEqual(os.pread(follower, 1 << 18, 0).count(0), 0)))
+
+        def work(who):
+            pause, step = steps[who]
+            while time.monotonic() < end:
+                step()
+                time.sleep(random.random() * pause)
+
+        harness.together(work, count=len(steps), seconds=self.seconds)
+
+    def in_turns_under_locks(self, flags):
+        """Yields a descriptor, on alternating mounts, while it has the lock."""
+        files = [self.open(side / "file", os.O_CREAT | flags) for side in self.sides]
+        for i in range(20):
+            lock = fcntl.flock if i < 10 else fcntl.lockf
+            lock(files[i % 2], fcntl.LOCK_EX)
+            yield files[i % 2]
+            lock(files[i % 2], fcntl.LOCK_UN)
+
+    def test_under_a_lock_the_position_after_an_append_is_right(self):
+        for i, file in enumerate(self.in_turns_under_locks(os.O_WRONLY | os.O_APPEND)):
+            os.write(file, b"line")
+            self.assertEqual(os.lseek(file, 0, os.SEEK_CUR), 4 * (i % 5 + 1))
+            if i % 5 == 4:
+                os.ftruncate(file, 0)
+
+    def test_under_a_lock_sendfile_and_rwf_append_find_the_end(self):
+        sink = self.open("/dev/null", os.O_WRONLY)
+        for i, file in enumerate(self.in_turns_under_locks(os.O_RDWR)):
+            self.assertEqual(os.sendfile(sink, file, 0, 1000), 4 * i)
+            os.pwritev(file, [b"line"], 0, os.RWF_APPEND)
+
+    def test_under_a_lock_a_mapping_reaches_the_end(self):
+        def work(_):
+            (self.a / "file").write_bytes(bytes(8192))
+            file = os.open(self.a / "file", os.O_RDONLY)
+            mapping = mmap.mmap(file, 8192, prot=mmap.PROT_READ)
+            os.truncate(self.a / "file", 0)
+            (self.b / "file").write_bytes(b"x" * 8192)
+            fcntl.flock(file, fcntl.LOCK_SH)
+            self.assertEqual(mapping[8191:], b"x")
+
+        harness.together(work, count=1)
+
+    def test_the_log_names_a_file_that_is_slow_because_its_readers_could_write(self):
+        for name, flags in (("shared", os.O_RDONLY), ("bouncing", os.O_RDWR)):
+            (self.a / name).write_bytes(b"x" * 4096)
+            mappings = [mmap.mmap(self.open(side / name, flags), 0, prot=mmap.PROT_READ)
+                        for side in self.sides]
+            self.assertEqual({mappings[i % 2][:1] for i in range(60)}, {b"x"})
+            for mapping in mappings:
+                mapping.close()
+        self.assertRegex(self.mounts[0].messages(), "/bouncing: reading is slow.*O_RDONLY")
+        self.assertNotIn("/shared:", self.mounts[0].messages())
+
+
+if __name__ == "__main__":
+    harness.main()
