@@ -47,8 +47,8 @@ class RightsTest : public testing::Test {
     reader_->reconnect(cluster_.server_node().name());
     reader_->run_until([] { return false; }, 600ms);
   }
-  LeaseNumber join_as_reader() {
-    return reader_.emplace(cluster_, "reader", PeerRole::read_only).join();
+  LeaseNumber join_as_reader(PeerRole role = PeerRole::read_only) {
+    return reader_.emplace(cluster_, "reader", role).join();
   }
 
   Cluster cluster_;
@@ -206,8 +206,17 @@ TEST_F(RightsTest, AReaderThatIgnoresATryIsEvicted) {
   EXPECT_TRUE(reader_->run_until([&] { return !is_live(own); }, revoke_deadline * 2 / 3));
 }
 
-TEST_F(RightsTest, AReportThatNeverEndsDoesNotStopTheStoreForEver) {
-  const LeaseNumber own = join_as_reader();
+class RebuildRightsTest : public RightsTest, public testing::WithParamInterface<PeerRole> {};
+class MemberRebuildRightsTest : public RightsTest, public testing::WithParamInterface<PeerRole> {
+ protected:
+  MemberRebuildRightsTest() : RightsTest(2) {}
+};
+const auto untrusted_roles = testing::Values(PeerRole::unprivileged, PeerRole::read_only);
+INSTANTIATE_TEST_SUITE_P(Roles, RebuildRightsTest, untrusted_roles);
+INSTANTIATE_TEST_SUITE_P(Roles, MemberRebuildRightsTest, untrusted_roles);
+
+TEST_P(RebuildRightsTest, AReportThatNeverEndsDoesNotStopTheStoreForEver) {
+  const LeaseNumber own = join_as_reader(GetParam());
   restart_server();
   const auto grants = [this] { return !cluster_.server().status().locks.rebuilding; };
   std::uint32_t page = 0;
@@ -217,6 +226,41 @@ TEST_F(RightsTest, AReportThatNeverEndsDoesNotStopTheStoreForEver) {
   EXPECT_GT(page, 1u);
   EXPECT_TRUE(grants());
   EXPECT_TRUE(is_live(of_mount_));
+}
+
+TEST_P(MemberRebuildRightsTest, NewLeasesThatNeverReportDoNotProlongIt) {
+  join_as_reader(GetParam());
+  const lock::Epoch before = reader_->epoch();
+  cluster_.disk_backend().lock_server_node(0).crash();
+  ASSERT_TRUE(reader_->run_until([&] { return reader_->epoch() > before; }, 20s));
+  lock::LockName gained{lock::LockClass::program, 1};
+  const auto group = [&] { return reader_->layout().of(gained); };
+  while (group().server != 1 || group().since <= before) ++gained.number;
+
+  const auto is_granted = [&] {
+    return reader_->say<lock::Grant>(reader_->join(), lock::Request{gained, first, Mode::shared},
+                                     1);
+  };
+  EXPECT_FALSE(is_granted());
+  for (int turn = 0; turn < 4; ++turn) {
+    reader_->join();
+    reader_->run_until([] { return false; }, revoke_deadline / 3);
+  }
+  EXPECT_TRUE(is_granted());
+}
+
+TEST_F(RightsTest, AFalseReportDoesNotOpenTheExclusiveLockOfAProgram) {
+  const LeaseNumber holder = join_as_reader(PeerRole::unprivileged), liar = reader_->join();
+  const lock::LockName name{lock::LockClass::program, 1};
+  restart_server();
+  for (const auto& [lease, mode] : {std::pair(holder, Mode::exclusive), {liar, Mode::shared}}) {
+    const lock::Report report{.last = true, .holds = {{name, first, mode}}};
+    ASSERT_TRUE(reader_->say<lock::ReportReceived>(lease, report));
+  }
+  ASSERT_TRUE(
+      reader_->run_until([this] { return !cluster_.server().status().locks.rebuilding; }, 5s));
+  EXPECT_FALSE(
+      reader_->say<lock::Grant>(reader_->join(), lock::Request{name, first, Mode::shared}));
 }
 
 TEST_F(RightsTest, AFalseReportDoesNotMakeAnExclusiveLockPassForShared) {

@@ -90,9 +90,7 @@ void Groups::add(LeaseNumber lease, bool dying) {
 
 void Groups::set_owner(LeaseNumber lease, Principal owner, bool is_read_only) {
   links_[lease].owner = owner;
-  if (!is_read_only) return;
-  locks_.set_read_only(lease);
-  reports_.set_read_only(lease);
+  if (is_read_only) locks_.set_read_only(lease);
 }
 
 void Groups::dying(LeaseNumber lease) {
@@ -204,9 +202,11 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
 // clerk that joined recently may have got the latter from this server before its first report.
 void Groups::report(LeaseNumber from, const lock::Report& report) {
   const Epoch known = reports_.known(from);
-  const ReportTable::Page page =
-      reports_.report(world_.clock.now(), from, report.page, report.last);
+  const ReportTable::Page page = reports_.report(from, report.page, report.last);
   if (page.accept) {
+    // Only a writer earns time with each page. Any other peer could keep a rebuild from ending.
+    if (transport_.identity(peer_of(from)).may(Right::write))
+      reports_.extend(world_.clock.now(), from);
     const auto is_news = [&](LockName name) {
       const lock::Layout::Group& group = layout_.of(name);
       if (group.server != own_ || group.since <= known) return false;

@@ -265,6 +265,8 @@ void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
     remove_holder(entry, from);
   }
   if (resolve_reported_conflict(entry, from, hold.mode)) {
+    entry.is_disputed |=
+        !entry.holders.empty() && !lock::compatible(entry.holders.front().mode, hold.mode);
     add_holder(entry, {from, hold.sequence, hold.mode});
   }
   end_transition_if_over(hold.name, entry);
@@ -382,7 +384,8 @@ void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
 
 bool LockTable::conflicts(const Entry& entry, const Waiter& waiter) const {
   if (entry.ranges.conflict_with(waiter.bytes(), waiter.mode)) return true;
-  if (waiter.mode == Mode::shared && entry.holders.size() > 1) return false;  // They share it.
+  const bool is_shared = entry.holders.size() > 1 && !entry.is_disputed;
+  if (waiter.mode == Mode::shared && is_shared) return false;
   for (const Holder& holder : entry.holders) {
     Mode mode = holder.mode;
     if (planted(Fault::in_transition_ignored)) mode = std::min(mode, holder.asked_to_keep);

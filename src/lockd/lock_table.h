@@ -177,6 +177,7 @@ class LockTable {
     std::vector<Holder> holders;  // of the lock as a whole, by lease
     RangeHolders ranges;
     std::unique_ptr<Contention> contention;
+    bool is_disputed = false;  // A false report may have left an exclusive holder beside others.
   };
   // The compact form of an entry with a single holder that is not being revoked.
   struct PackedEntry {

@@ -165,10 +165,12 @@ void Member::State::adopt(Epoch epoch) {
   for (const lock::MembershipList::Lease& one : membership_list.leases) {
     alive.insert(one.lease);
     if (!groups.reports().contains(one.lease)) {
-      // A lease that has joined within this epoch has nothing to report. Read-only ones are not
-      // waited for, or a client could prolong a rebuild for ever by joining again and again.
-      if (one.is_read_only && !one.dying && epoch == groups.epoch()) {
+      // A lease that has joined within this epoch has nothing to report, and its empty report only
+      // shows that it reaches this server. No rebuild waits for that, or a client could prolong it
+      // for ever by joining again and again.
+      if (epoch == groups.epoch() && (one.is_read_only || !groups.granting())) {
         groups.joined(one.lease);
+        if (one.dying) groups.dying(one.lease);
       } else {
         groups.add(one.lease, one.dying);
       }

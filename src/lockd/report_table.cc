@@ -46,15 +46,13 @@ void ReportTable::gone(LeaseNumber lease) {
   leases_.erase(at);
 }
 
-ReportTable::Page ReportTable::report(TimePoint now, LeaseNumber lease, std::uint32_t page,
-                                      bool last) {
+ReportTable::Page ReportTable::report(LeaseNumber lease, std::uint32_t page, bool last) {
   const auto at = leases_.find(lease);
   if (at == leases_.end() || at->second.dying) return {};
   State& state = at->second;
   if (state.known == epoch_ || page < state.next_page) return {.acknowledge = true};
   if (page > state.next_page) return {};
   ++state.next_page;
-  if (!state.is_read_only) state.due = now + timeout_;
   if (last) {
     state.known = epoch_;
     --missing_;

@@ -21,7 +21,7 @@ using lock::LeaseNumber;
 
 class ReportTable {
  public:
-  // A lease whose report makes no progress for `timeout` is due().
+  // A lease whose report is not complete after `timeout` is due().
   explicit ReportTable(Duration timeout) : timeout_(timeout) {}
 
   // Starts collecting the reports of `epoch`.
@@ -30,8 +30,6 @@ class ReportTable {
   // a lease that may hold anything. A lease that is already in the table stays as it is.
   void add_new(LeaseNumber lease);
   void add(TimePoint now, LeaseNumber lease, bool dying);
-  // Its pages do not count as progress, or it could keep a rebuild from ever ending.
-  void set_read_only(LeaseNumber lease) { leases_.at(lease).is_read_only = true; }
   void dying(LeaseNumber lease);   // It reports no more, and counts as unknown until it is gone.
   void revive(LeaseNumber lease);  // Undoes dying().
   void gone(LeaseNumber lease);
@@ -40,7 +38,9 @@ class ReportTable {
   struct Page {
     bool accept = false, acknowledge = false;
   };
-  Page report(TimePoint now, LeaseNumber lease, std::uint32_t page, bool last);
+  Page report(LeaseNumber lease, std::uint32_t page, bool last);
+  // Restarts the timeout of one lease.
+  void extend(TimePoint now, LeaseNumber lease) { leases_.at(lease).due = now + timeout_; }
   // The epoch of the lease's last complete report. Its locks are known in all groups that this
   // server had in that epoch.
   Epoch known(LeaseNumber lease) const;
@@ -60,7 +60,7 @@ class ReportTable {
 
  private:
   struct State {
-    bool dying = false, is_read_only = false;
+    bool dying = false;
     Epoch known{};
     std::uint32_t next_page = 0;
     TimePoint due{};

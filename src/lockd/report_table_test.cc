@@ -16,11 +16,11 @@ TEST(ReportTableTest, NothingIsKnownBeforeEveryLeaseHasReportedOrIsGone) {
   table->add(TimePoint{}, two, true);
   table->begin(TimePoint{}, first);
   EXPECT_FALSE(table->complete());
-  EXPECT_FALSE(table->report(TimePoint{1s}, one, 1, true).acknowledge);  // page 0 is missing
-  EXPECT_TRUE(table->report(TimePoint{1s}, one, 0, false).accept);
-  EXPECT_FALSE(table->report(TimePoint{1s}, one, 0, false).accept);  // a duplicate
-  EXPECT_TRUE(table->report(TimePoint{1s}, one, 0, false).acknowledge);
-  EXPECT_TRUE(table->report(TimePoint{1s}, one, 1, true).accept);
+  EXPECT_FALSE(table->report(one, 1, true).acknowledge);  // page 0 is missing
+  EXPECT_TRUE(table->report(one, 0, false).accept);
+  EXPECT_FALSE(table->report(one, 0, false).accept);  // a duplicate
+  EXPECT_TRUE(table->report(one, 0, false).acknowledge);
+  EXPECT_TRUE(table->report(one, 1, true).accept);
   EXPECT_FALSE(table->complete());
   table->gone(two);
   EXPECT_TRUE(table->complete());
@@ -30,9 +30,9 @@ TEST(ReportTableTest, OneThatDiesWhileItReportsCountsAsUnknown) {
   Checked<ReportTable> table(60s);
   table->add(TimePoint{}, one, false);
   table->begin(TimePoint{}, first);
-  EXPECT_TRUE(table->report(TimePoint{1s}, one, 0, false).accept);
+  EXPECT_TRUE(table->report(one, 0, false).accept);
   table->dying(one);
-  EXPECT_FALSE(table->report(TimePoint{11s}, one, 1, true).accept);
+  EXPECT_FALSE(table->report(one, 1, true).accept);
   EXPECT_FALSE(table->complete());
   table->gone(one);
   EXPECT_TRUE(table->complete());
@@ -47,11 +47,11 @@ TEST(ReportTableTest, EveryEpochIsReportedAnew) {
   table->begin(TimePoint{}, second);
   EXPECT_FALSE(table->complete());
   EXPECT_EQ(table->known(one), first);
-  EXPECT_TRUE(table->report(TimePoint{1s}, one, 0, true).accept);
+  EXPECT_TRUE(table->report(one, 0, true).accept);
   EXPECT_EQ(table->known(one), second);
   table->add_new(three);  // It has joined in this epoch.
   EXPECT_FALSE(table->complete());
-  EXPECT_TRUE(table->report(TimePoint{1s}, two, 0, true).accept);
+  EXPECT_TRUE(table->report(two, 0, true).accept);
   EXPECT_TRUE(table->complete());
   table->dying(one);  // What it holds is known, and stays frozen.
   EXPECT_TRUE(table->complete());
@@ -62,7 +62,8 @@ TEST(ReportTableTest, OneThatDoesNotReportIsDue) {
   table->add(TimePoint{}, one, false);
   table->add(TimePoint{}, two, false);
   table->begin(TimePoint{}, first);
-  EXPECT_TRUE(table->report(TimePoint{30s}, one, 0, false).accept);  // progress
+  EXPECT_TRUE(table->report(one, 0, false).accept);
+  table->extend(TimePoint{30s}, one);
   EXPECT_EQ(table->due(TimePoint{60s}), std::vector<LeaseNumber>{two});
   table->extend_all(TimePoint{60s});
   EXPECT_TRUE(table->due(TimePoint{61s}).empty());
