@@ -4,6 +4,7 @@
 
 #include "base/number.h"
 #include "fs/core.h"
+#include "lockd/attached_deltas.h"
 #include "sim/scenarios/test_hostile_client.h"
 #include "sim/scenarios/test_write_file.h"
 
@@ -183,6 +184,21 @@ TEST_F(RightsAtMembersTest, AReaderCannotHaveAMemberRemoved) {
   const LeaseNumber own = join_as_reader();
   const lock::Unreachable claim{reader_->layout().servers.at(1).instance};
   EXPECT_FALSE(reader_->say<lock::Rejoin>(own, claim));
+}
+
+TEST_F(RightsTest, AWriterThatPilesUpDeltasIsRefusedAndEvicted) {
+  const LeaseNumber own = join_as_reader(PeerRole::read_write);
+  restart_server();
+  lock::LockName name{lock::LockClass::inode, 1000};
+  for (std::uint32_t page = 0; page < 3; ++page) {
+    lock::Report report{.page = page};
+    for (; report.deltas.size() < lockd::AttachedDeltas::kept_max / 2; ++name.number) {
+      report.deltas.push_back({name, lock::Delta()});
+    }
+    EXPECT_EQ(reader_->is_denied(own, report), page == 2);
+  }
+  EXPECT_TRUE(reader_->is_denied(own, lock::Release{.name = name, .delta = lock::Delta()}));
+  EXPECT_TRUE(reader_->run_until([&] { return !is_live(own); }, 10s));
 }
 
 // ---- Holding others up ----

@@ -13,15 +13,28 @@ const absl::btree_set<lock::LeaseNumber>& AttachedDeltas::keepers(lock::LockName
   return found->second.keepers;
 }
 
+std::size_t AttachedDeltas::kept_by(lock::LeaseNumber lease) const {
+  const auto found = kept_.find(lease);
+  return found == kept_.end() ? 0 : found->second;
+}
+
+void AttachedDeltas::add_keeper(Attached& attached, lock::LeaseNumber lease) {
+  if (attached.keepers.insert(lease).second) ++kept_[lease];
+}
+
+void AttachedDeltas::clear_keepers(Attached& attached) {
+  for (const lock::LeaseNumber lease : std::exchange(attached.keepers, {})) --kept_.at(lease);
+}
+
 void AttachedDeltas::take(lock::LockName name, lock::LeaseNumber from, const lock::Delta& delta) {
   Attached& attached = all_[name];
   std::shared_ptr<const lock::Delta>& newest = attached.cargo.delta;
   // One that comes again replaces itself, because it has aged.
   if (newest == nullptr || delta.serial >= newest->serial) {
-    if (newest != nullptr && newest->base != delta.base) attached.keepers.clear();
+    if (newest != nullptr && newest->base != delta.base) clear_keepers(attached);
     newest = std::make_shared<const lock::Delta>(delta);
   }
-  if (delta.base == newest->base) attached.keepers.insert(from);
+  if (delta.base == newest->base) add_keeper(attached, from);
 }
 
 void AttachedDeltas::take_image(lock::LockName name, const lock::InodeImage& image) {
@@ -32,18 +45,21 @@ void AttachedDeltas::take_image(lock::LockName name, const lock::InodeImage& ima
 
 void AttachedDeltas::drop_below(lock::LockName name, std::uint64_t version) {
   const auto found = all_.find(name);
-  if (found != all_.end() && found->second.cargo.delta->base < version) all_.erase(found);
+  if (found == all_.end() || found->second.cargo.delta->base >= version) return;
+  clear_keepers(found->second);
+  all_.erase(found);
 }
 
 AttachedDeltas::Cargo AttachedDeltas::grant(lock::LockName name, lock::LeaseNumber to) {
   const auto found = all_.find(name);
   if (found == all_.end()) return {};
   Attached& attached = found->second;
-  attached.keepers.insert(to);
+  add_keeper(attached, to);
   return {attached.cargo.delta, std::exchange(attached.cargo.image, nullptr)};
 }
 
 std::vector<lock::LockName> AttachedDeltas::gone(lock::LeaseNumber lease) {
+  kept_.erase(lease);
   std::vector<lock::LockName> dropped;
   for (auto at = all_.begin(); at != all_.end();) {
     at->second.keepers.erase(lease);
@@ -59,7 +75,10 @@ std::vector<lock::LockName> AttachedDeltas::gone(lock::LeaseNumber lease) {
 }
 
 void AttachedDeltas::forget(const lock::GroupSet& groups) {
-  absl::erase_if(all_, [&groups](const auto& one) { return groups[lock::group_of(one.first)]; });
+  for (auto& [name, attached] : all_) {
+    if (groups[lock::group_of(name)]) clear_keepers(attached);
+  }
+  absl::erase_if(all_, [](const auto& one) { return one.second.keepers.empty(); });
 }
 
 }  // namespace plumeria::lockd

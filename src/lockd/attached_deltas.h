@@ -30,6 +30,14 @@ class AttachedDeltas {
     std::shared_ptr<const lock::InodeImage> image;
   };
 
+  // From so many kept deltas on, a lease hands files over and gets them through the disk.
+  static constexpr std::size_t kept_to_transfer_max = 256;
+  // A lease that brings more than this is refused. The margin is for revokes in flight, and for the
+  // deltas of other lock servers, which a rebuild brings together.
+  static constexpr std::size_t kept_max = 1024;
+
+  // The number of attached deltas of which `lease` is a keeper.
+  std::size_t kept_by(lock::LeaseNumber lease) const;
   bool has(lock::LockName name) const { return all_.contains(name); }
   // Requires: has(name).
   const absl::btree_set<lock::LeaseNumber>& keepers(lock::LockName name) const;
@@ -53,7 +61,11 @@ class AttachedDeltas {
     absl::btree_set<lock::LeaseNumber> keepers;
   };
 
+  void add_keeper(Attached& attached, lock::LeaseNumber lease);
+  void clear_keepers(Attached& attached);
+
   absl::btree_map<lock::LockName, Attached> all_;
+  absl::btree_map<lock::LeaseNumber, std::size_t> kept_;
 };
 
 }  // namespace plumeria::lockd

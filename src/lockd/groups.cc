@@ -172,7 +172,12 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
   const TimePoint now = world_.clock.now();
   Decisions decisions;
   FileLockTable::Answers answers;
-  if (const auto* request = std::get_if<lock::Request>(&item)) {
+  if (!locks_.has_room_for_deltas(from, item)) {
+    // The whole item is dropped, because the lock must not move on without its delta.
+    const std::string why = "it has sent more deltas than a lock server keeps for one lease";
+    send(from, lock::Denied{why});
+    evict_(from, why);
+  } else if (const auto* request = std::get_if<lock::Request>(&item)) {
     if (is_about_ours(epoch, request->name)) locks_.request(now, from, *request, decisions);
   } else if (const auto* release = std::get_if<lock::Release>(&item)) {
     if (is_about_ours(epoch, release->name)) locks_.release(now, from, *release, decisions);

@@ -183,7 +183,7 @@ void LockTable::repeat_answer(const Entry& entry, const Holder& holder,
   if (holder.in_transition()) {
     out.push_back(
         {Decision::Kind::revoke, holder.lease, name, holder.sequence, holder.asked_to_keep});
-    out.back().may_transfer = next_takes_delta(entry);
+    out.back().may_transfer = may_transfer(entry, holder.lease);
   }
   if (!entry.contention) return;
   for (const Waiter& waiter : entry.contention->queue) {
@@ -501,7 +501,7 @@ bool LockTable::ask_holders(LockName name, Entry& entry, const Waiter& waiter, D
     out.push_back(
         {Decision::Kind::revoke, lease, name, sequence, keep, waiter.is_try, waiter.round});
     out.back().range = range;
-    out.back().may_transfer = waiter.takes_delta;
+    out.back().may_transfer = waiter.takes_delta && may_transfer(entry, lease);
   };
   for (Holder& holder : entry.holders) {
     if (holder.mode <= keep || (!waiter.is_try && holder.asked_to_keep <= keep)) continue;
@@ -653,7 +653,7 @@ void LockTable::repeat_revokes(TimePoint now, LockName name, const Entry& entry,
     if (!holder.in_transition() || dying_.contains(holder.lease)) continue;
     out.push_back({kind_for(holder.lease, entry.contention->first_revoke), holder.lease, name,
                    holder.sequence, holder.asked_to_keep});
-    out.back().may_transfer = next_takes_delta(entry);
+    out.back().may_transfer = may_transfer(entry, holder.lease);
   }
   for (const RangeHolder& holder : entry.ranges) {
     if (!holder.in_transition() || dying_.contains(holder.lease)) continue;

@@ -132,6 +132,8 @@ class LockTable {
   bool has(LockName name) const { return entries_.contains(name); }
   bool has_delta(LockName name) const { return deltas_.has(name); }
 
+  // Whether the deltas that `item` would attach keep its sender within AttachedDeltas::kept_max.
+  bool has_room_for_deltas(LeaseNumber from, const lock::Item& item) const;
   std::uint64_t locks() const { return entries_.size(); }
   std::uint64_t waiting() const { return waiting_; }
   std::uint64_t held_by(LeaseNumber lease) const;
@@ -239,7 +241,7 @@ class LockTable {
   enum class DeltaTurn { grant, look_again, wait };  // look again: the queue has changed
   void take_copy(LockName name, LeaseNumber from, const lock::Delta& copy);
   void take_inode_state(Entry& entry, LeaseNumber from, const lock::Release& release);
-  static bool next_takes_delta(const Entry& entry);
+  bool may_transfer(const Entry& entry, LeaseNumber holder) const;
   DeltaTurn arrange_for_delta(TimePoint now, LockName name, Entry& entry, std::size_t at,
                               Decisions& out);
 

@@ -19,15 +19,30 @@ constexpr Duration wait_for_commit_max = 5s;
 void LockTable::reported_delta(LeaseNumber from, const lock::KeptDelta& kept) {
   CHECK(!granting(kept.name) || planted(Fault::gainer_grants_early));
   rarely<"lock server: a report brings a delta">();
-  deltas_.take(kept.name, from, kept.delta);
+  take_copy(kept.name, from, kept.delta);
 }
 
-// Only a holder can have a delta that this server has not seen, except during a rebuild, when the
-// holders are not known yet. The copy of any other sender is old, and probably void. If it were
-// attached, the next reader would take the lock from all others.
+bool LockTable::has_room_for_deltas(LeaseNumber from, const lock::Item& item) const {
+  const auto is_new = [this](const auto& one) { return !deltas_.has(one.name); };
+  std::size_t added = 0;
+  if (const auto* request = std::get_if<lock::Request>(&item)) {
+    added = request->delta && is_new(*request);
+  } else if (const auto* release = std::get_if<lock::Release>(&item)) {
+    added = release->delta && is_new(*release);
+  } else if (const auto* report = std::get_if<lock::Report>(&item)) {
+    added = std::ranges::count_if(report->deltas, is_new);
+  }
+  return added == 0 || deltas_.kept_by(from) + added <= AttachedDeltas::kept_max;
+}
+
+// Only the exclusive holder can have a delta that this server has not seen, except during a
+// rebuild, when the holders are not known yet. The copy of any other sender is old, and probably
+// void. If it were attached, the next reader would take the lock from all others.
 void LockTable::take_copy(LockName name, LeaseNumber from, const lock::Delta& copy) {
   if (dying_.contains(from) || read_only_.contains(from)) return;
-  if (!granting(name) || mode_of(from, name) != Mode::none) deltas_.take(name, from, copy);
+  // No grant has had this number yet. Such a delta would displace the true ones of later holders.
+  if (copy.serial > last_fence_) return;
+  if (!granting(name) || mode_of(from, name) == Mode::exclusive) deltas_.take(name, from, copy);
 }
 
 // Takes what the release of a whole lock says about the inode, if it ends or lowers a hold.
@@ -42,9 +57,11 @@ void LockTable::take_inode_state(Entry& entry, LeaseNumber from, const lock::Rel
   }
 }
 
-bool LockTable::next_takes_delta(const Entry& entry) {
-  return entry.contention && !entry.contention->queue.empty() &&
-         entry.contention->queue.front().takes_delta;
+bool LockTable::may_transfer(const Entry& entry, LeaseNumber holder) const {
+  if (!entry.contention || entry.contention->queue.empty()) return false;
+  const Waiter& next = entry.contention->queue.front();
+  const std::size_t kept = std::max(deltas_.kept_by(holder), deltas_.kept_by(next.lease));
+  return next.takes_delta && kept < AttachedDeltas::kept_to_transfer_max;
 }
 
 // To be called when a delta is attached to the lock, and no holder conflicts with the request at

@@ -107,6 +107,39 @@ TEST_F(AttachedDeltasTest, TheOldCopyOfOneThatHoldsNothingIsNotAttached) {
   EXPECT_EQ(request(1, Mode::shared, 2, delta_with(1)), "grant 1 shared");
 }
 
+TEST_F(AttachedDeltasTest, ASharedHolderAttachesNothing) {
+  request(1, Mode::shared);
+  release(1, {.delta = delta_with(1)});
+  EXPECT_FALSE(table_.has_delta(name));
+}
+
+TEST_F(AttachedDeltasTest, ASerialOfTheFutureDoesNotDisplaceLaterDeltas) {
+  table_.forget(lock::GroupSet().set());
+  table_.reported_delta(LeaseNumber{1}, {name, delta_with(50)});
+  table_.start_granting(now_, out_);
+  request(1, Mode::exclusive);
+  release(1, {.delta = delta_with(3)});
+  request(2, Mode::exclusive);
+  release(2, {.delta = delta_with(2)});
+  EXPECT_EQ(request(3, Mode::exclusive), "grant 3 exclusive delta 2");
+}
+
+TEST_F(AttachedDeltasTest, AKeeperOfManyDeltasHandsOverThroughTheDiskUntilSomeAreCommitted) {
+  LockName other = name;
+  const auto hold_and_release = [&](lock::Release item) {
+    send(1, {other, Sequence{1}, Mode::exclusive, false, {}, true});
+    table_.release(now_, LeaseNumber{1}, item, out_);
+  };
+  for (std::size_t i = 0; i < AttachedDeltas::kept_to_transfer_max; ++i) {
+    ++other.number;
+    hold_and_release({.name = other, .sequence = Sequence{1}, .delta = delta_with(1)});
+  }
+  request(1, Mode::exclusive);
+  EXPECT_EQ(request(2, Mode::exclusive), "revoke 1");
+  hold_and_release({.name = other, .sequence = Sequence{1}, .version = base + 1});
+  EXPECT_EQ(request(1, Mode::exclusive), "grant 1 exclusive, revoke 1 may transfer");
+}
+
 TEST_F(AttachedDeltasTest, TheDuplicateOfAnOldReleaseBringsNoImage) {
   attach();
   attach();  // Both messages come again, and the second grant has another fence number.
@@ -134,6 +167,7 @@ TEST_F(AttachedDeltasTest, TheDeltaOutlivesItsHolderButNotAllItsKeepers) {
 TEST_F(AttachedDeltasTest, ARebuildKeepsTheNewestCopy) {
   attach();
   table_.forget(lock::GroupSet().set());
+  table_.number_grants_from(100);
   EXPECT_FALSE(table_.has_delta(name));
   table_.reported_delta(LeaseNumber{1}, {name, delta_with(7)});
   request(2, Mode::shared, 1, delta_with(8));
@@ -177,6 +211,7 @@ TEST_F(AttachedDeltasTest, ARangeWaitsForTheCommitAndATryIsRefused) {
 
 TEST_F(AttachedDeltasTest, RangesThatWereFreedDuringARecallAreGrantedWhenTheDeltaIsGone) {
   table_.forget(lock::GroupSet().set());
+  table_.number_grants_from(100);
   table_.reported_delta(LeaseNumber{1}, {name, delta_with(1)});
   table_.reported(LeaseNumber{2}, {name, Sequence{1}, Mode::exclusive, lock::all_bytes});
   table_.start_granting(now_, out_);
