@@ -26,7 +26,6 @@ class SnapshotSeries {
 
  private:
   explicit SnapshotSeries(std::string prefix) : prefix_(std::move(prefix)) {}
-  bool contains(std::string_view name) const;
 
   std::string prefix_;
 };

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/rights.h"
+#include "disk/snapshot_name.h"
 #include "disk/wire.h"
 
 namespace plumeria::diskd {
@@ -12,9 +13,9 @@ struct OperationRight {
 };
 
 // The switch has no default, so that a new operation does not compile until it is listed.
-constexpr OperationRight right_for(disk::wire::Operation operation) {
+inline OperationRight right_for(const disk::wire::Request& request) {
   using disk::wire::Operation;
-  switch (operation) {
+  switch (request.operation) {
     case Operation::read:
     case Operation::next_extent:
     case Operation::list_segments:
@@ -35,7 +36,10 @@ constexpr OperationRight right_for(disk::wire::Operation operation) {
     case Operation::flush:
       return {Right::write, "writing to the store"};
     case Operation::create_snapshot:
-      return {Right::write, "creating a snapshot"};
+      if (disk::series_of(request.name).empty()) return {Right::write, "creating a snapshot"};
+      return {Right::administer,
+              "creating a snapshot named PREFIX-YYYY-MM-DD-HHMMSS, which is for administrators "
+              "because --keep then deletes an older one"};
     case Operation::delete_snapshot:
       return {Right::administer, "deleting a snapshot, which is for administrators"};
     // The registers hold the leases with their owners, and the revoked certificates.

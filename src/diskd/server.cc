@@ -207,7 +207,7 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
   if (!decoded || !makes_sense(*decoded, payload.size())) {
     return garbage(from, "cannot read a request");
   }
-  const Right needed = right_for(decoded->operation).right;
+  const Right needed = right_for(*decoded).right;
   if (!transport.identity(from).may(needed)) return refuse(from, *decoded);
   request(from, *std::move(decoded), payload);
 }
@@ -218,7 +218,7 @@ void DiskServer::State::refuse(PeerId from, const Request& request) {
   Reply reply;
   reply.session = request.session;
   reply.number = request.number;
-  reply.error = sender.refusal(right_for(request.operation).what);
+  reply.error = sender.refusal(right_for(request).what);
   refusals.line(world.clock.now(), Severity::warning,
                 absl::StrCat("refused to ", sender.description, ": ", reply.error->what));
   send_answer(from, encode(reply), {});

@@ -1,0 +1,14 @@
+// The names of the snapshots in a series, which `plumeria snapshot create --keep` makes and prunes.
+#pragma once
+
+#include <string_view>
+
+namespace plumeria::disk {
+
+// What follows the prefix of the series. Each 0 stands for a digit.
+constexpr std::string_view series_suffix_shape = "-0000-00-00-000000";
+
+// The prefix of the series that a snapshot of this name belongs to; empty if it belongs to none.
+std::string_view series_of(std::string_view name);
+
+}  // namespace plumeria::disk
