@@ -122,6 +122,7 @@ class LockObserver {
 
 struct ClerkOptions {
   std::string label;             // host:directory, for status and messages
+  std::uint32_t daemon_id = 0;   // see lock::daemon_id_shift; 0: a random one
   bool has_log = true;           // a mount; else a program, which takes only locks of programs
   bool is_read_only = false;     // a mount that needs no log after all, and only shared locks
   Duration linger_idle = 200us;  // see docs/protocol.md, "Linger"

@@ -36,6 +36,9 @@ LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& 
 Task<Result<JoinResult>> LeaseClient::join(Duration timeout) {
   CHECK(!joining_ && !is_joined_);
   if (instance_ == 0) instance_ = world_.random.next() | 1;
+  if (const std::uint64_t daemon = options_.daemon_id; daemon != 0) {
+    instance_ = daemon << lock::daemon_id_shift | static_cast<std::uint32_t>(instance_);
+  }
   joining_ = true;
   is_denied_ = false;
   send_join();

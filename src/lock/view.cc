@@ -57,6 +57,14 @@ std::uint16_t layout_of(const View& view) {
 
 }  // namespace
 
+std::string recorded_label(const std::string& label) {
+  if (label.size() <= label_size_max) return label;
+  const std::string middle =
+      absl::StrCat("~", absl::Hex(checksum(as_bytes(label)) >> 16, absl::kZeroPad12), "~");
+  const std::size_t side = (label_size_max - middle.size()) / 2;
+  return label.substr(0, side) + middle + label.substr(label.size() - side);
+}
+
 const char* state_name(LeaseState state) {
   switch (state) {
     case LeaseState::live:
@@ -88,7 +96,7 @@ const LeaseRecord* View::find_instance(std::uint64_t instance) const {
 
 LeaseRecord& View::add(LeaseRecord record) {
   record.lease = next_lease;
-  if (record.label.size() > label_size_max) record.label.resize(label_size_max);
+  record.label = recorded_label(record.label);
   next_lease = LeaseNumber{raw(next_lease) + 1};
   leases.push_back(std::move(record));
   return leases.back();

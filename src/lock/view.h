@@ -33,9 +33,16 @@ enum class LeaseState : std::uint8_t {
 const char* state_name(LeaseState state);
 
 constexpr std::uint32_t no_slot = ~0u;      // of a lease without a log (a lock server)
-constexpr std::size_t label_size_max = 64;  // bytes; longer ones are cut
+constexpr std::size_t label_size_max = 64;  // bytes; see recorded_label()
 constexpr std::size_t leases_max = 10'500;  // So many fit into a register, with the longest labels.
 constexpr std::size_t revoked_max = 1000;   // certificates; they fit beside the leases
+
+// A label as the view records it. The middle of one that is too long is replaced by a hash of the
+// whole, so that different labels stay different.
+std::string recorded_label(const std::string& label);
+
+// The upper half of an instance identifies a mount's daemon, and is the same in all its leases.
+constexpr int daemon_id_shift = 32;
 
 struct LeaseRecord {
   LeaseNumber lease{};

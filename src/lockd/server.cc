@@ -333,6 +333,7 @@ LockServerStatus LockServer::status() const {
     lease.lease = record.lease;
     lease.state = lock::state_name(record.state);
     lease.label = record.label;
+    lease.daemon_id = static_cast<std::uint32_t>(record.instance >> lock::daemon_id_shift);
     lease.slot = record.slot;
     lease.left = s.leases.left(record.lease);
     lease.locks = s.groups.locks().held_by(record.lease);

@@ -68,6 +68,7 @@ struct LeaseStatus {
   LeaseNumber lease{};
   std::string state;  // live, expired, recovering
   std::string label;
+  std::uint32_t daemon_id = 0;
   std::uint32_t slot = 0;
   Duration left{};  // until it expires, if live
   std::uint64_t locks = 0;

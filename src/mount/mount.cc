@@ -137,6 +137,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   auto fresh = std::make_unique<LeaseScope>();
   clerk::ClerkOptions clerk_options;
   clerk_options.label = options.label;
+  clerk_options.daemon_id = options.daemon_id;
   clerk_options.is_read_only = options.is_read_only;
   clerk_options.observer = options.lock_observer;
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };

@@ -45,6 +45,7 @@ namespace plumeria::mount {
 
 struct MountOptions {
   std::string label;                        // host:directory, for status and messages
+  std::uint32_t daemon_id = 0;              // as in clerk::ClerkOptions
   std::uint64_t cache_size = 256ull << 20;  // bytes of metadata blocks and file data together
   Duration join_timeout = 30s;              // how long start() tries to reach the lock server
   Duration write_back_interval = 1s;        // the longest that a change stays in memory only

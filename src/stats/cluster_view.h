@@ -23,7 +23,8 @@ namespace plumeria::stats {
 // The holder of a lease: a mount, or a program that takes locks.
 struct ClientView {
   lock::LeaseNumber lease{};
-  std::string label;  // host:directory of a mount
+  std::string label;            // host:directory of a mount
+  std::uint32_t daemon_id = 0;  // the same in all leases of one mount, whereas labels may repeat
   bool is_mount = true;
   // "live"; "silent" if its renewals or an answer are overdue; "evicted" while its lease runs out;
   // then "expired", and "recovering" while its log is replayed.

@@ -1,5 +1,6 @@
 #include "cli/admin/admin.h"
 
+#include <absl/strings/numbers.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
@@ -71,6 +72,18 @@ std::string admin_address_of_connection(std::uint32_t connection) {
 std::string admin_address_of_mount(const std::string& path) {
   const auto mount = fuse::find_mount(path);
   return admin_address_of_connection(mount ? mount->connection : 0);
+}
+
+std::unique_ptr<os::SocketNote> publish_daemon_id(const std::string& address, std::uint32_t id) {
+  return std::make_unique<os::SocketNote>(address.substr(unix_prefix.size()) + ".id",
+                                          absl::StrCat(id));
+}
+
+std::optional<std::uint32_t> published_daemon_id(const std::string& address) {
+  const auto text = os::SocketNote::read(address.substr(unix_prefix.size()) + ".id");
+  std::uint32_t id = 0;
+  if (text && os::is_socket_directory_trusted() && absl::SimpleAtoi(*text, &id)) return id;
+  return std::nullopt;
 }
 
 bool may_ask(const std::string& address) {

@@ -37,6 +37,7 @@
 #include <map>
 #include <memory>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -50,6 +51,7 @@
 #include "cli/runtime.h"
 #include "net/transport.h"
 #include "os/net/asio_transport.h"
+#include "os/net/local_sockets.h"
 
 namespace plumeria::cli {
 
@@ -61,6 +63,10 @@ std::string admin_address(std::string_view path);
 std::string admin_address_of_connection(std::uint32_t connection);
 // The admin socket of the mount at `path`. If that is no Plumeria mount, nobody listens there.
 std::string admin_address_of_mount(const std::string& path);
+// Leaves the ID of a mount's daemon beside its admin socket, for as long as the result lives.
+// published_daemon_id() finds it there even if the daemon hangs or was killed.
+std::unique_ptr<os::SocketNote> publish_daemon_id(const std::string& address, std::uint32_t id);
+std::optional<std::uint32_t> published_daemon_id(const std::string& address);
 // Whether a daemon listens at this admin socket, and this user may connect to it.
 bool may_ask(const std::string& address);
 // Takes `address` away from a daemon that still listens there. That is either one whose mount is

@@ -33,18 +33,32 @@ struct EvictArguments {
   bool now = false, json = false;
 };
 
-// Whom to evict, by lease or else by label, and where.
+// Whom to evict, and where. The first of lease, daemon and label that is known decides.
 struct Evictee {
+  bool matches(const stats::ClientView& client) const {
+    if (lease) return client.lease == *lease;
+    if (is_named_by_path && !client.is_mount) return false;
+    return daemon_id ? client.daemon_id == *daemon_id : client.label == lock::recorded_label(label);
+  }
+  // A label that is made from a path may as well be that of a mount which has been moved, or is in
+  // another mount namespace.
+  bool is_guessed() const { return is_named_by_path && !lease && !daemon_id; }
+
   Target store;
   std::optional<lock::LeaseNumber> lease;
+  std::optional<std::uint32_t> daemon_id;
   std::string label;
+  bool is_named_by_path = false;
 };
 
 // The daemon knows its lease and its way to the store. If it does not answer, the mount table has
-// the store, and the label follows from the mount point.
+// the store.
 Result<Evictee> evictee_at(const fuse::MountEntry& mount, const std::string& named_store) {
-  Evictee evictee{.label = absl::StrCat(os::host_name(), ":", mount.directory)};
+  Evictee evictee{.label = absl::StrCat(os::host_name(), ":", mount.directory),
+                  .is_named_by_path = true};
   const std::string daemon = admin_address_of_connection(mount.connection);
+  // The note of another user's mount is elsewhere, and one that lies here is a former mount's.
+  if (mount.owner == os::user_id()) evictee.daemon_id = published_daemon_id(daemon);
   const auto status = ask(daemon, "status", evictee_status_timeout);
   if (status && (status->contains("store") || status->contains("unchangeable"))) {
     return fail(Errc::invalid,
@@ -70,10 +84,10 @@ Result<Evictee> find_evictee(const EvictArguments& arguments) {
                                : arguments.mount;
   const auto mount = fuse::find_mount(os::normal_path(path));
   if (mount && !is_number) return evictee_at(*mount, arguments.store);
-  Evictee evictee{.label = arguments.mount};
+  Evictee evictee{.label = arguments.mount, .is_named_by_path = arguments.mount.starts_with('/')};
   if (is_number) evictee.lease = lock::LeaseNumber{number};
   // The mount point of a daemon that has died may have been cleared away.
-  if (arguments.mount.starts_with('/')) evictee.label = own_host + os::normal_path(path);
+  if (evictee.is_named_by_path) evictee.label = own_host + os::normal_path(path);
   TRY(evictee.store, lock_store(arguments.store));
   return evictee;
 }
@@ -82,13 +96,15 @@ Result<stats::ClientView> choose_client(const stats::ClusterView& view, const Ev
   std::vector<const stats::ClientView*> found;
   std::string leases;
   for (const stats::ClientView& client : view.clients) {
-    const bool is_meant = evictee.lease
-                              ? client.lease == *evictee.lease
-                              : client.label == evictee.label.substr(0, lock::label_size_max);
-    if (!is_meant) continue;
+    if (!evictee.matches(client)) continue;
     found.push_back(&client);
     absl::StrAppend(&leases, leases.empty() ? "" : ", ", raw(client.lease), " (", client.state,
                     ")");
+  }
+  if (found.size() == 1 && evictee.is_guessed() && found.front()->state == "live") {
+    return fail(Errc::invalid, absl::StrCat("lease ", leases, " has the label ", evictee.label,
+                                            ", but may be another mount's, which still answers; "
+                                            "name it by its number if you mean it"));
   }
   if (found.size() == 1) return *found.front();
   if (found.size() > 1) {
@@ -169,7 +185,7 @@ class Eviction {
 Result<stats::ClientView> evict_client(const EvictArguments& arguments) {
   TRY(const Evictee evictee, find_evictee(arguments));
   TRY(ClusterWatcher watcher, ClusterWatcher::open(evictee.store.text));
-  TRY(const stats::ClusterView view, watcher.fetch());
+  TRY(const stats::ClusterView view, watcher.fetch(/*refresh=*/evictee.is_guessed()));
   TRY(const stats::ClientView client, choose_client(view, evictee));
   TRY_STATUS(Eviction(watcher, client, arguments.now).run());
   return client;

@@ -177,7 +177,7 @@ struct Mounted {
   bool wants_snapshot_directory = true;
   os::AsioTransport transport;
   AdminServer admin;
-  std::unique_ptr<os::SocketNote> certificate_note;
+  std::unique_ptr<os::SocketNote> certificate_note, id_note;
   std::unique_ptr<MountSource> source;
   std::unique_ptr<InProcessSnapshots> snapshots;
   std::unique_ptr<fuse::Session> session;
@@ -277,6 +277,8 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   session.snapshots = mounted.snapshots.get();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.watchdog.watch(mounted.session->connection());
+  const auto daemon_id = static_cast<std::uint32_t>(mounted.runtime.random.next() | 1);
+  options.daemon_id = daemon_id;
   options.seen_position = mounted.source->seen_position();
   mounted.observer =
       std::make_unique<MountObserver>(mounted.runtime, *mounted.session, *mounted.source);
@@ -305,6 +307,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   take_over(address);
   AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
   mounted.certificate_note = publish_own_certificate(address);
+  mounted.id_note = publish_daemon_id(address, daemon_id);
   mounted.admin.answer_with("sync", Right::read,
                             [&mounted](nlohmann::json) { return answer_sync(mounted); });
   mounted.admin.answer_with("syncfs", Right::read,

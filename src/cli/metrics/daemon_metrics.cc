@@ -118,13 +118,16 @@ void add_leases(MetricFamilies& to, const std::vector<stats::ClientView>& client
 // Each mount gets series of its own, because a sum would shrink when one leaves, and Prometheus
 // would take that for a restart.
 void add_reports_of_mounts(MetricFamilies& to, const std::vector<stats::ClientView>& clients) {
-  // A mount that has died and come back has two leases for a while. The later one counts.
-  std::map<std::string, const stats::Activity*> by_label;
+  std::multimap<std::string, const stats::ClientView*> by_label;
   for (const stats::ClientView& client : clients) {
-    if (client.figures) by_label[client.label] = &client.figures->total;
+    const bool has_ended = client.state == "expired" || client.state == "recovering";
+    if (client.figures && !has_ended) by_label.emplace(client.label, &client);
   }
-  for (const auto& [label, activity] : by_label) {
-    const MetricFamilies::Labels labels = {{"mount", label}};
+  for (const auto& [label, client] : by_label) {
+    MetricFamilies::Labels labels = {{"mount", label}};
+    // Containers can have the same host name and mount point.
+    if (by_label.count(label) > 1) labels.push_back({"lease", std::to_string(raw(client->lease))});
+    const stats::Activity* activity = &client->figures->total;
     const stats::Histogram latencies = activity->of_all().latency;
     to.counter("cluster_operations_total", "Calls that a mount has reported.", latencies.count(),
                labels);

@@ -63,6 +63,17 @@ TEST(DaemonMetrics, AMountThatHasComeBackHasTwoLeasesAndOneSeries) {
                     Not(has_line(R"(cluster_operations_total{mount="a:/mnt"} 7)"))));
 }
 
+TEST(DaemonMetrics, MountsWithOneLabelHaveASeriesEach) {
+  DaemonSample sample{.coordinator = CoordinatorSample()};
+  auto& clients = sample.coordinator->clients;
+  clients = {client_with_calls("a:/mnt", "live", 7), client_with_calls("a:/mnt", "live", 2)};
+  clients[0].lease = lock::LeaseNumber{4};
+  clients[1].lease = lock::LeaseNumber{5};
+  EXPECT_THAT(to_metrics_text(sample),
+              AllOf(has_line(R"(cluster_operations_total{mount="a:/mnt",lease="4"} 7)"),
+                    has_line(R"(cluster_operations_total{mount="a:/mnt",lease="5"} 2)")));
+}
+
 TEST(DaemonMetrics, WhatIsNotKnownIsLeftOutAndNotZero) {
   EXPECT_THAT(to_metrics_text({}),
               AllOf(has_line("coordinator 0"), Not(HasSubstr("space")), Not(HasSubstr("leases"))));

@@ -38,6 +38,7 @@ stats::ClusterView view_without_figures(const lockd::LockServerStatus& status,
         lease.state == "live" && (lease.is_overdue || silent.contains(lease.lease));
     view.clients.push_back({.lease = lease.lease,
                             .label = lease.label,
+                            .daemon_id = lease.daemon_id,
                             .is_mount = lease.slot != lock::no_slot || lease.is_read_only,
                             .state = lease.is_evicted ? "evicted"
                                      : is_silent      ? "silent"

@@ -199,6 +199,7 @@ struct Form<std::optional<stats::MountFigures>> {
 void json_fields(auto& coder, stats::ClientView& value) {
   coder.field("lease", value.lease);
   coder.field("label", value.label);
+  coder.field("daemon", value.daemon_id);
   coder.field("mount", value.is_mount);
   coder.field("state", value.state);
   coder.field("left_ms", value.lease_left);

@@ -369,6 +369,23 @@ class Evict(Observed):
         run(PLUMERIA, "evict", self.a.path, "--now")
         self.hands().do(os.listdir, self.b.path)
 
+    def test_it_tells_apart_mounts_with_long_paths_and_with_the_same_path(self):
+        server = self.world.serve(self.world.mkfs(), lease=600)
+        gone, moved = (self.world.mount(server, f"{'x' * 50}{name}{'x' * 50}") for name in "ab")
+        lease = moved.status()["mount"]["lease"]["number"]
+
+        def evict(path):
+            return run(PLUMERIA, "evict", path, "--now", "--store", server.address, check=False)
+
+        gone.umount()
+        self.assertIn("the store has no lease", evict(gone.path).stderr)
+        run("mount", "--move", moved.path, gone.path)
+        self.assertIn("still answers", evict(moved.path).stderr)
+        self.world.mount(server, moved.path.name).kill()
+        self.assertEqual(evict(moved.path).returncode, 0)
+        self.assertIn("the store has no lease", evict(moved.path).stderr)
+        self.assertIn(f"lease {lease} has ended", evict(gone.path).stdout)
+
     def test_it_evicts_nobody_by_mistake(self):
         self.pair()
         for whom in ("999", "1", "nowhere:/mnt", self.world.directory):
