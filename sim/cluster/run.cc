@@ -45,6 +45,10 @@ ClusterOptions cluster_options(const RunOptions& options) {
   cluster.kernel.direct_may_map = options.embedded || random.with_probability(2, 3);
   if (random.with_probability(1, 4)) cluster.mounts_without_transfer = 1;
   if (options.workload == "parts") cluster.kernel.direct_may_map = true;  // Ranges need that.
+  // It checks the order of time stamps, which holds only between coordinators with similar clocks.
+  if (options.workload == "parts" && cluster.store == StoreKind::pool) {
+    cluster.simulation.wall_offset_max = lock::clock_difference_max / 3;
+  }
   return cluster;
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/number.h"
 #include "sim/cluster/cluster.h"
+#include "sim/cluster/pool_backend.h"
 
 namespace plumeria::sim::times_test {
 namespace {
@@ -147,6 +148,52 @@ TEST_P(TimesTest, ATimeThatAUserHasSetStaysUntilTheFileIsModified) {
 
 INSTANTIATE_TEST_SUITE_P(Mounts, TimesTest, testing::Bool(),
                          [](const auto& mount) { return mount.param ? "embedded" : "served"; });
+
+class SuccessorTimesTest : public testing::TestWithParam<StoreKind> {
+ protected:
+  SuccessorTimesTest() { cluster_.start(); }
+
+  // The time of a new inode, which no earlier stamp of its own holds up.
+  WallTime stamp(std::size_t mount) {
+    const std::string name = std::to_string(++made_);
+    EXPECT_TRUE(cluster_.run(mount, cluster_.kernel(mount).mkdir(name, 0755)));
+    return cluster_.run(mount, cluster_.kernel(mount).stat(name)).value().mtime;
+  }
+  void replace_coordinator(Duration ahead) {
+    Node& node = GetParam() == StoreKind::pool ? *cluster_.pool_backend().coordinator()
+                                               : cluster_.server_node();
+    node.crash();
+    node.step_wall_clock(ahead);
+    cluster_.start();
+    cluster_.simulation().run_for(3s);
+  }
+
+  Cluster cluster_{
+      {.store = GetParam(), .lock_servers = 1, .simulation = {.wall_offset_max = 1ms}}};
+  int made_ = 0;
+};
+
+TEST_P(SuccessorTimesTest, TimeGoesOnIfItsClockIsSecondsBehind) {
+  const WallTime before = stamp(0);
+  ASSERT_TRUE(cluster_.stop_mount(1));
+  if (GetParam() == StoreKind::pool) {  // There the view has the time, so no mount need remain.
+    ASSERT_TRUE(cluster_.stop_mount(0));
+  }
+  replace_coordinator(-40s);
+  const WallTime after = stamp(1);
+  EXPECT_GT(raw(after) - raw(before), Duration(2s).count());
+  cluster_.simulation().run_for(100ms);
+  EXPECT_GT(stamp(0), after);
+}
+
+TEST_P(SuccessorTimesTest, ATimeThatWasFarAheadIsNotInherited) {
+  const WallTime before = stamp(0);
+  replace_coordinator(-1h);
+  EXPECT_GT(raw(before) - raw(stamp(0)), Duration(59min).count());
+}
+
+INSTANTIATE_TEST_SUITE_P(Stores, SuccessorTimesTest,
+                         testing::Values(StoreKind::disk, StoreKind::pool));
 
 }  // namespace
 }  // namespace plumeria::sim::times_test

@@ -32,7 +32,6 @@ class PartWorkload final : public Workload {
     const Status made = cluster_.run(0, make_file(this));
     if (!made) violate(absl::StrCat("cannot make the file: ", made.error().message()));
     sizes_.seen(size_key, identity(0), Action::write, fixed_pages_, cluster_.simulation().now());
-    first_epoch_ = epoch();
   }
 
   void start_clients(std::size_t mount) override {
@@ -49,10 +48,7 @@ class PartWorkload final : public Workload {
     // A writer does not see the size and times that another has yet to commit. So the checker
     // cannot tell which of those a loss may take.
     if (!wrong.empty() || !losers_.empty() || disk_has_failed_) return wrong;
-    // Time stamps follow the coordinator's clock, and that of the next one may be hours behind.
-    const bool has_one_clock =
-        cluster_.options().store == StoreKind::disk || epoch() == first_epoch_;
-    return has_one_clock && !wrong_time_.empty() ? wrong_time_ : sizes_.check();
+    return !wrong_time_.empty() ? wrong_time_ : sizes_.check();
   }
 
  private:
@@ -74,7 +70,6 @@ class PartWorkload final : public Workload {
     for (std::uint64_t at = 0; at < length; at += sizeof number) store(bytes.data() + at, number);
     return bytes;
   }
-  std::uint64_t epoch() { return cluster_.mount(0).status().clerk.epoch; }
   std::uint64_t all_pages() const { return fixed_pages_ + growing_pages; }
 
   // Neither a truncation nor an append ends the file with a whole page: see check_last_page().
@@ -318,7 +313,7 @@ class PartWorkload final : public Workload {
   Recorder sizes_;
   std::vector<std::vector<bool>> busy_;  // by mount and page
   std::uint64_t end_page_;               // where the file probably ends
-  std::uint64_t last_number_ = 0, first_epoch_ = 0;
+  std::uint64_t last_number_ = 0;
   // The newest mtime that was seen, and the newest that a finished write must have passed.
   WallTime newest_seen_{}, outdated_{};
   std::string wrong_time_;

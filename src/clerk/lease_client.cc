@@ -125,6 +125,7 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
   const bool first = join_result_.lease_duration == Duration::zero();
   join_result_.lease_duration = terms.duration;
   if (sent <= now()) learn_offset(sent, wall);
+  owes_time_ = false;
   const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
   ranges_.renewed();
@@ -153,7 +154,8 @@ void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   servers_.follow(join_result_.lease, epoch, layout);
   log_info(absl::StrCat("clerk: lease ", raw(join_result_.lease), " joins epoch ", raw(epoch),
                         " of ", servers_.count(), " lock servers"));
-  servers_.send(lock::Renew{now()});
+  owes_time_ = join_result_.slot != lock::no_slot;
+  send_renewal();
   if (leaving_) return;
   std::vector<lock::Hold> holds = locks_.rejoin();
   ranges_.core().list(holds);
@@ -163,7 +165,7 @@ void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
 
 void LeaseClient::connected() {
   if (joining_) send_join();
-  if (is_joined_) servers_.send(lock::Renew{now()});
+  if (is_joined_) send_renewal();
 }
 
 void LeaseClient::look_at_lease() {
@@ -178,6 +180,9 @@ void LeaseClient::look_at_lease() {
 }
 
 void LeaseClient::send_renewal() {
+  if (owes_time_) {
+    servers_.send(lock::StoreTime{WallTime{raw(world_.clock.wall()) + join_result_.wall_offset}});
+  }
   servers_.send(lock::Renew{now()});
   if (!options_.progress) return;
   const std::uint64_t progress = options_.progress();

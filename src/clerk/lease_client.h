@@ -88,6 +88,7 @@ class LeaseClient {
   std::uint64_t instance_ = 0;
   std::uint64_t progress_ = 0;  // ClerkOptions::progress at the last renewal
   bool joining_ = false, is_joined_ = false, leaving_ = false, left_ = false;
+  bool owes_time_ = false;  // see lock::StoreTime
   bool is_denied_ = false;  // the last attempt to join
   std::string join_error_, lost_reason_;
   TimePoint again_at_ = TimePoint::max();  // see repeat()

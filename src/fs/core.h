@@ -33,6 +33,7 @@
 #include "format/superblock.h"
 #include "fs/data/unflushed_overwrites.h"
 #include "fs/operations.h"
+#include "lock/lease_clock.h"
 #include "lock/name.h"
 #include "wal/log.h"
 
@@ -84,14 +85,11 @@ constexpr std::uint64_t operation_log_bytes = 64u << 10;
 // belong to a different allocation group.
 constexpr std::uint64_t freeing_log_bytes = format::record_size_bound(format::small_count + 6);
 
-// How far two mounts may disagree about the store's time, in nanoseconds.
-constexpr std::int64_t time_error_max = 1'000'000'000;
-
 // The time stamp of a change at `now` to an inode whose last stamp is `last`. A stamp that is a
 // little ahead may come from another mount, and the new one must not fall below it. One that is
 // further ahead comes from a clock that was wrong, and the present replaces it.
 constexpr std::int64_t next_time_stamp(std::int64_t last, std::int64_t now) {
-  return last >= now && last < now + time_error_max ? last + 1 : now;
+  return last >= now && last < now + lock::clock_difference_max.count() ? last + 1 : now;
 }
 
 // One exclusive pin for reads that are under way together; the last of them drops it.
@@ -180,6 +178,8 @@ struct Core {
   bool stopping = false;    // background tasks are to end
   bool lease_lost = false;  // implies `stopping`
 
+  mutable std::int64_t last_now = 0;  // what now() has last returned
+
   Allocator* allocator = nullptr;
   DataCache* data_cache = nullptr;
   Orphans* orphans = nullptr;
@@ -211,7 +211,11 @@ struct Core {
 
   // A read-only mount has no slot and gets only shared locks, so nothing ever becomes dirty.
   bool is_read_only() const { return clerk.join_result().is_read_only; }
-  std::int64_t now() const { return raw(world.clock.wall()) + clerk.join_result().wall_offset; }
+  // The store's time. A small correction of the clock does not make it go back.
+  std::int64_t now() const {
+    const std::int64_t time = raw(world.clock.wall()) + clerk.join_result().wall_offset;
+    return last_now = time < last_now ? next_time_stamp(last_now, time) : time;
+  }
   // The time stamps of a change at `at`, by next_time_stamp().
   std::int64_t next_mtime(const format::InodeView& view, std::int64_t at) {
     const FileState* file = file_of(view);

@@ -20,6 +20,10 @@ struct LeaseTerms {
   friend bool operator==(const LeaseTerms&, const LeaseTerms&) = default;
 };
 
+// A time that is ahead by less than this comes from another machine's clock, and later time stamps
+// do not fall below it. One that is further ahead comes from a clock that was wrong.
+constexpr Duration clock_difference_max = 2min;
+
 constexpr Duration lease_duration_min = 100ms;
 constexpr Duration lease_duration_max = 24h;
 

@@ -82,7 +82,7 @@ TEST(ViewTest, OnlyAnElectedCoordinatorChangesTheLayout) {
   EXPECT_EQ(plain.size(),
             44 + 3 * 34 + view.leases[0].label.size() + view.leases[1].label.size() + 8);
   view.coordinator = {
-      .address = "host:7", .beat = 99, .is_provisional = true, .lease = LeaseNumber{4}};
+      .address = "host:7", .beat = WallTime{99}, .is_provisional = true, .lease = LeaseNumber{4}};
   const Bytes elected = encode_view(view);
   EXPECT_EQ(load<std::uint16_t>(elected.data() + 4), 2u);
   EXPECT_EQ(decode_view(elected).value(), view);
@@ -143,6 +143,7 @@ std::vector<Item> clerk_items() {
   return {Join{1, TimePoint(2ns), "host:/mnt", false},
           Renew{TimePoint(3ns)},
           Working{},
+          StoreTime{WallTime{7}},
           Figures{to_bytes(as_bytes("{}"))},
           Leave{},
           Abandon{"broken disk"},

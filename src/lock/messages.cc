@@ -53,6 +53,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Evict>) return 14;
   if constexpr (std::is_same_v<T, Working>) return 15;
   if constexpr (std::is_same_v<T, Figures>) return 16;
+  if constexpr (std::is_same_v<T, StoreTime>) return 17;
   if constexpr (std::is_same_v<T, Joined>) return 65;
   if constexpr (std::is_same_v<T, JoinRefused>) return 66;
   if constexpr (std::is_same_v<T, Renewed>) return 67;
@@ -320,6 +321,8 @@ void fields(Coder& coder, T& item) {
     coder.field(item.has_log);
   } else if constexpr (std::is_same_v<I, Renew>) {
     coder.field(item.sent);
+  } else if constexpr (std::is_same_v<I, StoreTime>) {
+    coder.field(item.wall);
   } else if constexpr (std::is_same_v<I, Request>) {
     coder.field(item.name), coder.field(item.sequence), coder.field(item.mode);
     coder.field(item.is_try), coder.field(item.takes_delta), coder.field(item.delta);
@@ -559,6 +562,7 @@ std::string to_string(const Item& item) {
     std::string operator()(const Join& i) { return absl::StrCat("join label=", i.label); }
     std::string operator()(const Renew&) { return "renew"; }
     std::string operator()(const Working&) { return "working"; }
+    std::string operator()(const StoreTime&) { return "store time"; }
     std::string operator()(const Figures&) { return "figures"; }
     std::string operator()(const FiguresWanted&) { return "figures wanted"; }
     std::string operator()(const Evicted& i) { return absl::StrCat("evicted: ", i.why); }

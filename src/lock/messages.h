@@ -55,6 +55,12 @@ struct Renew {
 struct Working {
   friend bool operator==(const Working&, const Working&) = default;
 };
+// The store's time as a mount knows it. It precedes the renewals in a new epoch, until one of them
+// is answered.
+struct StoreTime {
+  WallTime wall{};
+  friend bool operator==(const StoreTime&, const StoreTime&) = default;
+};
 // A mount's report about itself, which the coordinator keeps without looking into it.
 struct Figures {
   Bytes encoded;  // at most figures_size_max
@@ -297,7 +303,7 @@ using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, R
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
                           Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall>;
+                          Figures, FiguresWanted, Evicted, Recall, StoreTime>;
 
 // Whether an item has any field of dirty transfer set.
 inline bool concerns_deltas(const Request& request) { return request.takes_delta || request.delta; }

@@ -194,7 +194,7 @@ Result<View> decode_view(ByteView bytes) {
   }
   if (version >= view_version_elected) {
     view.coordinator.lease = reader.get<LeaseNumber>();
-    view.coordinator.beat = reader.get<std::uint64_t>();
+    view.coordinator.beat = reader.get<WallTime>();
     view.coordinator.is_provisional = (reader.get<std::uint8_t>() & flag_provisional) != 0;
     view.coordinator.address = reader.get_text();
   }

@@ -63,8 +63,8 @@ struct LeaseRecord {
 // What an elected coordinator publishes about itself (docs/protocol.md, "Election"). All zero or
 // empty where the process that has the store is the coordinator.
 struct Coordinator {
-  std::string address;     // HOST:PORT; empty: it serves no clerks, as `fsck --repair` does not
-  std::uint64_t beat = 0;  // raised by each of its changes of the view
+  std::string address;  // HOST:PORT; empty: it serves no clerks, as `fsck --repair` does not
+  WallTime beat{};      // the store's time at its last change of the view
   bool is_provisional = false;  // started by a mount; a `plumeria lockd` takes over from it
   LeaseNumber lease{};          // its own, which names its term; none: it has resigned
 

@@ -140,7 +140,7 @@ Task<void> Leases::take_in(PeerId from, lock::Join join, Identity who) {
   joined.lease = record.lease;
   joined.slot = record.slot;
   joined.terms = terms();
-  joined.wall = world_.clock.wall();
+  joined.wall = term_.store_clock().now();
   joined.layout = groups_.layout();
   joined.is_read_only = record.is_read_only;
   groups_.send_to_peer(from, record.lease, joined);
@@ -227,7 +227,7 @@ void Leases::answer_renewal(LeaseNumber lease, TimePoint sent) {
   lock::Renewed renewed;
   renewed.sent = sent;
   renewed.terms = terms();
-  renewed.wall = world_.clock.wall();
+  renewed.wall = term_.store_clock().now();
   groups_.send(lease, renewed);
 }
 

@@ -166,6 +166,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
   if (groups.receive(lease, header.epoch, item)) return;
   if (const auto* renew = std::get_if<lock::Renew>(&item)) {
     leases.renew(lease, *renew);
+  } else if (const auto* time = std::get_if<lock::StoreTime>(&item)) {
+    term.store_clock().inherit(time->wall);
   } else if (std::get_if<lock::Working>(&item) != nullptr) {
     leases.working();
   } else if (const auto* report = std::get_if<lock::Figures>(&item)) {

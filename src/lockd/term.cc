@@ -94,7 +94,8 @@ Task<Status> Term::win(std::uint64_t version, Candidacy candidacy, Duration leas
     return record.lease != own && record.state == LeaseState::live;
   });
   if (!inherits) next.lease_duration = lease_duration;
-  next.coordinator = {candidacy.address, next.coordinator.beat + 1, candidacy.is_provisional, own};
+  store_clock_.inherit(next.coordinator.beat);
+  next.coordinator = {candidacy.address, store_clock_.now(), candidacy.is_provisional, own};
   const Status entered = co_await enter(std::move(next), own);
   is_elected_ = entered.has_value();
   if (entered || entered.error().code != Errc::fenced) co_return entered;
@@ -181,8 +182,8 @@ Task<Status> Term::write(Batch& batch) {
     if (deposed_) co_return fail(Errc::lost, "lock server: another one has taken over");
     View next = view_;
     for (Change& apply : batch.changes) apply(next);
-    if (is_elected_) ++next.coordinator.beat;
-    if (next == view_) co_return Status{};
+    if (is_elected_) next.coordinator.beat = store_clock_.now();
+    if (!is_elected_ && next == view_) co_return Status{};
     Bytes bytes = lock::encode_view(next);
     if (bytes.size() > disk::register_size_max) {
       co_return fail(Errc::no_space, "register view: too many leases");

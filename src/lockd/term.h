@@ -26,6 +26,7 @@
 #include "lock/view.h"
 #include "lockd/election.h"
 #include "lockd/server.h"
+#include "lockd/store_clock.h"
 
 namespace plumeria::lockd {
 
@@ -63,13 +64,14 @@ class Term {
   bool is_elected() const { return is_elected_; }
 
   const lock::View& view() const { return view_; }
+  StoreClock& store_clock() { return store_clock_; }
   LeaseNumber own_lease() const { return own_; }
   // "lease 5 (label)", for messages. Requires: it is in the view.
   std::string describe(LeaseNumber lease) const;
 
   // Changes the newest view durably. `apply` may be called more than once. Changes that are
   // requested during a write are batched, in call order, into the next one, and fail together.
-  // In an elected term each write raises the beat, so even a change of nothing is written.
+  // In an elected term each write is a beat, so even a change of nothing is written.
   Task<Status> change(Change apply);
   // Reads the register to see whether the term is over. Called when a message names a higher epoch,
   // which is not believed by itself.
@@ -100,6 +102,7 @@ class Term {
   World world_;
   disk::VirtualDisk& disk_;
   Callback on_end_;
+  StoreClock store_clock_{world_.clock};
   lock::View view_;
   std::uint64_t version_ = 0;       // of the register
   Mutex changing_;                  // one batch at a time
