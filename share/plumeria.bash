@@ -6,9 +6,10 @@ _plumeria_options() {
   local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
-      "top dashboard evict fsck logdump bench discover version help --version" ;;
+      "top dashboard evict fsck logdump bench discover upgrade version help --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     discover) echo "--json --timeout" ;;
+    upgrade) echo "$ceph" ;;
     destroy) echo "--yes -y $ceph" ;;
     mount) echo "--tls -o --cache-size --no-transfer --coordinator-listen --metrics $ceph $daemon" ;;
     dashboard) echo "--tls --listen --json $ceph $daemon" ;;
@@ -22,7 +23,7 @@ _plumeria_options() {
     "cert init") echo "--days" ;;
     "cert issue") echo "--rights --name --days --json $ceph" ;;
     "cert list") echo "--json" ;;
-    "cert revoke") echo "--tls --json" ;;
+    "cert revoke") echo "--tls --json $ceph" ;;
     "snapshot create") echo "--tls --keep --json $ceph" ;;
     "snapshot send") echo "--tls --since $ceph" ;;
     "snapshot list" | "snapshot receive" | "snapshot rollback") echo "--tls --json $ceph" ;;

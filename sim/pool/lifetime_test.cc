@@ -49,14 +49,16 @@ TEST(PoolLifetime, OpeningAndReadingWriteNothing) {
   EXPECT_EQ(store.pool.counts().changes, changes);
 }
 
-TEST(PoolLifetime, ASettingKeepsItsFirstValue) {
+TEST(PoolLifetime, ASettingIsReplacedOnlyIfItIsAsExpected) {
   PoolWithStore store;
   Process &one = store.add_process(), &other = store.add_process();
   const Bytes first(3, std::byte{1}), second(3, std::byte{2});
   EXPECT_THAT(other.run(other.disk->setting("s")).value(), IsEmpty());
-  EXPECT_EQ(one.run(one.disk->set_once("s", first)).value(), first);
-  EXPECT_EQ(other.run(other.disk->set_once("s", second)).value(), first);
+  EXPECT_TRUE(one.run(one.disk->replace_setting("s", {}, first)).value());
+  EXPECT_FALSE(other.run(other.disk->replace_setting("s", {}, second)).value());
   EXPECT_EQ(other.run(other.disk->setting("s")).value(), first);
+  EXPECT_TRUE(other.run(other.disk->replace_setting("s", first, {})).value());
+  EXPECT_TRUE(one.run(one.disk->replace_setting("s", {}, second)).value());
 }
 
 TEST(PoolLifetime, RemovalSparesOtherStoresAndForeignObjects) {

@@ -13,14 +13,15 @@ add_layer(cli
     commands/lockd.cc commands/locks.cc commands/logdump.cc commands/mkfs.cc commands/mount.cc
     commands/serve.cc commands/snapshot.cc commands/snapshot_receive.cc
     commands/snapshot_rollback.cc commands/snapshot_send.cc commands/status.cc commands/sync.cc
-    commands/top.cc commands/umount.cc commands/version.cc discovery/announced_store.cc
+    commands/top.cc commands/umount.cc commands/upgrade.cc commands/version.cc
+    discovery/announced_store.cc
     discovery/discovery.cc observe/chain_inquiry.cc observe/cluster_watcher.cc
     observe/entry_answer.cc observe/lock_server_answers.cc observe/lock_service_client.cc
     observe/mount_figures_source.cc observe/mount_observer.cc observe/path_walk.cc
     observe/slow_calls.cc observe/who_path.cc output/chain_report.cc output/lock_report.cc
     output/log_report.cc output/pool_report.cc output/snapshot_report.cc output/status_report.cc
     output/top_report.cc pool/candidate_starter.cc pool/ceph_access.cc pool/pool_lockd.cc
-    pool/pool_source.cc pool/pool_status.cc pool/pool_store.cc
+    pool/pool_source.cc pool/pool_status.cc pool/pool_store.cc pool/pool_trust.cc
   LINKS backup base bench fsck clerk daemon disk diskd format fuse lock lockd mount net object_disk
     os rados_store serve stats store wal absl::str_format absl::strings absl::time CLI11::CLI11
     nlohmann_json::nlohmann_json)

@@ -52,6 +52,7 @@ Exit complain(const Error& error);
 
 void add_mkfs(CLI::App& app, Exit& exit);
 void add_destroy(CLI::App& app, Exit& exit);
+void add_upgrade(CLI::App& app, Exit& exit);
 void add_mount(CLI::App& app, Exit& exit);
 void add_umount(CLI::App& app, Exit& exit);
 void add_sync(CLI::App& app, Exit& exit);

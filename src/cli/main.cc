@@ -59,6 +59,7 @@ int main(int argc, char** argv) {
   Exit exit = Exit::ok;
   add_mkfs(app, exit);
   add_destroy(app, exit);
+  add_upgrade(app, exit);
   add_mount(app, exit);
   add_umount(app, exit);
   add_sync(app, exit);

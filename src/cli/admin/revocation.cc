@@ -10,6 +10,8 @@
 #include "base/number.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/output/snapshot_report.h"
+#include "cli/pool/ceph_access.h"
+#include "cli/pool/pool_trust.h"
 #include "cli/security.h"
 #include "cli/unrecovered_store.h"
 #include "os/file/host_file.h"
@@ -73,8 +75,17 @@ Result<nlohmann::json> revoke_in_unused(const std::string& path, CertificateId c
   });
 }
 
-}  // namespace
+Result<nlohmann::json> revoke_on_pool(const std::string& url, const std::string& user) {
+  Runtime runtime;
+  PoolStore store(runtime, url, ceph_options().timeout);
+  PoolTrust trust(runtime.world(), store);
+  TRY_STATUS(runtime.executor.run_until_done(store.open_disk()));
+  TRY_STATUS(runtime.executor.run_until_done(trust.load(PeerRole::administrator)));
+  TRY_STATUS(runtime.executor.run_until_done(trust.revoke(user)));
+  return nlohmann::json{{"user", user}};
+}
 
+}  // namespace
 Result<CertificateId> find_certificate(const std::string& text) {
   if (const std::optional<CertificateId> id = parse_certificate_id(text)) return *id;
   const std::string in_directory = text + "/node.crt";
@@ -93,22 +104,17 @@ void answer_revocations(AdminServer& admin, lockd::LockServer& locks) {
   });
 }
 
-Result<nlohmann::json> revoke_at(const std::string& target, CertificateId certificate,
+Result<nlohmann::json> revoke_at(const std::string& target, const std::string& named,
                                  Duration timeout) {
   TRY(const SnapshotPlace place, find_snapshot_place(target));
-  switch (place.kind) {
-    case SnapshotPlace::Kind::server:
-      return revoke_at_server(place.address, certificate, timeout);
-    case SnapshotPlace::Kind::unused_store:
-      return revoke_in_unused(place.text, certificate);
-    case SnapshotPlace::Kind::mount_of_store:
-      return fail_because(Errc::in_use, place.text + " is mounted directly; unmount it first");
-    case SnapshotPlace::Kind::pool:
-      break;
+  if (place.kind == SnapshotPlace::Kind::pool) return revoke_on_pool(place.text, named);
+  TRY(const CertificateId certificate, find_certificate(named));
+  if (place.kind == SnapshotPlace::Kind::mount_of_store) {
+    return fail_because(Errc::in_use, place.text + " is mounted directly; unmount it first");
   }
-  return fail(Errc::invalid, place.text +
-                                 " is on a pool, where Ceph decides who gets in: see "
-                                 "plumeria-cert(1), \"STORES ON A POOL\"");
+  return place.kind == SnapshotPlace::Kind::server
+             ? revoke_at_server(place.address, certificate, timeout)
+             : revoke_in_unused(place.text, certificate);
 }
 
 }  // namespace plumeria::cli

@@ -20,7 +20,8 @@ void answer_revocations(AdminServer& admin, lockd::LockServer& locks);
 
 // Revokes the certificate at the store that `target` leads to, whether that is served now or not.
 // Returns {"certificate": ID, "ended_leases": [NUMBER, …]} when the revocation is durable.
-Result<nlohmann::json> revoke_at(const std::string& target, CertificateId certificate,
+// `named` is as for find_certificate(). On a pool it is a Ceph user, and the result {"user": NAME}.
+Result<nlohmann::json> revoke_at(const std::string& target, const std::string& named,
                                  Duration timeout);
 
 }  // namespace plumeria::cli

@@ -43,8 +43,8 @@ Status RestoredStore::open_or_create() {
     const Status made = runtime_.executor.run_until_done(pool_->create());
     if (made || made.error().code != Errc::exist) return made;
     TRY_STATUS(open_pool());
-    // A creation that was interrupted may have left it without one, and nobody could mount it.
-    TRY_STATUS(runtime_.executor.run_until_done(pool_->authority()));
+    // A creation that was interrupted may have left it without a secret, and nobody could mount it.
+    TRY_STATUS(runtime_.executor.run_until_done(pool_->secrets()));
     return {};
   }
   TRY_STATUS(check_name());

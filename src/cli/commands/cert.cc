@@ -11,6 +11,7 @@
 #include "cli/output/status_report.h"
 #include "cli/pool/ceph_access.h"
 #include "cli/pool/pool_store.h"
+#include "cli/pool/pool_trust.h"
 #include "cli/security.h"
 #include "os/file/host_file.h"
 #include "os/file/host_path.h"
@@ -35,14 +36,6 @@ Exit finish(const Status& done, const std::string& message) {
   return Exit::ok;
 }
 
-Result<os::Authority> find_authority(const std::string& text) {
-  if (!stores::is_rados_url(text)) return os::read_authority(text);
-  TRY(const Target target, resolve(text));
-  Runtime runtime;
-  PoolStore store(runtime, target.text, ceph_options().timeout);
-  return runtime.executor.run_until_done(store.authority());
-}
-
 // The name of "tls/node7.new/" is node7, so that a renewed certificate gets it again.
 std::string machine_name(const CertArguments& arguments) {
   if (!arguments.machine.empty()) return arguments.machine;
@@ -60,11 +53,24 @@ PeerRole role_called(const std::string& name) {
   return *found;
 }
 
+Result<os::Credentials> credentials_for(const CertArguments& arguments) {
+  const std::string machine = machine_name(arguments);
+  const PeerRole role = role_called(arguments.rights);
+  if (!stores::is_rados_url(arguments.authority)) {
+    TRY(const os::Authority authority, os::read_authority(arguments.authority));
+    return os::issue_credentials(authority, machine, arguments.names, arguments.days, role);
+  }
+  TRY(const Target target, resolve(arguments.authority));
+  Runtime runtime;
+  PoolStore store(runtime, target.text, ceph_options().timeout);
+  PoolTrust trust(runtime.world(), store);
+  TRY_STATUS(runtime.executor.run_until_done(store.open_disk()));
+  TRY_STATUS(runtime.executor.run_until_done(trust.load(PeerRole::administrator)));
+  return trust.issue(machine, arguments.names, arguments.days, role);
+}
+
 Result<os::CertificateFacts> issue_certificate(const CertArguments& arguments) {
-  TRY(const os::Authority authority, find_authority(arguments.authority));
-  TRY(const os::Credentials credentials,
-      os::issue_credentials(authority, machine_name(arguments), arguments.names, arguments.days,
-                            role_called(arguments.rights)));
+  TRY(const os::Credentials credentials, credentials_for(arguments));
   TRY_STATUS(os::write_credentials(credentials, arguments.directory));
   if (!stores::is_rados_url(arguments.authority)) {
     const std::string exposed = os::exposed_key_warning(arguments.authority + "/ca.key");
@@ -111,14 +117,16 @@ Exit run_cert_list(const CertArguments& arguments) {
 }
 
 Exit run_revoke(const CertArguments& arguments) {
-  const Result<CertificateId> certificate = find_certificate(arguments.certificate);
-  if (!certificate) return complain(certificate.error());
-  const auto revoked = revoke_at(arguments.store, *certificate, revoke_timeout);
+  const auto revoked = revoke_at(arguments.store, arguments.certificate, revoke_timeout);
   if (!revoked) return complain(revoked.error());
   if (arguments.json) {
     std::fputs(to_json_text(*revoked).c_str(), stdout);
+  } else if (revoked->contains("user")) {
+    std::printf("%s is revoked, with the certificates that it has issued\n",
+                arguments.certificate.c_str());
   } else {
-    std::printf("certificate %s is revoked; leases ended: %zu\n", to_string(*certificate).c_str(),
+    std::printf("certificate %s is revoked; leases ended: %zu\n",
+                revoked->value("certificate", "").c_str(),
                 revoked->value("ended_leases", nlohmann::json::array()).size());
   }
   return Exit::ok;
@@ -215,11 +223,13 @@ void add_cert_revoke(CLI::App& group, Exit& exit) {
       ->type_name("");
   command
       ->add_option("CERTIFICATE", arguments->certificate,
-                   "the machine's directory, its node.crt, or the ID that `cert list` shows")
+                   "the machine's directory, its node.crt, or the ID that `cert list` shows; on a "
+                   "pool, a Ceph user such as client.node7")
       ->required()
       ->check(not_empty())
       ->type_name("");
   command->add_flag("--json", arguments->json, "as JSON, for programs");
+  add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_revoke(*arguments); });
 }
 

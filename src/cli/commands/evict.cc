@@ -184,7 +184,7 @@ class Eviction {
 
 Result<stats::ClientView> evict_client(const EvictArguments& arguments) {
   TRY(const Evictee evictee, find_evictee(arguments));
-  TRY(ClusterWatcher watcher, ClusterWatcher::open(evictee.store.text));
+  TRY(ClusterWatcher watcher, ClusterWatcher::open(evictee.store.text, PeerRole::administrator));
   TRY(const stats::ClusterView view, watcher.fetch(/*refresh=*/evictee.is_guessed()));
   TRY(const stats::ClientView client, choose_client(view, evictee));
   TRY_STATUS(Eviction(watcher, client, arguments.now).run());

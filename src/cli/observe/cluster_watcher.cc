@@ -22,7 +22,7 @@ constexpr Duration watched_path_timeout = 1s;
 ClusterWatcher::ClusterWatcher(Kind kind, std::string store, std::string address)
     : kind_(kind), store_(std::move(store)), address_(std::move(address)) {}
 
-Result<ClusterWatcher> ClusterWatcher::open(const std::string& named) {
+Result<ClusterWatcher> ClusterWatcher::open(const std::string& named, PeerRole role) {
   if (!stores::is_rados_url(named)) {
     const auto mount = fuse::mount_leading_to(named, watched_path_timeout);
     if (mount && *mount) {
@@ -32,7 +32,11 @@ Result<ClusterWatcher> ClusterWatcher::open(const std::string& named) {
     }
   }
   TRY(const Target target, resolve(named));
-  if (target.kind == Target::Kind::pool) return ClusterWatcher(Kind::pool, target.text, "");
+  if (target.kind == Target::Kind::pool) {
+    ClusterWatcher watcher(Kind::pool, target.text, "");
+    watcher.role_ = role;
+    return watcher;
+  }
   if (target.kind == Target::Kind::server) {
     return ClusterWatcher(Kind::server, target.text, target.text);
   }
@@ -44,7 +48,7 @@ Result<bool> ClusterWatcher::connect() {
   std::shared_ptr<const os::TlsIdentity> tls;
   if (kind_ == Kind::mount) address_ = admin_address_of_mount(mount_point_);
   if (kind_ == Kind::pool) {
-    TRY(const PoolStatus found, look_at_pool(store_));
+    TRY(const PoolStatus found, look_at_pool(store_, role_));
     const bool has_clients = !std::ranges::all_of(found.view.leases, &lock::LeaseRecord::is_server);
     if (!found.server && !has_clients) return false;
     if (!found.server) {

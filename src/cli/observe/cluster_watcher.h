@@ -24,7 +24,8 @@ class ClusterWatcher {
  public:
   // `named` is rados://POOL/NAME, HOST:PORT of a server, the directory of a store that is in use on
   // this machine, or a path in a mount, whose daemon then passes the questions on. Asks nobody yet.
-  static Result<ClusterWatcher> open(const std::string& named);
+  // On a pool it asks in `role`, if the Ceph key allows that.
+  static Result<ClusterWatcher> open(const std::string& named, PeerRole role = PeerRole::read_only);
 
   // The figures are up to a second old. With `refresh` every mount is asked to report first, and is
   // given a second for it. The view also has the deaths that earlier calls have seen. A pool that
@@ -48,6 +49,7 @@ class ClusterWatcher {
   Kind kind_;
   std::string store_, address_;
   std::string mount_point_;  // for Kind::mount
+  PeerRole role_{};          // for Kind::pool
   std::unique_ptr<AdminClient> client_;
   std::vector<stats::Death> deaths_;
 };

@@ -13,6 +13,7 @@
 #include "cli/output/pool_report.h"
 #include "cli/output/status_report.h"
 #include "cli/pool/pool_store.h"
+#include "cli/pool/pool_trust.h"
 #include "cli/space_watch.h"
 #include "os/process/this_process.h"
 #include "serve/candidate.h"
@@ -79,8 +80,11 @@ class PoolLockd {
     std::vector<std::string> hosts(1, host);
     os::AsioTransport::Options secure;
     secure.retry_max = reconnect_pause_max;
-    CO_TRY(secure.tls, co_await store_.identity(std::move(hosts)));
+    CO_TRY_STATUS(co_await trust_.load(PeerRole::administrator));
+    if (!trust_.warning().empty()) log_warning(trust_.warning());
+    CO_TRY(secure.tls, trust_.identity(hosts));
     transport_.emplace(runtime_.executor, runtime_.random, secure);
+    trust_.follow_as_server([this] { transport_->disconnect_clients("a Ceph key was revoked"); });
     CO_TRY(const std::string listening, transport_->listen(wanted));
     CO_TRY(const os::Place bound, os::parse_address(listening));
     address_ = os::join_address(host, options_.address.empty() ? bound.port : named.port);
@@ -177,6 +181,7 @@ class PoolLockd {
   Launch& launch_;
   const PoolLockdOptions& options_;
   PoolStore store_;
+  PoolTrust trust_{runtime_.world(), store_};
   std::string address_;  // as published
   std::optional<os::AsioTransport> transport_;
   std::optional<serve::Candidate> candidate_;

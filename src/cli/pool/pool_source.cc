@@ -7,6 +7,7 @@
 
 #include "cli/output/pool_report.h"
 #include "cli/pool/pool_store.h"
+#include "cli/pool/pool_trust.h"
 #include "fsck/repair/store_claim.h"
 #include "serve/coordinator_finder.h"
 
@@ -41,7 +42,11 @@ class PoolSource final : public MountSource {
     CO_TRY_STATUS(co_await store_->check_may_coordinate());
     os::AsioTransport::Options secure;
     secure.retry_max = reconnect_pause_max;
-    CO_TRY(secure.tls, co_await store_->identity(std::vector<std::string>()));
+    trust_.emplace(runtime_.world(), *store_);
+    CO_TRY_STATUS(co_await trust_->load(PeerRole::administrator));
+    if (!trust_->warning().empty()) tell("warning: " + trust_->warning());
+    CO_TRY(secure.tls, trust_->identity({}));
+    trust_->follow_as_client();
     tls_ = secure.tls;
     CO_TRY_STATUS(check_listen_address(secure));
     transport_.emplace(runtime_.executor, runtime_.random, secure);
@@ -96,6 +101,7 @@ class PoolSource final : public MountSource {
   CandidateStarter starter_;
   std::function<void(const Error&)> on_store_gone_;
   std::optional<PoolStore> store_;
+  std::optional<PoolTrust> trust_;
   std::shared_ptr<const os::TlsIdentity> tls_;
   std::optional<os::AsioTransport> transport_;
   std::unique_ptr<serve::CoordinatorFinder> finder_;

@@ -7,6 +7,7 @@
 #include "cli/output/pool_report.h"
 #include "cli/pool/ceph_access.h"
 #include "cli/pool/pool_store.h"
+#include "cli/pool/pool_trust.h"
 
 namespace plumeria::cli {
 namespace {
@@ -37,12 +38,14 @@ Task<Result<lock::View>> next_view(World world, PoolStore& store, lock::View see
   }
 }
 
-Status find_coordinator(Runtime& runtime, PoolStore& store, PoolStatus& status) {
+Status find_coordinator(Runtime& runtime, PoolStore& store, PeerRole role, PoolStatus& status) {
   os::RealExecutor& executor = runtime.executor;
   TRY(status.view, executor.run_until_done(store.read_view()));
   if (!names_coordinator(status.view)) return {};
+  PoolTrust trust(runtime.world(), store);
+  TRY_STATUS(executor.run_until_done(trust.load(role)));
+  TRY(status.tls, trust.identity({}));
   const TimePoint until = executor.now() + std::min(store.lease_duration() / 4, store.timeout());
-  TRY(status.tls, executor.run_until_done(store.identity({})));
   ask_coordinator(status);
   status.has_coordinator = status.server.has_value();
   if (status.has_coordinator) return {};
@@ -56,7 +59,7 @@ Status find_coordinator(Runtime& runtime, PoolStore& store, PoolStatus& status) 
 
 }  // namespace
 
-Result<PoolStatus> look_at_pool(const std::string& url) {
+Result<PoolStatus> look_at_pool(const std::string& url, PeerRole role) {
   Runtime runtime;
   PoolStore store(runtime, url, ceph_options().timeout);
   TRY_STATUS(runtime.executor.run_until_done(store.open()));
@@ -65,7 +68,7 @@ Result<PoolStatus> look_at_pool(const std::string& url) {
   PoolStatus status;
   status.store = pool_store_report(url, store.superblock(), usage ? &*usage : nullptr);
   if (usage) status.space = disk::space_of(*usage);
-  TRY_STATUS(find_coordinator(runtime, store, status));
+  TRY_STATUS(find_coordinator(runtime, store, role, status));
   runtime.executor.run_until_done(store.close());
   return status;
 }

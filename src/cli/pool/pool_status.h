@@ -1,5 +1,5 @@
 // Finds out who coordinates a store on a pool, for the commands that only ask. No coordinator is
-// started, and nothing is written.
+// started, and a reader writes nothing.
 //
 // Threads  Blocks, and has an executor of its own.
 #pragma once
@@ -26,7 +26,7 @@ struct PoolStatus {
 };
 
 // Takes a quarter of a lease duration if the view names a coordinator that has fallen silent.
-// A signal ends the process.
-Result<PoolStatus> look_at_pool(const std::string& url);
+// A signal ends the process. `role` is that of PoolStatus::tls; see PoolTrust::load().
+Result<PoolStatus> look_at_pool(const std::string& url, PeerRole role = PeerRole::read_only);
 
 }  // namespace plumeria::cli

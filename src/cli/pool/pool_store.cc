@@ -10,11 +10,15 @@
 namespace plumeria::cli {
 namespace {
 
-// The setting holds the certificate and then the key, both in PEM format.
+constexpr const char* secret_setting = "secret";
+// The setting of a store that awaits its upgrade: a certificate and then its key, in PEM format.
 constexpr const char* authority_setting = "authority";
 constexpr std::string_view key_begins = "-----BEGIN PRIVATE KEY-----";
-// Nobody renews these certificates, and each process throws its own away when it ends.
-constexpr int certificate_days = 36500;
+
+// Does nothing if the store has one. Requires: the disk's connection is encrypted.
+Task<Result<bool>> add_secret(disk::ObjectDisk& disk) {
+  return disk.replace_setting(secret_setting, {}, to_bytes(as_bytes(os::new_secret())));
+}
 
 // Owns the connection meanwhile, because it goes on after a timeout.
 Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
@@ -79,9 +83,7 @@ Task<Status> PoolStore::open() {
 Task<Status> PoolStore::make_disk(Connection connection) {
   CO_TRY(disk_, co_await disk::ObjectDisk::create(runtime_.world(), std::move(connection), url_));
   is_open_ = true;
-  const os::Authority made = os::new_authority(certificate_days);
-  Bytes value = to_bytes(as_bytes(made.certificate + made.key));
-  CO_TRY_STATUS(co_await disk_->set_once(authority_setting, std::move(value)));
+  CO_TRY_STATUS(co_await add_secret(*disk_));
   co_return Status();
 }
 
@@ -134,34 +136,49 @@ Task<Result<fsck::StoreUse>> PoolStore::observe_unused() {
   co_return use;
 }
 
-Task<Result<Bytes>> PoolStore::read_authority(Connection connection) {
+Task<Result<PoolStore::Secrets>> PoolStore::read_secrets(Connection connection) {
+  Secrets found;
+  found.key = stores::key_of(*connection);
   CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
          co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_));
-  Result<Bytes> value = co_await encrypted->setting(authority_setting);
+  const Result<Bytes> authority = co_await encrypted->setting(authority_setting);
+  const Result<Bytes> secret = co_await encrypted->setting(secret_setting);
   (void)co_await encrypted->close();  // It has written nothing.
-  co_return value;
-}
-
-// The key must not cross the network in the clear. It gets a connection of its own, so that the
-// cluster's configuration still decides whether file data pay for encryption.
-Task<Result<os::Authority>> PoolStore::authority() {
-  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  CO_TRY(const Bytes value, co_await within(timeout_, read_authority(std::move(connection))));
-  const std::string text(as_text(value));
-  const std::size_t key = text.find(key_begins);
-  if (key == std::string::npos) co_return fail(Errc::corrupt, url_ + ": certificate authority");
-  os::Authority found;
-  found.certificate = text.substr(0, key);
-  found.key = text.substr(key);
+  CO_TRY_STATUS(authority);
+  CO_TRY_STATUS(secret);
+  const std::string text(as_text(*authority));
+  if (const std::size_t key = text.find(key_begins); key != std::string::npos) {
+    found.shared_authority = os::Authority{text.substr(0, key), text.substr(key)};
+  } else if (secret->empty()) {
+    co_return fail(Errc::corrupt, url_ + ": certificate authority");
+  } else {
+    found.of_store = as_text(*secret);
+  }
   co_return found;
 }
 
-Task<Result<std::shared_ptr<const os::TlsIdentity>>> PoolStore::identity(
-    std::vector<std::string> hosts) {
-  CO_TRY(const os::Authority issuer, co_await authority());
-  CO_TRY(const os::Credentials credentials,
-         os::issue_credentials(issuer, "Plumeria process", hosts, certificate_days));
-  co_return os::TlsIdentity::of(credentials);
+// Secrets must not cross the network in the clear. They get a connection of their own, so that the
+// cluster's configuration still decides whether file data pay for encryption.
+Task<Result<PoolStore::Secrets>> PoolStore::secrets() {
+  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
+  co_return co_await within(timeout_, read_secrets(std::move(connection)));
+}
+
+// The removal of the authority is the step that counts, for programs of either version.
+Task<Status> PoolStore::replace_authority(Connection connection) {
+  CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
+         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_));
+  const Result<bool> added = co_await add_secret(*encrypted);
+  (void)co_await encrypted->close();  // It has no lease.
+  CO_TRY_STATUS(added);
+  CO_TRY(Bytes authority, co_await disk_->setting(authority_setting));
+  CO_TRY_STATUS(co_await disk_->replace_setting(authority_setting, std::move(authority), Bytes()));
+  co_return Status();
+}
+
+Task<Status> PoolStore::upgrade() {
+  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
+  co_return co_await within(timeout_, replace_authority(std::move(connection)));
 }
 
 }  // namespace plumeria::cli

@@ -1,5 +1,4 @@
-// One process's connection to a store on a pool: its disk, its superblock and its certificate
-// authority.
+// One process's connection to a store on a pool: its disk, its superblock and its secrets.
 //
 // Timeout    The disk waits for as long as the pool does not answer, but a command that starts must
 //            not. So each call of this class fails with Errc::unavailable after the timeout. Calls
@@ -11,6 +10,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -22,7 +22,6 @@
 #include "fsck/repair/store_claim.h"
 #include "lock/view.h"
 #include "os/net/certificates.h"
-#include "os/net/tls.h"
 #include "store/rados/rados_store.h"
 
 namespace plumeria::cli {
@@ -36,7 +35,7 @@ class PoolStore {
   Task<Status> open();
   // Opens only the disk, which an interrupted mkfs may have left without a superblock.
   Task<Status> open_disk();
-  // Makes an empty disk with a new authority, and opens it. Writes nothing if the name is taken
+  // Makes an empty disk with a new secret, and opens it. Writes nothing if the name is taken
   // (Errc::exist), or if the user could not mount the store (Errc::access). The timeout ends once
   // the whole pool has answered, because the search for objects of that name may take long.
   Task<Status> create();
@@ -45,7 +44,18 @@ class PoolStore {
   Task<void> close();
   // Closes the disk and calls ObjectDisk::finish_removal(), however long that takes.
   Task<Status> finish_removal();
-  Task<Result<os::Authority>> authority();
+  // What the certificate authorities come from (cli/pool/pool_trust.h).
+  struct Secrets {
+    std::string of_store;                           // Whoever may read the store knows it.
+    std::optional<os::Authority> shared_authority;  // instead, in a store that awaits its upgrade
+    stores::CephKey key;
+  };
+  Task<Result<Secrets>> secrets();
+  // Gives the store a secret in place of its shared authority. It can be repeated if it was
+  // interrupted. Requires: the disk is open, and nobody uses the store.
+  Task<Status> upgrade();
+
+  bool is_open() const { return is_open_; }
 
   // The rest requires that the disk is open.
   disk::ObjectDisk& disk() { return *disk_; }
@@ -59,8 +69,6 @@ class PoolStore {
   Task<Result<lock::View>> read_view();
   // Errc::in_use if somebody uses the store. See fsck::observe_use() for how long that takes.
   Task<Result<fsck::StoreUse>> observe_unused();
-  // Issues a certificate for this process, which others reach at `hosts`; none for a client.
-  Task<Result<std::shared_ptr<const os::TlsIdentity>>> identity(std::vector<std::string> hosts);
 
   const std::string& url() const { return url_; }
   Duration timeout() const { return timeout_; }
@@ -75,7 +83,8 @@ class PoolStore {
   using Connection = std::unique_ptr<disk::ObjectStore>;
   Task<Result<Connection>> connect(bool encrypts);
   Task<Status> make_disk(Connection connection);
-  Task<Result<Bytes>> read_authority(Connection connection);
+  Task<Result<Secrets>> read_secrets(Connection connection);
+  Task<Status> replace_authority(Connection connection);
   Error no_answer(Duration timeout) const;
 
   Runtime& runtime_;

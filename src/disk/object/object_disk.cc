@@ -74,8 +74,8 @@ class OpenDisk final : public ObjectDisk {
                                              Bytes value, LeaseNumber lease) override {
     return registers_.write(std::string(name), expected, std::move(value), lease);
   }
-  Task<Result<Bytes>> set_once(std::string setting, Bytes value) override {
-    return registers_.set_once(std::move(setting), std::move(value));
+  Task<Result<bool>> replace_setting(std::string setting, Bytes expected, Bytes value) override {
+    return registers_.replace_setting(setting, std::move(expected), std::move(value));
   }
   Task<Result<Bytes>> setting(std::string setting) override {
     return registers_.setting(std::move(setting));

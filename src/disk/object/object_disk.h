@@ -48,9 +48,9 @@ class ObjectDisk : public VirtualDisk, public FlushesWrites {
   // The instance for reads and registers, which is never blocklisted.
   virtual ObjectStore& store() = 0;
 
-  // Small values that never change, such as the certificate authority, and that need no lease.
-  // Stores `value` unless the setting has one, and returns the value that it has now.
-  virtual Task<Result<Bytes>> set_once(std::string setting, Bytes value) = 0;
+  // Settings are small values that need no lease, such as the certificate authorities. Replaces the
+  // value if it is `expected`, and returns whether it was. An empty value is none.
+  virtual Task<Result<bool>> replace_setting(std::string setting, Bytes expected, Bytes value) = 0;
   // Empty if the setting has no value.
   virtual Task<Result<Bytes>> setting(std::string setting) = 0;
 };

@@ -54,13 +54,15 @@ Task<Result<Bytes>> Registers::setting(std::string name) const {
   co_return value.value_or(Bytes());
 }
 
-Task<Result<Bytes>> Registers::set_once(std::string name, Bytes value) const {
+Task<Result<bool>> Registers::replace_setting(const std::string& name, Bytes expected,
+                                              Bytes value) const {
+  const auto stored = [](Bytes bytes) {
+    return bytes.empty() ? std::nullopt : std::optional(std::move(bytes));
+  };
   ControlUpdate update;
-  update.expected[setting_key(name)] = std::nullopt;
-  update.desired[setting_key(name)] = value;
-  CO_TRY(const bool is_done, co_await control_.update(std::move(update)));
-  if (is_done) co_return value;
-  co_return co_await setting(std::move(name));
+  update.expected[setting_key(name)] = stored(std::move(expected));
+  update.desired[setting_key(name)] = stored(std::move(value));
+  return control_.update(std::move(update));
 }
 
 }  // namespace plumeria::disk::object

@@ -19,7 +19,7 @@ class Registers {
                                     LeaseNumber lease) const;
 
   Task<Result<Bytes>> setting(std::string name) const;
-  Task<Result<Bytes>> set_once(std::string name, Bytes value) const;
+  Task<Result<bool>> replace_setting(const std::string& name, Bytes expected, Bytes value) const;
 
  private:
   const ControlObject& control_;

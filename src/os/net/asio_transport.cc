@@ -600,6 +600,14 @@ void AsioTransport::set_revoked(const std::vector<CertificateId>& certificates) 
   }
 }
 
+void AsioTransport::disconnect_clients(std::string_view reason) {
+  std::vector<PeerId> clients;
+  for (const auto& [id, peer] : state_->peers) {
+    if (peer.address.empty()) clients.push_back(id);
+  }
+  for (const PeerId id : clients) disconnect(id, reason);
+}
+
 bool AsioTransport::is_revoked_at(PeerId server) const {
   const auto found = state_->peers.find(server);
   return found != state_->peers.end() && found->second.has_refused_as_revoked;

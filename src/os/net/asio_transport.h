@@ -69,6 +69,9 @@ class AsioTransport final : public net::Transport {
   void forget(net::PeerId peer) override;
   std::string last_error(net::PeerId peer) const override;
 
+  // Ends all accepted connections, so that their peers have to authenticate again.
+  void disconnect_clients(std::string_view reason);
+
   // The state of a connection started by connect().
   enum class Contact {
     none,      // nobody has answered yet, or the connection broke

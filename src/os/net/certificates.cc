@@ -6,6 +6,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
@@ -110,15 +111,22 @@ WallTime expiry_of(const X509& certificate) {
 }
 
 // Creates a certificate that still lacks its extensions and signature.
-Certificate begin_certificate(const std::string& name, EVP_PKEY& key, int days) {
+Certificate begin_certificate(const std::string& name, EVP_PKEY& key, std::optional<int> days) {
   Certificate certificate(::X509_new());
   CHECK(certificate != nullptr && ::X509_set_version(certificate.get(), X509_VERSION_3) == 1);
   std::uint64_t serial = 0;
   CHECK(::RAND_bytes(reinterpret_cast<unsigned char*>(&serial), sizeof serial) == 1);
   ::ASN1_INTEGER_set_uint64(::X509_get_serialNumber(certificate.get()), serial >> 1 | 1);
-  ::X509_gmtime_adj(::X509_getm_notBefore(certificate.get()), -clock_error_max);
-  ::X509_gmtime_adj(::X509_getm_notAfter(certificate.get()), days * seconds_per_day);
-  add_to_subject(*certificate, NID_commonName, printable(name));
+  ASN1_TIME* const from = ::X509_getm_notBefore(certificate.get());
+  ASN1_TIME* const until = ::X509_getm_notAfter(certificate.get());
+  if (days) {
+    ::X509_gmtime_adj(from, -clock_error_max);
+    ::X509_gmtime_adj(until, *days * seconds_per_day);
+  } else {
+    ::ASN1_TIME_set(from, 0);
+    ::ASN1_TIME_set_string_X509(until, "99991231235959Z");  // "no expiry" in RFC 5280
+  }
+  add_to_subject(*certificate, NID_commonName, printable(name.substr(0, common_name_max)));
   CHECK(::X509_set_pubkey(certificate.get(), &key) == 1);
   return certificate;
 }
@@ -127,7 +135,8 @@ void sign(X509& certificate, X509& issuer, EVP_PKEY& key) {
   ::X509_set_issuer_name(&certificate, ::X509_get_subject_name(&issuer));
   add_extension(certificate, issuer, NID_subject_key_identifier, "hash");
   add_extension(certificate, issuer, NID_authority_key_identifier, "keyid");
-  CHECK(::X509_sign(&certificate, &key, ::EVP_sha256()) > 0);
+  const bool has_own_digest = ::EVP_PKEY_get_id(&key) == EVP_PKEY_ED25519;
+  CHECK(::X509_sign(&certificate, &key, has_own_digest ? nullptr : ::EVP_sha256()) > 0);
 }
 
 std::string text_of(const Buffer& buffer) {
@@ -172,20 +181,53 @@ Result<std::string> alternative_names(const std::vector<std::string>& names) {
   return absl::StrJoin(all, ",");
 }
 
+Authority finish_authority(X509& certificate, EVP_PKEY& key) {
+  add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
+  add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign");
+  sign(certificate, certificate, key);
+  return {to_text(certificate), to_text(key)};
+}
+
 }  // namespace
 
 Authority new_authority(int days) {
   const Key key = make_key();
-  const Certificate certificate = begin_certificate("Plumeria authority", *key, days);
-  add_extension(*certificate, *certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
-  add_extension(*certificate, *certificate, NID_key_usage, "critical,keyCertSign");
-  sign(*certificate, *certificate, *key);
-  return {to_text(*certificate), to_text(*key)};
+  return finish_authority(*begin_certificate("Plumeria authority", *key, days), *key);
+}
+
+// Any 32 bytes are a key of Ed25519, and its signatures need no random numbers.
+Authority derive_authority(const std::string& name, const std::string& secret) {
+  const std::string purpose = "Plumeria authority " + name;
+  unsigned char seed[32];
+  CHECK(::HMAC(::EVP_sha256(), secret.data(), static_cast<int>(secret.size()),
+               reinterpret_cast<const unsigned char*>(purpose.data()), purpose.size(), seed,
+               nullptr) != nullptr);
+  const Key key(::EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, seed, sizeof seed));
+  CHECK(key != nullptr);
+  const Certificate certificate = begin_certificate(name, *key, std::nullopt);
+  ::ASN1_INTEGER_set_uint64(::X509_get_serialNumber(certificate.get()), raw(id_of(*certificate)));
+  return finish_authority(*certificate, *key);
+}
+
+std::string new_secret() {
+  unsigned char secret[32];
+  CHECK(::RAND_priv_bytes(secret, sizeof secret) == 1);
+  return {std::begin(secret), std::end(secret)};
+}
+
+std::vector<std::string> split_certificates(const std::string& text) {
+  std::vector<std::string> all;
+  const Buffer buffer = buffer_of(text);
+  while (const Certificate one{::PEM_read_bio_X509(buffer.get(), nullptr, nullptr, nullptr)}) {
+    all.push_back(to_text(*one));
+  }
+  ::ERR_clear_error();
+  return all;
 }
 
 Result<Credentials> issue_credentials(const Authority& authority, const std::string& machine,
-                                      const std::vector<std::string>& names, int days,
-                                      PeerRole role) {
+                                      const std::vector<std::string>& names,
+                                      std::optional<int> days, PeerRole role) {
   CHECK(role >= PeerRole::read_only);
   TRY(const std::string alternatives, alternative_names(names));
   if (machine.empty()) return fail(Errc::invalid, "the machine needs a name");
@@ -194,7 +236,7 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
   if (ca == nullptr || ca_key == nullptr) return fail(Errc::corrupt, "certificate authority");
 
   const Key key = make_key();
-  const Certificate certificate = begin_certificate(machine.substr(0, common_name_max), *key, days);
+  const Certificate certificate = begin_certificate(machine, *key, days);
   add_to_subject(*certificate, NID_organizationalUnitName, unit_of(role));
   add_extension(*certificate, *ca, NID_basic_constraints, "critical,CA:FALSE");
   add_extension(*certificate, *ca, NID_key_usage, "critical,digitalSignature");

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <array>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -25,7 +26,7 @@ struct Authority {
 };
 // The identity of one machine or process.
 struct Credentials {
-  std::string authority;  // the certificate that it trusts
+  std::string authority;  // the certificates that it trusts
   std::string certificate, key;
 };
 
@@ -41,12 +42,21 @@ struct CertificateFacts {
 };
 
 Authority new_authority(int days);
+// The same arguments always give the same authority, byte for byte, and it is valid at all times.
+// Its certificate tells nothing about `secret`, which must be too long to guess.
+Authority derive_authority(const std::string& name, const std::string& secret);
+// 32 bytes that nobody can guess.
+std::string new_secret();
+
 // `names` are the host names or addresses by which others connect to the machine. A pure client
 // needs none, and only an administrator's certificate can be a server's. Errc::invalid for a name
-// that is none, Errc::corrupt for an unreadable authority.
+// that is none, Errc::corrupt for an unreadable authority. Without `days` it is valid at all times.
 Result<Credentials> issue_credentials(const Authority& authority, const std::string& machine,
-                                      const std::vector<std::string>& names, int days,
+                                      const std::vector<std::string>& names,
+                                      std::optional<int> days,
                                       PeerRole role = PeerRole::administrator);
+// The single certificates in a text that has any number of them.
+std::vector<std::string> split_certificates(const std::string& text);
 // Errc::invalid if the text or the file has no certificate.
 Result<CertificateFacts> facts_in(const std::string& certificate);
 Result<CertificateFacts> read_facts(const std::string& path);

@@ -48,13 +48,10 @@ TlsContext new_context() {
 Result<TlsContext> context_of(const Credentials& credentials) {
   TlsContext owned = new_context();
   SSL_CTX* const context = owned.get();
-  const Certificate authority = certificate_in(credentials.authority);
   const Certificate certificate = certificate_in(credentials.certificate);
   const Key key = key_in(credentials.key);
-  if (!authority || !certificate || !key)
-    return fail(Errc::invalid, "TLS: the credentials cannot be read");
-  if (::X509_STORE_add_cert(::SSL_CTX_get_cert_store(context), authority.get()) != 1 ||
-      ::SSL_CTX_use_cert_and_key(context, certificate.get(), key.get(), nullptr, 1) != 1) {
+  if (!certificate || !key) return fail(Errc::invalid, "TLS: the credentials cannot be read");
+  if (::SSL_CTX_use_cert_and_key(context, certificate.get(), key.get(), nullptr, 1) != 1) {
     return fail(Errc::invalid, "TLS: " + ssl_error());
   }
   return owned;
@@ -90,19 +87,8 @@ bool certificate_expires(const TlsContext& context, int within_days) {
 
 bool is_of_a_server(const TlsContext& context) {
   X509* const certificate = ::SSL_CTX_get0_certificate(context.get());
-  return ::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
-}
-
-// OpenSSL calls this for each certificate of the peer's chain. The error makes it send the alert
-// "certificate revoked".
-int refuse_if_revoked(int is_valid, X509_STORE_CTX* check) {
-  if (is_valid != 1 || ::X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
-  const auto* const session = static_cast<const SSL*>(
-      ::X509_STORE_CTX_get_ex_data(check, ::SSL_get_ex_data_X509_STORE_CTX_idx()));
-  const auto* const revoked = static_cast<const RevokedCertificates*>(SSL_get_app_data(session));
-  if (!revoked->contains(facts_of(*::X509_STORE_CTX_get_current_cert(check)).id)) return 1;
-  ::X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
-  return 0;
+  return ::X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1 &&
+         allows(facts_of(*certificate).role, Right::administer);
 }
 
 }  // namespace
@@ -139,6 +125,8 @@ struct TlsIdentity::State {
   }
 
   std::optional<PathToReopen> directory;  // set before the first session, or never
+  Certificate readers;                    // set before the first session, or never
+  std::function<void()> on_failure;
   std::atomic<bool> has_failed = false;
   std::mutex mutex;  // for what follows
   TlsContext context;
@@ -157,10 +145,30 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
   return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
 }
 
-Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::of(const Credentials& credentials) {
+Result<std::shared_ptr<TlsIdentity>> TlsIdentity::of(const Credentials& credentials,
+                                                     const std::string& readers) {
   auto state = std::make_shared<State>();
   TRY(state->context, context_of(credentials));
-  return std::shared_ptr<const TlsIdentity>(new TlsIdentity(std::move(state)));
+  state->readers = certificate_in(readers);
+  std::shared_ptr<TlsIdentity> identity(new TlsIdentity(std::move(state)));
+  identity->trust(credentials.authority);
+  return identity;
+}
+
+void TlsIdentity::trust(const std::string& authorities) {
+  X509_STORE* const store = ::X509_STORE_new();
+  CHECK(store != nullptr);
+  // An authority that cannot be added is merely not trusted.
+  if (state_->readers) ::X509_STORE_add_cert(store, state_->readers.get());
+  for (const std::string& one : split_certificates(authorities)) {
+    ::X509_STORE_add_cert(store, certificate_in(one).get());
+  }
+  const std::lock_guard lock(state_->mutex);
+  CHECK(SSL_CTX_set0_verify_cert_store(state_->context.get(), store) == 1);
+}
+
+void TlsIdentity::on_failure(std::function<void()> handler) {
+  state_->on_failure = std::move(handler);
 }
 
 bool TlsIdentity::may_serve(const std::string& host) const {
@@ -182,6 +190,31 @@ CertificateFacts TlsIdentity::facts() const {
 }
 
 struct TlsSession::State {
+  // OpenSSL calls this for each certificate of the peer's chain, the peer's own last. The error
+  // chooses the alert that it sends.
+  static int check_peer(int is_valid, X509_STORE_CTX* check) {
+    if (is_valid != 1 || ::X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
+    const auto* const ssl = static_cast<const SSL*>(
+        ::X509_STORE_CTX_get_ex_data(check, ::SSL_get_ex_data_X509_STORE_CTX_idx()));
+    State& self = *static_cast<State*>(SSL_get_app_data(ssl));
+    self.peer = facts_of(*::X509_STORE_CTX_get_current_cert(check));
+    const auto* const chain = ::X509_STORE_CTX_get0_chain(check);
+    const X509* const root = sk_X509_value(chain, sk_X509_num(chain) - 1);
+    if (self.identity->readers && ::X509_cmp(root, self.identity->readers.get()) == 0) {
+      // A name of its own choice would give it the leases of that machine, and a further quota.
+      self.peer.name = facts_of(*root).name;
+      self.peer.role = PeerRole::read_only;
+    }
+    const bool is_revoked = self.revoked->contains(self.peer.id);
+    const bool is_false_server =
+        ::SSL_is_server(ssl) == 0 && !allows(self.peer.role, Right::administer);
+    if (!is_revoked && !is_false_server) return 1;
+    ::X509_STORE_CTX_set_error(check,
+                               is_revoked ? X509_V_ERR_CERT_REVOKED : X509_V_ERR_INVALID_PURPOSE);
+    return 0;
+  }
+
+  CertificateFacts peer;
   std::shared_ptr<TlsIdentity::State> identity;
   std::shared_ptr<const RevokedCertificates> revoked;
   std::unique_ptr<SSL, Free<::SSL_free>> session;
@@ -200,8 +233,8 @@ TlsSession::TlsSession(const TlsIdentity& identity, const std::string& server,
   CHECK(session != nullptr && state_->incoming != nullptr && state_->outgoing != nullptr);
   ::SSL_set_bio(session, state_->incoming, state_->outgoing);
   state_->revoked = std::move(revoked);
-  CHECK(SSL_set_app_data(session, const_cast<RevokedCertificates*>(state_->revoked.get())) == 1);
-  ::SSL_set_verify(session, ::SSL_get_verify_mode(session), refuse_if_revoked);
+  CHECK(SSL_set_app_data(session, state_.get()) == 1);
+  ::SSL_set_verify(session, ::SSL_get_verify_mode(session), State::check_peer);
   if (server.empty()) {
     ::SSL_set_accept_state(session);
     return;
@@ -221,13 +254,13 @@ TlsSession::~TlsSession() = default;
 bool TlsSession::is_open() const { return ::SSL_is_init_finished(state_->session.get()) == 1; }
 
 CertificateFacts TlsSession::peer() const {
-  const X509* const certificate = ::SSL_get0_peer_certificate(state_->session.get());
-  CHECK(is_open() && certificate != nullptr);
-  return facts_of(*certificate);
+  CHECK(is_open());
+  return state_->peer;
 }
 
 Error TlsSession::failure(const std::string& why) {
   state_->identity->has_failed = true;
+  if (state_->identity->on_failure) state_->identity->on_failure();
   return Error{Errc::access, "TLS: " + why};
 }
 

@@ -6,7 +6,8 @@
 //
 // A machine's identity is a directory with `ca.crt` (the authority that it trusts), `node.crt` and
 // `node.key`, made by certificates.h or by any other tool. Both sides present a certificate. A
-// client also checks that the server's certificate is for the address that it connected to.
+// client also checks that the server's certificate is an administrator's, and is for the address
+// that it connected to.
 //
 // Renewal     The files can be replaced under a running process. After a session has failed, or
 //             when the own certificate has expired, the next session reads the directory again, at
@@ -18,6 +19,7 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <memory>
 #include <set>
 #include <string>
@@ -35,10 +37,18 @@ class TlsIdentity {
   // Errc::no_entry, access, invalid: the message names the file.
   static Result<std::shared_ptr<const TlsIdentity>> load(const std::string& directory);
   // An identity without files, which is never renewed. Errc::invalid if a part does not decode.
-  static Result<std::shared_ptr<const TlsIdentity>> of(const Credentials& credentials);
+  // `readers` may be the certificate of a further authority, which is trusted less: whatever its
+  // certificates say, they all stand for one read-only machine.
+  static Result<std::shared_ptr<TlsIdentity>> of(const Credentials& credentials,
+                                                 const std::string& readers = {});
   ~TlsIdentity();
   TlsIdentity(const TlsIdentity&) = delete;
   TlsIdentity& operator=(const TlsIdentity&) = delete;
+
+  // Replaces Credentials::authority, for the sessions that begin from now on.
+  void trust(const std::string& authorities);
+  // `handler` is called whenever a session fails, on that session's thread.
+  void on_failure(std::function<void()> handler);
 
   // Whether the certificate is a server's and, unless `host` is empty, valid for that host.
   bool may_serve(const std::string& host) const;

@@ -128,6 +128,27 @@ TEST_F(TlsTest, IdentitiesInMemoryAdmitOnlyTheirOwnAuthority) {
   EXPECT_EQ(talk(in_memory(ours, {})), "xxxxx");
 }
 
+TEST_F(TlsTest, TheAuthorityOfReadersMakesClientsButNoServers) {
+  const Authority writer = derive_authority("w", "one"), readers = derive_authority("r", "two");
+  const auto of = [&](const Authority& issuer) {
+    Credentials credentials = issue_credentials(issuer, "x", {"127.0.0.1"}, std::nullopt).value();
+    credentials.authority = writer.certificate;
+    return TlsIdentity::of(credentials, readers.certificate).value();
+  };
+  server_identity = of(readers);
+  EXPECT_THAT(talk(of(writer)), HasSubstr("purpose"));
+  const auto server = of(writer);
+  server_identity = server;
+  EXPECT_EQ(talk(of(readers)), "xxxxx");
+
+  const Authority rotated = derive_authority("w", "three");
+  EXPECT_THAT(talk(of(rotated)), HasSubstr("TLS: "));
+  server->trust(writer.certificate + rotated.certificate);
+  EXPECT_EQ(talk(of(rotated)), "xxxxx");
+  EXPECT_EQ(talk(of(writer)), "xxxxx");
+  EXPECT_EQ(derive_authority("w", "one").certificate, writer.certificate);
+}
+
 TEST_F(TlsTest, QuestionsThatWaitedForABacklogAreAllAnswered) {
   constexpr int questions = 20;
   AsioTransport server(executor, random, {.tls = server_identity});

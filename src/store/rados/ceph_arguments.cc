@@ -80,4 +80,18 @@ void make_ceph_environment_absolute() {
   rewrite_variable("CEPH_ARGS", with_absolute_paths);
 }
 
+std::string key_in_keyring(const std::string& text, const std::string& user) {
+  std::string section, key;
+  for (const auto& whole_line : absl::StrSplit(text, '\n')) {
+    std::string line(whole_line.substr(0, whole_line.find_first_of("#;")));
+    std::erase_if(line, [](char c) {
+      return std::string_view(" \t\r\"'").find(c) != std::string_view::npos;
+    });
+    if (line.starts_with('[')) section = line;
+    if (section == "[" + user + "]" && line.starts_with("key=")) key = line.substr(4);
+  }
+  // What is left of a key that is continued on the next line could be guessed.
+  return key.ends_with('\\') ? "" : key;
+}
+
 }  // namespace plumeria::stores

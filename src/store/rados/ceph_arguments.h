@@ -17,4 +17,7 @@ CephArguments parse_ceph_arguments(const std::string& text);
 // Returns `text` with the relative paths of configuration, keyring and key file made absolute.
 std::string with_absolute_paths(const std::string& text);
 
+// The key of `user`, such as "client.admin", in the text of a keyring; empty if it has none.
+std::string key_in_keyring(const std::string& text, const std::string& user);
+
 }  // namespace plumeria::stores

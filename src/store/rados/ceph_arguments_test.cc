@@ -29,5 +29,13 @@ TEST(CephArguments, OnlyRelativePathsAreChanged) {
                 ",/k,$home/k --key=AQ==");
 }
 
+TEST(CephKeyring, TheKeyIsThatOfTheUsersSection) {
+  const std::string text =
+      "[client.a]\n\tkey = AQ/a==\n#key = old\n[client.ab]\r\nkey=\"AQ+b==\" ; new\r\n";
+  EXPECT_EQ(key_in_keyring(text, "client.a"), "AQ/a==");
+  EXPECT_EQ(key_in_keyring(text, "client.ab"), "AQ+b==");
+  EXPECT_EQ(key_in_keyring(text, "client.b"), "");
+}
+
 }  // namespace
 }  // namespace plumeria::stores

@@ -1,5 +1,6 @@
 #include "store/rados/ceph_client.h"
 
+#include <absl/strings/ascii.h>
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
@@ -12,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "os/file/host_file.h"
 #include "store/rados/bridge.h"
 #include "store/rados/ceph_arguments.h"
 
@@ -90,16 +92,38 @@ void CephClient::apply(const CephOptions& options) {
   if (options.encrypts && has_key()) {
     set("ms_client_mode", "secure");
     set("ms_mon_client_mode", "secure");
+    secret_ = read_secret();
+  } else if (options.encrypts) {
+    set("auth_client_required", "none");  // A key that appears just now must not let it in.
+    secret_ = "";
   }
 }
 
 bool CephClient::has_key() {
   if (!absl::StrContains(setting("auth_client_required"), "cephx")) return false;
-  if (!setting("key").empty() || !setting("keyfile").empty()) return true;
+  return !setting("key").empty() || !setting("keyfile").empty() || !readable_keyring().empty();
+}
+
+std::string CephClient::readable_keyring() {
   const std::vector<std::string> keyrings =
       absl::StrSplit(setting("keyring"), absl::ByAnyChar(",; \t"));
-  return std::ranges::any_of(
+  const auto found = std::ranges::find_if(
       keyrings, [](const std::string& path) { return ::access(path.c_str(), R_OK) == 0; });
+  return found == keyrings.end() ? "" : *found;
+}
+
+// librados does not tell which key it uses, so this looks in the same places, in the same order.
+std::optional<std::string> CephClient::read_secret() {
+  const auto text_in = [](const std::string& path) {
+    constexpr std::size_t size_max = 16u << 20;
+    return std::string(as_text(os::read_file(path, size_max).value_or(Bytes())));
+  };
+  std::string secret = setting("key");
+  if (secret.empty()) secret = text_in(setting("keyfile"));
+  if (secret.empty()) secret = key_in_keyring(text_in(readable_keyring()), user_);
+  absl::StripAsciiWhitespace(&secret);
+  if (secret.empty()) return std::nullopt;
+  return secret;
 }
 
 void CephClient::set(const char* name, const std::string& value) {

@@ -35,6 +35,7 @@ class CephClient {
   const std::string& user() const { return user_; }          // such as "client.admin"
   const std::string& monitors() const { return monitors_; }  // for messages
 
+  CephKey key() const { return {user_, secret_}; }
   // Tells where the client's current OSD map puts a name.
   Place placement();
 
@@ -55,12 +56,16 @@ class CephClient {
   void apply(const CephOptions& options);
   // Whether the configuration names a key, or a keyring that can be read, and lets cephx use it.
   bool has_key();
+  // The first keyring of the configuration that can be read; empty if there is none.
+  std::string readable_keyring();
+  std::optional<std::string> read_secret();
   void set(const char* name, const std::string& value);
   std::string setting(const char* name);
   Error lacks_capability(const std::string& action) const;
 
   const RadosUrl url_;
   std::string user_, monitors_;
+  std::optional<std::string> secret_;
   // The first two are destroyed after librados has shut down.
   LentBuffers lent_buffers_;
   std::unique_ptr<librados::WatchCtx2> listener_;

@@ -239,6 +239,8 @@ class RadosStore final : public disk::ObjectStore {
 
   Task<Result<disk::Usage>> usage() override { return on_thread(ask_usage); }
 
+  CephKey key() const { return client_->key(); }
+
   Task<Status> check_may_fence() {
     Future<Status> done = bridge_.run_within(
         timeout_,
@@ -359,6 +361,10 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
 
 Task<Status> check_may_fence(disk::ObjectStore& store) {
   return dynamic_cast<RadosStore&>(store).check_may_fence();
+}
+
+CephKey key_of(const disk::ObjectStore& store) {
+  return dynamic_cast<const RadosStore&>(store).key();
 }
 
 // An address is IP:0/NONCE. An IPv6 address is in brackets, and the protocol may come first.

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -56,6 +57,15 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
 // Errc::access unless the user may write to the namespace and may blocklist, which a coordinator
 // needs. Leaves no object. Requires: `store` came from connect_to_pool().
 Task<Status> check_may_fence(disk::ObjectStore& store);
+
+struct CephKey {
+  std::string user;  // such as "client.admin"
+  // As in a keyring. Empty if the cluster lets everybody in, and nothing if it was not found.
+  std::optional<std::string> secret;
+};
+// The key with which `store` has authenticated.
+// Requires: `store` came from connect_to_pool(), with CephOptions::encrypts.
+CephKey key_of(const disk::ObjectStore& store);
 
 // The IP address from which `store` reaches the cluster, without brackets.
 // Requires: `store` came from connect_to_pool().

@@ -15,8 +15,9 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
           "the package libradospp-dev, and build again with -DPLUMERIA_RADOS=ON)");
 }
 
-// No store can have come from connect_to_pool(), which these two require.
+// No store can have come from connect_to_pool(), which these require.
 Task<Status> check_may_fence(disk::ObjectStore&) { std::abort(); }
+CephKey key_of(const disk::ObjectStore&) { std::abort(); }
 std::string local_ip_address(const disk::ObjectStore&) { std::abort(); }
 
 }  // namespace plumeria::stores

@@ -31,6 +31,7 @@ BEFORE = {
     "help": [],
     "mkfs": [],
     "destroy": [],
+    "upgrade": [],
     "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],
     "umount": [MOUNTED],
     "sync": [MOUNTED],
