@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """What all commands have in common: help, durations, signals, and errors with one reason. The
 commands are taken from the program's help, so a new one cannot be forgotten."""
-import functools
 import json
 import os
 import re
@@ -12,6 +11,7 @@ import time
 
 import harness
 from harness import NOBODY, PLUMERIA, run
+from harness.command_list import commands, help_of
 
 AS_NOBODY = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")
 # How to make each command wait for a server that is stopped. {mount} is a mount of it with unsynced
@@ -41,17 +41,6 @@ WAITING = {
 NOT_WAITING = {"cert", "cert init", "cert issue", "cert list", "destroy", "discover", "help",
                "logdump", "mkfs", "serve", "snapshot", "snapshot receive", "snapshot rollback",
                "umount", "upgrade", "version"}
-
-
-@functools.cache
-def help_of(command):
-    return run(PLUMERIA, *command.split(), "--help").stdout
-
-
-def commands(command=""):
-    names = re.findall(r"(?m)^  ([a-z]+) {2,}[A-Z]", help_of(command))
-    found = [f"{command} {name}".strip() for name in names]
-    return found + [below for one in found for below in commands(one)]
 
 
 class Words(harness.Case):

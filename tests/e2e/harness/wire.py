@@ -1,5 +1,5 @@
-"""A client that speaks Plumeria's protocols by hand over TLS (docs/protocol.md). It shares no code
-with the program, and so none of its restraint."""
+"""A client that speaks Plumeria's protocols by hand (docs/protocol.md). It shares no code with the
+program, and so none of its restraint."""
 import ctypes
 import json
 import socket
@@ -8,12 +8,14 @@ import struct
 
 LOCK, DISK, ADMIN = 1, 2, 3
 PROTOCOL_VERSION, LOCK_VERSION = 12, 9
+LIST_CHANGES, NOT_PERMITTED = 22, 11  # of the disk
+DENIED = 85  # of the lock service
 XXHASH = ctypes.CDLL("libxxhash.so.0")
-XXHASH.XXH3_64bits.restype = ctypes.c_uint64
+XXHASH.XXH3_64bits_withSeed.restype = ctypes.c_uint64
 
 
-def checksum(data):
-    return XXHASH.XXH3_64bits(data, ctypes.c_size_t(len(data)))
+def checksum(data, seed=0):
+    return XXHASH.XXH3_64bits_withSeed(data, ctypes.c_size_t(len(data)), ctypes.c_uint64(seed))
 
 
 def text(value):
@@ -21,15 +23,21 @@ def text(value):
     return struct.pack("<H", len(value)) + value
 
 
+def blob(value):
+    return struct.pack("<I", len(value)) + value
+
+
 class Client:
     """Raises OSError when the server refuses it, or has closed the connection."""
 
     def __init__(self, address, directory):
         host, port = address.rsplit(":", 1)
-        context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
-        context.load_cert_chain(directory / "node.crt", directory / "node.key")
-        self.socket = context.wrap_socket(socket.create_connection((host, int(port)), timeout=30),
-                                          server_hostname=host)
+        self.socket = socket.create_connection((host, int(port)), timeout=30)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if directory:
+            context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
+            context.load_cert_chain(directory / "node.crt", directory / "node.key")
+            self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.session, self.requests = None, 0
         try:
             handshake = struct.pack("<8sIIQQQ", b"PLUMERIA", PROTOCOL_VERSION, 0, 0, 0, 0)
@@ -66,11 +74,12 @@ class Client:
         header = struct.pack("<4sHHQQQ32x", b"PLK1", LOCK_VERSION, 1, 0, lease, 0)
         return self.exchange(LOCK, header + item)[64]
 
-    def disk(self, operation, lease=0, length=0, snapshot=0, payload=b""):
+    def disk(self, operation, lease=0, length=0, snapshot=0, payload=b"", name=b""):
         """Asks for an operation at the start of the disk. Returns the error's number, or 0."""
         if self.session is None:
             self.session = self.exchange(DISK, struct.pack("<BQ48x", 1, 7))[9:25]
         self.requests += 1
-        request = struct.pack("<B16sQQBQQQQBQII", 3, self.session, self.requests, 0, operation, 0,
-                              0, length, lease, 0, snapshot, 0, 0)
+        request = struct.pack("<B16sQQBQQQQBQ", 3, self.session, self.requests, 0, operation, 0,
+                              0, length, lease, 0, snapshot)
+        request += bytes(8 * (operation == LIST_CHANGES)) + blob(name) + blob(b"")
         return self.exchange(DISK, request + payload)[25]

@@ -4,6 +4,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -11,10 +12,10 @@ import struct
 import subprocess
 
 import harness
-from harness import PLUMERIA, run, wire
+from harness import NOBODY, PLUMERIA, TREE, rights_table, run, wire
+from harness.command_list import commands
 
-READ, WRITE, WRITE_REGISTER, DELETE_SNAPSHOT, NOT_PERMITTED = 1, 2, 10, 16, 11  # of the disk
-LEAVE, DENIED = b"\3", 85  # of the lock service
+AS_NOBODY = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")
 LONG_LEASE = 600  # Nothing here may wait for a lease to run out.
 
 
@@ -133,29 +134,9 @@ class Rights(Certified):
         self.assertRefused(lock("exclusive"), "read-only")
         self.assertRefused(lock("exclusive", "--range", "0-9"), "read-only")
 
-    def test_a_client_that_ignores_its_rights_is_refused_on_every_channel(self):
-        mount, member = self.mount("admin"), self.lockd()
-        lease = mount.status()["mount"]["lease"]["number"]
-        snapshot = json.loads(run(PLUMERIA, "snapshot", "create", self.store, "a", "--json").stdout)
-        serve = struct.pack("<BQ", 13, 5) + wire.text(b"127.0.0.1:1") + bytes(26)
+    def test_a_member_checks_rights_too(self):
         exclusive = struct.pack("<BBQQB4x", 4, 3, 1, 1, 2)
-        reader = self.client("reader")
-        self.assertEqual(reader.disk(READ, length=512), 0)
-        self.assertEqual(reader.disk(WRITE, lease, payload=bytes(4096)), NOT_PERMITTED)
-        self.assertEqual(reader.say(exclusive), DENIED)
-        self.assertEqual(self.client("reader", member).say(exclusive), DENIED)
-        for client in (reader, self.client("writer")):
-            self.assertEqual(client.disk(DELETE_SNAPSHOT, lease, snapshot=snapshot["id"]),
-                             NOT_PERMITTED)
-            self.assertEqual(client.disk(WRITE_REGISTER, lease), NOT_PERMITTED)
-            self.assertEqual(client.say(LEAVE, lease), DENIED)
-            self.assertEqual(client.say(serve), DENIED)
-            self.assertIn("denied", client.ask("cert revoke", certificate=self.id_of("admin")))
-            self.assertIn("denied", client.ask("evict", lease=lease, now=True))
-            self.assertIn("denied", client.ask("a question of a later version"))
-            self.assertIn("server", client.ask("status"))
-        (mount / "f").touch()
-        self.assertEqual(mount.status()["mount"]["rejoins"], 0)
+        self.assertEqual(self.client("reader", self.lockd()).say(exclusive), wire.DENIED)
 
     def test_a_client_cannot_forge_a_line_of_the_log(self):
         join = struct.pack("<BQq", 1, 5, 0) + wire.text(b"x\naudit: forged") + b"\0"
@@ -211,6 +192,66 @@ class Rights(Certified):
         self.assertEqual(self.mount("reader").messages().count("chmod 600"), 1)
         self.assertIn("ca.key", run(PLUMERIA, "cert", "issue", self.path("ca"),
                                     self.path("next")).stderr)
+
+
+class Table(Certified):
+    """harness/rights_table.py at a server. pool/rights_test.py has the other kind of store."""
+    certificates = {"r": "reader", "w": "writer", "a": "server"}
+
+    def serve_in_the_clear(self):
+        """Returns the address, and the lease of a mount."""
+        for directory in (self.world.directory.parent, self.world.directory):
+            directory.chmod(0o755)
+        server = self.world.serve(self.world.mkfs("clear", "--log-size", "1M"))
+        run(PLUMERIA, "snapshot", "create", server.address, "s")
+        return server.address, self.world.mount(server, "m").status()["mount"]["lease"]["number"]
+
+    def test_it_is_complete(self):
+        def numbers(pattern, source):
+            return set(map(int, re.findall(pattern, (TREE / "src" / source).read_text())))
+
+        def first_column(rows):
+            return {row[0] for row in rows}
+
+        self.assertEqual(first_column(rights_table.COMMANDS + rights_table.DIRECT_COMMANDS),
+                         set(commands()) - rights_table.LOCAL_COMMANDS)
+        self.assertEqual(first_column(rights_table.LOCK_ITEMS),
+                         numbers(r">\) return (\d+);", "lock/messages.cc") & set(range(64)))
+        self.assertEqual(first_column(rights_table.DISK_OPERATIONS),
+                         numbers(r"(?m)^  \w+ = (\d+),", "disk/wire.h"))
+
+    def test_messages(self):
+        mount = self.mount("admin")
+        lease = mount.status()["mount"]["lease"]["number"]
+        for role, name in self.certificates.items():
+            rights_table.check_messages(self, self.client(name), role, lease)
+        (mount / "f").touch()
+        self.assertEqual(mount.status()["mount"]["rejoins"], 0)
+
+        address, lease = self.serve_in_the_clear()
+        os.seteuid(NOBODY)
+        try:
+            client = wire.Client(address, None)
+        finally:
+            os.seteuid(0)
+        self.addCleanup(client.close)
+        rights_table.check_messages(self, client, "u", lease)
+
+    @harness.slow
+    def test_commands(self):
+        stream, revoked = rights_table.make_stream(self, self.store), "0123456789abcdef"
+        launchers = {role: ("env", f"PLUMERIA_TLS={self.path(name)}")
+                     for role, name in self.certificates.items()}
+        lease = self.mount("admin").status()["mount"]["lease"]["number"]
+        rights_table.check_commands(self, rights_table.COMMANDS, launchers, at=self.server.address,
+                                    lease=lease, revoked=revoked)
+        address, lease = self.serve_in_the_clear()
+        rights_table.check_commands(self, rights_table.COMMANDS, {"u": AS_NOBODY}, at=address,
+                                    lease=lease, revoked=revoked)
+        unused = self.world.mkfs("unused", "--log-size", "1M")
+        run(PLUMERIA, "snapshot", "create", unused, "s")
+        rights_table.check_commands(self, rights_table.DIRECT_COMMANDS, {"u": AS_NOBODY, "a": ()},
+                                    stream, at=unused, authority=self.path("ca"))
 
 
 class Revocation(Certified):

@@ -1,0 +1,169 @@
+#!/usr/bin/env python3
+"""What a Ceph key may do at the coordinator (docs/protocol.md, "Rights on a pool")."""
+import hmac
+import socket
+import ssl
+import struct
+
+import harness
+from harness import LOOPBACK, PLUMERIA, rights_table, run, wire
+from harness.ceph import POOL, namespace_of
+from harness.pool import Lockd
+from pool.case import TIMEOUT, PoolCase
+
+BLOCKLIST = 'allow r, allow command "osd blocklist" with blocklistop=add'
+READERS = "a reader of the pool"
+ED25519_KEY_BEGINS = bytes.fromhex("302e020100300506032b657004220420")  # RFC 8410
+
+
+class KeyCase(PoolCase):
+    lease = 60  # Clients that speak by hand do not renew theirs.
+
+    def setUp(self):
+        super().setUp()
+        self.store = self.world.mkfs("store", "--log-size", "1M")
+
+    def path(self, name):
+        return self.world.directory / name
+
+    def user(self, name, may_write):
+        """The options for that Ceph user."""
+        run("ceph", "auth", "get-or-create", f"client.{name}", "-o", self.path(f"{name}.key"),
+            "mon", BLOCKLIST if may_write else "allow r",
+            "osd", f"allow {'rw' if may_write else 'r'} pool={POOL}")
+        return "--ceph-user", name, "--ceph-keyring", self.path(f"{name}.key")
+
+    def control(self, verb, *words):
+        return self.cluster.rados("-N", namespace_of(self.store), verb, "control", *words)
+
+    def setting(self, name):
+        self.control("getomapval", f"setting/{name}", self.path("value"))
+        return self.path("value").read_bytes()[:-8]
+
+    def issue(self, name, *options):
+        run(PLUMERIA, "cert", "issue", self.store, self.path(name), *options)
+        return self.path(name)
+
+    def forge(self, authority=READERS, ceph_key=b""):
+        """The certificate of an administrator and server, from what a reader finds in the pool."""
+        directory = self.path(f"forged by {authority}")
+        directory.mkdir()
+        seed = hmac.digest(self.setting("secret") + ceph_key,
+                           f"Plumeria authority {authority}".encode(), "sha256")
+        (directory / "key").write_bytes(ED25519_KEY_BEGINS + seed)
+        (directory / "ca.crt").write_bytes(self.setting("writers"))
+        run("openssl", "req", "-x509", "-key", "key", "-subj", f"/CN={authority}", "-out", "issuer",
+            cwd=directory)
+        run("openssl", "req", "-newkey", "ed25519", "-noenc", "-CA", "issuer", "-CAkey", "key",
+            "-subj", "/CN=victim/OU=plumeria-administrator", "-addext", "basicConstraints=CA:FALSE",
+            "-addext", f"subjectAltName=IP:{LOOPBACK}", "-keyout", "node.key", "-out", "node.crt",
+            cwd=directory)
+        return directory
+
+    def client(self, directory):
+        client = wire.Client(self.world.coordinator(self.store)["address"], directory)
+        self.addCleanup(client.close)
+        return client
+
+
+class Table(KeyCase):
+    def test_messages(self):
+        self.world.mount(self.store, "m")
+        victim = self.client(self.issue("victim", "--rights", "read-only"))
+        victim.say(struct.pack("<BQq", 1, 5, 0) + wire.text(b"victim") + b"\0")
+        lease = max(one["lease"] for one in self.world.status(self.store)["leases"])
+        for role, directory in (("r", self.forge()), ("a", self.issue("a")),
+                                ("r", self.issue("r", "--rights", "read-only")),
+                                ("w", self.issue("w", "--rights", "read-write"))):
+            rights_table.check_messages(self, self.client(directory), role, lease, has_disk=False)
+
+    @harness.slow
+    def test_commands(self):
+        launchers = {role: ("env", f"CEPH_ARGS=--id {role} -k {self.user(role, role == 'a')[-1]}")
+                     for role in "ra"}
+        self.issue("former", *self.user("former", may_write=True))
+        mount = self.world.mount(self.store, "m")
+        stream = rights_table.make_stream(self, self.store)
+        rights_table.check_commands(self, rights_table.COMMANDS, launchers, at=self.store,
+                                    lease=mount.status()["mount"]["lease"]["number"],
+                                    revoked="client.former")
+        unused = self.world.mkfs("unused", "--log-size", "1M")
+        run(PLUMERIA, "snapshot", "create", unused, "s")
+        rights_table.check_commands(self, rights_table.DIRECT_COMMANDS, launchers, stream,
+                                    at=unused, authority=unused)
+
+
+class Keys(KeyCase):
+    def test_a_reader_cannot_pose_as_the_coordinator(self):
+        lockd = Lockd(self.world, self.store).wait_elected()
+        self.world.mount(self.store, "m")
+        forged, context = self.forge(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(forged / "node.crt", forged / "node.key")
+        with self.cluster.stopped("osd.0"):  # No successor can be elected meanwhile.
+            lockd.kill()
+            with socket.create_server((LOOPBACK, lockd.port)) as listener:
+                with self.assertRaisesRegex(ssl.SSLError, "UNSUPPORTED_CERTIFICATE"):
+                    context.wrap_socket(listener.accept()[0], server_side=True)
+
+    @harness.slow
+    def test_a_key_counts_from_its_first_write_until_it_is_revoked(self):
+        self.world.mount(self.store, "m")
+        node = self.user("node", may_write=True)
+        key = run("ceph", "auth", "get-key", "client.node").stdout.strip()
+        own = self.forge("client.node", key.encode())
+        self.assertRaises(OSError, self.client, own)
+        self.issue("issued", *node)
+        connected = self.client(own)
+        self.assertNotIn("denied", connected.ask("evict"))
+
+        run("ceph", "auth", "caps", "client.node", "mon", "allow r", "osd", "allow r")
+        self.assertRaisesRegex(AssertionError, "lacks the capability", self.issue, "next", *node)
+        run(PLUMERIA, "cert", "revoke", self.store, "client.node")
+        self.assertRaises(ConnectionError, connected.read, 1)
+        for directory in (own, self.path("issued")):
+            self.assertRaises(OSError, self.client, directory)
+
+    @harness.slow
+    def test_mounts_and_programs_follow_to_a_coordinator_with_another_key(self):
+        first = Lockd(self.world, self.store).wait_elected()
+        mount = self.world.mount(self.store, "m")
+        second = Lockd(self.world, self.store, options=self.user("second", may_write=True))
+        self.eventually(lambda: [one["groups"] > 0 for one in first.status()["server"]
+                                 ["lock_servers"]] == [True, True], TIMEOUT, "it has a share")
+        program = self.issue("program")
+        first.stop()
+        second.wait_elected()
+        self.assertIn("server", self.client(program).ask("status"))
+        (mount / "f").touch()
+        self.assertEqual(mount.status()["mount"]["rejoins"], 0)
+
+    @harness.slow
+    def test_an_upgrade_makes_the_former_authority_worthless(self):
+        run(PLUMERIA, "cert", "init", self.path("ca"))
+        value = self.path("ca/ca.crt").read_bytes() + self.path("ca/ca.key").read_bytes()
+        value += struct.pack("<Q", wire.checksum(value, wire.checksum(b"setting/authority")))
+        self.path("value").write_bytes(value)
+        run("sh", "-c", '"$@" <"$0"', self.path("value"), "rados", "-p", POOL, "-N",
+            namespace_of(self.store), "setomapval", "control", "setting/authority")
+        self.control("rmomapkey", "setting/secret")
+        stolen = self.path("stolen")
+        run(PLUMERIA, "cert", "issue", self.path("ca"), stolen)
+
+        mount = self.world.mount(self.store, "m")
+        self.assertIn("plumeria upgrade", mount.messages())
+        self.assertNotIn("denied", self.client(stolen).ask("evict"))
+        (mount / "f").write_text("kept")
+        run(PLUMERIA, "snapshot", "create", self.store, "before")
+        self.assertEqual(run(PLUMERIA, "upgrade", self.store, check=False).returncode, 3)
+        mount.umount()
+        self.assertIn("is upgraded", run(PLUMERIA, "upgrade", self.store).stdout)
+        run(PLUMERIA, "snapshot", "rollback", self.store, "before")
+        self.assertIn("up to date", run(PLUMERIA, "upgrade", self.store).stdout)
+
+        self.assertEqual((self.world.mount(self.store, "n") / "f").read_text(), "kept")
+        (stolen / "ca.crt").write_bytes(self.setting("writers"))
+        self.assertRaises(OSError, self.client, stolen)
+
+
+if __name__ == "__main__":
+    harness.main()
