@@ -211,8 +211,8 @@ TEST_F(DataCacheTest, DataThatWereLostAreNotReadFromTheCache) {
   file.write(mebibyte, filled(page, 'a'));
   ASSERT_TRUE(cluster_.run(0, cluster_.kernel(0).fsync_directory("")));  // The log is not to fail.
   wait(100ms);
-  cluster_.disk().fail_next(DiskOperation::write, Errc::io);
-  wait(3s);
+  cluster_.disk().refuse_file_data(Errc::io);
+  wait(40s);
   ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 1u);
   ASSERT_EQ(cluster_.mount(0).status().rejoins, 0u);
   file.close();

@@ -93,18 +93,18 @@ TEST(FullDiskTest, SoAreThoseOfAWriteBackThatFailedHalfWay) {
   const std::size_t before = small_blocks_after_a_search();
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "grows", Bytes(60'000, std::byte{7}))));
   cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
-  EXPECT_EQ(small_blocks_after_a_search(), before);
-  EXPECT_EQ(cluster.run(0, kernel.stat("grows")).value().size, 1u);
+  EXPECT_EQ(small_blocks_after_a_search(), before + 15) << "those of the second attempt";
+  EXPECT_EQ(cluster.run(0, kernel.stat("grows")).value().size, 60'000u);
 }
 
-TEST(FullDiskTest, ANewFileThatLostItsDataCanBeRemovedThoughItsInodeHasNoPlace) {
+TEST(FullDiskTest, ANewFileWhoseDataAreRefusedCanBeRemovedThoughItsInodeHasNoPlace) {
   Cluster cluster({.mounts = 1});
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(10'000, std::byte{7}))));
   cluster.disk().set_capacity(cluster.disk().used_bytes());
   cluster.simulation().run_for(3s);
-  EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 0u);
+  EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 10'000u);
   EXPECT_TRUE(cluster.run(0, kernel.unlink("file")));
 }
 
@@ -122,7 +122,7 @@ TEST(FullDiskTest, WhatWentOutOfANewFileThatLosesItsDataIsGivenBack) {
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", Bytes(100, std::byte{7}), 4u << 20)));
   ASSERT_GT(cluster.disk().used_bytes(), before + (3u << 20));
   cluster.simulation().run_for(50ms);  // Nothing else is under way.
-  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  cluster.disk().refuse_file_data(Errc::no_space);
   EXPECT_EQ(cluster.run(1, other.fstat(file)).value().size, 1u);
   ASSERT_TRUE(cluster.run(1, other.close(file)));
   cluster.simulation().run_for(5s);

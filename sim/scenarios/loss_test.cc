@@ -41,17 +41,17 @@ TEST(LossTest, TheLogOfAMountThatEndsWithAnErrorIsReplayed) {
   EXPECT_THAT(cluster.check(), testing::IsEmpty());
 }
 
-// Mount 0 writes into "file", and the disk refuses that in the background. Returns the descriptor
-// that was written to, if it is to stay open.
-Descriptor have_data_refused(Cluster& cluster, bool stays_open, Duration wait = 3s) {
+// Mount 0 writes into "file", and the disk refuses that until it is given up. Returns the
+// descriptor that was written to, if it is to stay open.
+Descriptor have_data_refused(Cluster& cluster, bool stays_open, Duration wait = 40s) {
   Kernel& kernel = cluster.kernel(0);
   CHECK(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'a'))));
   const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
   CHECK(cluster.run(0, kernel.pwrite(file, 0, filled(100, 'b'))));
   if (!stays_open) CHECK(cluster.run(0, kernel.close(file)));
-  cluster.simulation().run_for(100ms);  // The log has nothing more to write.
-  cluster.disk().fail_next(DiskOperation::write, Errc::io);
+  cluster.disk().refuse_file_data(Errc::io);
   cluster.simulation().run_for(wait);
+  if (cluster.mount(0).status().losses_of_changes > 0) cluster.disk().refuse_file_data({});
   CHECK(cluster.mount(0).status().rejoins == 0);
   return file;
 }
@@ -68,13 +68,16 @@ struct RefusedDataTest : testing::Test {
   bool syncs(std::string path = "file", OpenFlags flags = to_write()) {
     return cluster.run(0, sync_file(&cluster.kernel(0), std::move(path), flags)).has_value();
   }
+  bool is_mended() {
+    return cluster.run(0, write_file(&cluster.kernel(0), "file", 0, filled(100, 'b'))).has_value();
+  }
   Cluster cluster{two_mounts()};
 };
 
 TEST_F(RefusedDataTest, AFileThatWasClosedTellsAtItsNextFsync) {
   have_data_refused(cluster, false);
   EXPECT_FALSE(syncs());
-  EXPECT_TRUE(syncs());
+  EXPECT_TRUE(is_mended());
 }
 
 TEST_F(RefusedDataTest, AlsoIfItsWriterClosedItLaterWithoutBeingTold) {
@@ -82,7 +85,7 @@ TEST_F(RefusedDataTest, AlsoIfItsWriterClosedItLaterWithoutBeingTold) {
   ASSERT_TRUE(cluster.run(0, cluster.mount(0).operations().readdir(fs::root_inode, 0, 10, true)));
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
   EXPECT_FALSE(syncs());
-  EXPECT_TRUE(syncs());
+  EXPECT_TRUE(is_mended());
 }
 
 TEST_F(RefusedDataTest, AlsoIfAReaderWasTold) {
@@ -94,7 +97,7 @@ TEST_F(RefusedDataTest, AlsoIfAReaderWasTold) {
   EXPECT_FALSE(cluster.run(0, kernel.pread(reader, 0, 100'000)));
   ASSERT_TRUE(cluster.run(0, kernel.close(reader)));
   EXPECT_FALSE(syncs());
-  EXPECT_TRUE(syncs());
+  EXPECT_TRUE(is_mended());
 }
 
 TEST_F(RefusedDataTest, TheyAreNotShownWhereTheyWereWritten) {
@@ -103,7 +106,7 @@ TEST_F(RefusedDataTest, TheyAreNotShownWhereTheyWereWritten) {
   ASSERT_TRUE(cluster.run(0, kernel.pwrite(file, 100'000, filled(1, 'b'))));
   ASSERT_TRUE(cluster.run(0, kernel.close(file)));
   ASSERT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'001u);
-  cluster.simulation().run_for(3s);
+  cluster.simulation().run_for(40s);
   EXPECT_EQ(cluster.run(0, kernel.stat("file")).value().size, 100'000u);
 }
 
@@ -112,14 +115,25 @@ TEST_F(RefusedDataTest, WhoLinksTheFileIntoPlaceIsTold) {
   EXPECT_FALSE(cluster.run(0, cluster.kernel(0).link("file", "final")));
 }
 
-// Makes a call while the write-back that fails is under way.
+// Makes a call while the last attempt at a write-back is under way. A first run tells when that is.
 template <class Call>
 bool succeeds_behind_refusal(Call call) {
-  Cluster cluster(
-      {.mounts = 1, .lease = 60s, .disk = {.flush_time_min = 900ms, .flush_time_max = 900ms}});
+  const ClusterOptions options{
+      .mounts = 1, .lease = 60s, .disk = {.flush_time_min = 900ms, .flush_time_max = 900ms}};
+  Duration lost_at{};
+  {
+    Cluster first(options);
+    first.start();
+    have_data_refused(first, true, 0s);
+    CHECK(first.simulation().run_until([&] { return first.mount(0).status().lost_files > 0; },
+                                       limit));
+    lost_at = first.simulation().now();
+  }
+  Cluster cluster(options);
   cluster.start();
   Kernel& kernel = cluster.kernel(0);
-  const Descriptor file = have_data_refused(cluster, true, 1500ms);
+  const Descriptor file = have_data_refused(cluster, true, 0s);
+  cluster.simulation().run_for(lost_at - 300ms - cluster.simulation().now());
   CHECK(cluster.mount(0).status().lost_files == 0);
   return cluster.run(0, call(cluster.mount(0).operations(), kernel.inode_of(file))).has_value();
 }
@@ -159,7 +173,15 @@ TEST_F(RefusedDataTest, AWriterWhoWasToldIsNotToldAgain) {
   const Descriptor file = have_data_refused(cluster, true);
   EXPECT_FALSE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1, 'c'))));
   ASSERT_TRUE(cluster.run(0, cluster.kernel(0).close(file)));
-  EXPECT_TRUE(syncs());
+  EXPECT_TRUE(is_mended());
+}
+
+TEST_F(RefusedDataTest, ASyncIsToldUnderTheNextLeaseToo) {
+  have_data_refused(cluster, false);
+  EXPECT_FALSE(syncs());
+  lose_lease_of_mount_0(cluster, cluster.kernel(1).chmod("file", 0600));
+  EXPECT_FALSE(cluster.run(0, cluster.kernel(0).sync()));
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).sync()));
 }
 
 TEST_F(RefusedDataTest, AFileThatIsWrittenAnewLacksNothing) {

@@ -75,6 +75,19 @@ TEST_F(NamelessTest, StaysWithTheNameThatItGot) {
   expect_clean();
 }
 
+TEST_F(NamelessTest, GetsItsNameUnderANewLease) {
+  make_file(O_RDWR);
+  ASSERT_TRUE(cluster_.run(0, operations().fsync(inode_, false)));
+  cluster_.disk().fail_next(DiskOperation::flush, Errc::io);
+  (void)cluster_.run(0, cluster_.kernel(0).mkdir("d", 0755));
+  cluster_.simulation().run_for(retries);
+  ASSERT_EQ(cluster_.mount(0).status().rejoins, 1u);
+  EXPECT_TRUE(link("named"));
+  release_and_wait();
+  EXPECT_EQ(cluster_.run(1, cluster_.kernel(1).stat("named")).value().size, 100'000u);
+  expect_clean();
+}
+
 TEST_F(NamelessTest, MadeWithExclGetsNoName) {
   make_file(O_RDWR | O_EXCL);
   EXPECT_EQ(link("named").error().code, Errc::no_entry);

@@ -135,7 +135,7 @@ TEST_F(PoolCostsTest, DataThatAFullPoolRefusesInTheBackgroundFailTheFsyncWithNoS
   write("file", 100'000);
   pool().set_quota(pool().used_bytes());
   cluster_.simulation().run_for(3s);
-  ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 1u);
+  ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 0u);
   const Descriptor file = cluster_.run(0, a().open("file", OpenFlags{}, 0)).value();
   const Status synced = cluster_.run(0, a().fsync(file));
   ASSERT_FALSE(synced);

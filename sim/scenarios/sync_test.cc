@@ -119,9 +119,9 @@ TEST_F(SyncTest, AFileStillReportsItsLossAfterASyncHasDoneSo) {
   Kernel& kernel = cluster.kernel(0);
   ASSERT_TRUE(cluster.run(0, write_file(&kernel, "file", 0, filled(100'000, 'b'))));
   write_unsynced("file");
-  cluster.simulation().run_for(100ms);  // The log has nothing more to write.
-  cluster.disk().fail_next(DiskOperation::write, Errc::io);
-  cluster.simulation().run_for(3s);
+  cluster.disk().refuse_file_data(Errc::io);
+  cluster.simulation().run_for(40s);
+  cluster.disk().refuse_file_data({});
   ASSERT_FALSE(cluster.run(0, kernel.sync()));
   const Descriptor file = cluster.run(0, kernel.open("file", to_write(), 0)).value();
   EXPECT_FALSE(cluster.run(0, kernel.fsync(file)));
@@ -133,7 +133,7 @@ TEST_F(SyncTest, AFileThatTheDiskRefusesDoesNotKeepNamesFromBecomingDurable) {
   cluster.simulation().run_for(3s);
   write_unsynced("file");
   ASSERT_TRUE(cluster.run(0, kernel.mkdir("directory", 0755)));
-  cluster.disk().fail_next(DiskOperation::write, Errc::no_space);
+  cluster.disk().refuse_file_data(Errc::no_space);
   ASSERT_FALSE(cluster.run(0, kernel.sync()));
   cluster.crash_mount(0);
   EXPECT_TRUE(cluster.run(1, cluster.kernel(1).stat("directory")));

@@ -360,6 +360,28 @@ TEST(TransferTest, AHolderThatLosesItsLeaseLosesOnlyWhatItHasAdded) {
   EXPECT_EQ(stage.read(first), written);
 }
 
+TEST(TransferTest, ALostCopyIsNotBlamedOnALaterFileOfTheSameNumber) {
+  Stage stage;
+  Cluster& cluster = stage.cluster;
+  const auto number = [&] { return cluster.run(plain, cluster.kernel(plain).stat("file"))->inode; };
+  const InodeNumber former = number();
+  stage.hand_over();
+  stage.play(Actor(plain).unlink("file"));
+  cluster.simulation().run_for(3s);
+  stage.play(Actor(plain).touch("file"));
+  for (int i = 0; i < 1000 && number() != former; ++i) {
+    stage.play(Actor(plain).rename("file", absl::StrCat(i)));
+    stage.play(Actor(plain).touch("file"));
+  }
+  ASSERT_EQ(number(), former);
+  ASSERT_EQ(stage.counters(first).deltas_kept, 1u);
+  cluster.network().cut_both("mount1", "server");
+  cluster.simulation().run_for(10s);
+  cluster.network().heal();
+  stage.wait_until([&cluster] { return losing::has_joined_again(cluster, first); });
+  stage.play(fsync_by(first));
+}
+
 TEST(TransferTest, ALockServerThatRestartsGetsTheDeltaFromItsSender) {
   const Scenario scenario = [](Stage& stage) {
     stage.hand_over();
@@ -469,15 +491,15 @@ TEST(TransferTest, ADeltaThatTheDiskRefusesIsCommittedLater) {
 }
 
 // The mount that waits has pinned the directory, in which somebody may want to make room.
-TEST(TransferTest, ADeltaThatTheDiskKeepsRefusingFailsTheMountsThatCannotTakeIt) {
+TEST(TransferTest, ADeltaThatTheDiskKeepsRefusingIsGivenUpForAMountThatCannotTakeIt) {
   Stage stage(with_usual_write_back());
   Cluster& cluster = stage.cluster;
   hand_over_and_fill_disk(stage);
   const Duration began = cluster.simulation().now();
-  EXPECT_THAT(stage.read(plain), testing::HasSubstr("the disk refuses"));
+  EXPECT_EQ(stage.read(plain), original);
   EXPECT_LT(cluster.simulation().now() - began, 10s);
   cluster.disk().set_capacity(1ull << 40);
-  EXPECT_EQ(stage.read(plain), "a10000,b10000");
+  EXPECT_FALSE(cluster.run(plain, sync_file(&cluster.kernel(plain), /*data_only=*/false)));
   EXPECT_EQ(cluster.mount(plain).status().rejoins, 0u);
   stage.expect_sound();
 }

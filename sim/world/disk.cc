@@ -149,6 +149,7 @@ Status SimDisk::admission(std::uint64_t operation, LeaseNumber lease, Address at
   }
   InFlight& state = in_flight_.at(operation);
   if (takes_space) {
+    if (data_refusal_ && place_of(at) == Place::file_data) return fail(*data_refusal_, name_);
     const std::uint64_t missing = blocks_missing(at, length);
     const std::uint64_t blocks = options_.capacity / block_size;
     if (missing > 0 && used_blocks_ + reserved_blocks_ + missing > blocks) {

@@ -105,6 +105,8 @@ class SimDisk {
   bool call_failure_off() { return std::exchange(planned_failure_, {}).has_value(); }
   // Sets the rates of random errors, per million operations. Zero them to let a run heal.
   void set_error_rates(std::uint32_t reads, std::uint32_t writes, std::uint32_t flushes);
+  // Fails every write of file data with `code`, while logs and metadata are still written.
+  void refuse_file_data(std::optional<Errc> code) { data_refusal_ = code; }
   void set_capacity(std::uint64_t bytes) { options_.capacity = bytes; }
 
   // For tests and checkers: outside of time, without effect on the trace.
@@ -217,6 +219,7 @@ class SimDisk {
   std::map<LeaseNumber, std::uint64_t> admitted_in_flight_;
   std::map<LeaseNumber, std::vector<Callback>> waiting_fences_;
   std::map<DiskOperation, std::pair<Errc, std::uint32_t>> planned_errors_;
+  std::optional<Errc> data_refusal_;
   std::map<LeaseNumber, LeaseCount> counts_;
   std::vector<Node*> machine_nodes_, known_nodes_;  // in the order of their first open()
   struct PlannedCut {

@@ -18,7 +18,10 @@
 // 152  u64 segment_bytes       space of the data segment at the last commit; for st_blocks alone
 // 160  u64 small[16]           small block of each of the first 16 pages; 0: none
 // 288  u32 more_xattr_blocks   behind the first; for st_blocks alone
-// 292  reserved to 320
+// 292  u32 refusals            sets of changes that the disk has refused, and that the file lacks
+// 296  u16 loss_epoch          counts how often lost changes were cleared from `refusals`
+// 298  u16 was_disk_full       1: the last refusal was for lack of space
+// 300  reserved to 320
 // 320  inline area, up to the inode's size
 //
 // A page (4 KiB) of a regular file is in the inline area if inline_length > 0 or nothing else holds
@@ -60,6 +63,9 @@ class InodeView {
   std::int64_t btime() const { return at<std::int64_t>(96); }
   std::uint64_t xattr_block() const { return at<std::uint64_t>(104); }
   std::uint32_t more_xattr_blocks() const { return at<std::uint32_t>(288); }
+  std::uint32_t refusals() const { return at<std::uint32_t>(292); }
+  std::uint16_t loss_epoch() const { return at<std::uint16_t>(296); }
+  bool was_disk_full() const { return at<std::uint16_t>(298) != 0; }
   std::uint64_t data_segment() const { return at<std::uint64_t>(112); }
   std::uint64_t parent() const { return at<std::uint64_t>(120); }
   std::uint64_t directory_root() const { return at<std::uint64_t>(128); }
@@ -113,6 +119,9 @@ class InodeEditor {
   void btime(std::int64_t v) { put(96, v); }
   void xattr_block(std::uint64_t v) { put(104, v); }
   void more_xattr_blocks(std::uint32_t v) { put(288, v); }
+  void refusals(std::uint32_t v) { put(292, v); }
+  void loss_epoch(std::uint16_t v) { put(296, v); }
+  void was_disk_full(bool v) { put(298, std::uint16_t{v}); }
   void data_segment(std::uint64_t v) { put(112, v); }
   void parent(std::uint64_t v) { put(120, v); }
   void directory_root(std::uint64_t v) { put(128, v); }

@@ -4,7 +4,8 @@ add_layer(fs
     attributes.cc broadcast.cc data/data.cc
     data/data_cache.cc data/data_holds.cc data/data_steps.cc data/fallocate.cc data/file_io.cc
     data/flusher.cc data/logged_data.cc data/lost_data.cc data/new_blocks.cc data/open_files.cc
-    data/write_back.cc data/deltas.cc data/transfers.cc data/range_choice.cc data/ranged_file.cc
+    data/write_back.cc data/deltas.cc data/refusals.cc
+    data/transfers.cc data/range_choice.cc data/ranged_file.cc
     data/ranged_files.cc
     file_locks.cc file_system.cc namespace/creation.cc namespace/directory.cc
     namespace/directory_renames.cc namespace/free_inode.cc namespace/held_inodes.cc

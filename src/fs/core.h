@@ -99,6 +99,14 @@ struct ReadersPin {
   Event answered;
 };
 
+// What is known of changes that the disk has refused (fs/data/refusals.h).
+struct Refusal {
+  Error why;                     // of the last attempt
+  TimePoint since;               // the first attempt
+  TimePoint next_retry{};        // in the background
+  std::uint32_t io_retries = 0;  // those after another error than Errc::no_space
+};
+
 // A regular file (or another inode) that is open here, or has data that the disk does not have yet.
 struct FileState {
   InodeNumber inode{};
@@ -128,6 +136,10 @@ struct FileState {
   TimePoint first_change{};      // of the oldest, on whichever mount
   LogPosition written_after{};   // the end of the log at the newest
 
+  std::unique_ptr<Refusal> refusal;  // null unless the disk has refused the changes
+  bool is_marked = false;            // the inode counts that refusal
+  std::uint16_t loss_epoch = 0;      // the handles need no report of losses of earlier epochs
+
   // The generation of the inode that was opened. If the inode has another, it was reclaimed.
   std::uint64_t generation = 0;
   std::uint32_t handles = 0, writers = 0;
@@ -148,6 +160,11 @@ struct FileState {
     left_inline = cut_tail = space_changed = has_holes = data_written = is_overdue = false;
     has_delta = is_written_here = has_unflushed = false;
     early_bytes = 0;
+    forget_refusal();
+  }
+  void forget_refusal() {
+    refusal.reset();
+    is_marked = false;
   }
   bool has_own_changes() const { return is_dirty() && (is_written_here || !has_delta); }
   // Whether a change has begun to rearrange the file on the disk, so that only a commit can end it.
@@ -161,6 +178,7 @@ struct FileState {
 class Allocator;
 class DataCache;
 class LoggedData;
+class LostData;
 class NewBlocks;
 class Orphans;
 class RangedFiles;
@@ -184,6 +202,7 @@ struct Core {
   DataCache* data_cache = nullptr;
   Orphans* orphans = nullptr;
   LoggedData* logged_data = nullptr;
+  LostData* lost_data = nullptr;
   NewBlocks* new_blocks = nullptr;
   RangedFiles* ranged_files = nullptr;
   // A flush shared by files that are written back in parallel. The disk syncs many segments at once

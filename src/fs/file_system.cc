@@ -64,6 +64,7 @@ FileSystem::FileSystem(World world, disk::VirtualDisk& disk, wal::Log& log,
   core_.data_cache = &data_cache_;
   core_.orphans = &orphans_;
   core_.logged_data = &logged_data_;
+  core_.lost_data = &lost_data_;
   core_.new_blocks = &new_blocks_;
   core_.ranged_files = &ranged_files_;
 }
@@ -124,6 +125,7 @@ Task<Status> FileSystem::stop() {
     rarely<"fs: a lock is revoked while the mount ends">();
     co_await sleep_for(core_.world, 1ms);
   }
+  if (!status) write_back_.report_unwritten();
   co_return status;
 }
 
@@ -166,7 +168,10 @@ Task<Result<Operations::LookupReply>> FileSystem::lookup(InodeNumber parent, std
   return lookup_.lookup(parent, std::move(name));
 }
 
-void FileSystem::forget(InodeNumber inode) { orphans_.use_ended(inode); }
+void FileSystem::forget(InodeNumber inode) {
+  lost_data_.forget_report(inode);
+  orphans_.use_ended(inode);
+}
 
 void FileSystem::postpone_revoke(InodeNumber inode, Duration time) {
   core_.clerk.postpone_revoke(inode_lock(inode), time);

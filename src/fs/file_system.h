@@ -144,9 +144,10 @@ class FileSystem : public Operations {
                                    Access access) override;
   Task<Status> fsync(InodeNumber inode, bool data_only) override;
   // Also waits some seconds for removed files to be freed. Needs neither the disk nor the lock
-  // server if everything is durable and freed already. Fails with Errc::io, once, if changes were
+  // server if everything is durable and freed already. Fails, once, if changes were
   // lost since the last call. Each file still reports its own loss.
   Task<Status> sync_everything() override;
+  std::uint64_t losses_synced() const override { return lost_data_.losses_synced(); }
   Task<Result<Covered<std::vector<DirectoryEntry>>>> readdir(InodeNumber inode,
                                                              std::uint64_t cookie, std::size_t max,
                                                              bool plus) override;
@@ -202,8 +203,11 @@ class FileSystem : public Operations {
   // After a lost lease, the next FileSystem adopts the handles and the losses of this one.
   std::vector<Handle> handles() const { return open_files_.handles(); }
   std::vector<Loss> losses() const { return lost_data_.losses(file_locks_.locked_files()); }
-  void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses) {
+  std::optional<Errc> unsynced_loss() const { return lost_data_.unsynced_loss(); }
+  void adopt(const std::vector<Handle>& handles, const std::vector<Loss>& losses,
+             std::optional<Errc> unsynced) {
     open_files_.adopt(handles, losses);
+    if (unsynced && !unsynced_loss()) lost_data_.count_loss(*unsynced);
     held_.protect_all();
   }
   // Records that changes of this file were lost. fs/data/lost_data.h says which calls then fail.

@@ -236,6 +236,8 @@ class Operations {
                                            Access access) = 0;
   virtual Task<Status> fsync(InodeNumber inode, bool data_only) = 0;
   virtual Task<Status> sync_everything() = 0;
+  // Grows when sync_everything() fails for changes that are lost, and not just unwritten so far.
+  virtual std::uint64_t losses_synced() const { return 0; }
 
   // Returns at most `max` entries after `cookie` (0: from the start), with "." and ".." first.
   // `plus` adds the attributes that can be had without waiting for other mounts. The pins cover the

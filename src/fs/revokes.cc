@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/ranged_files.h"
+#include "fs/data/refusals.h"
 
 namespace plumeria::fs {
 namespace {
@@ -67,9 +68,13 @@ Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
     while (holds_.has_unpinned(inode)) co_await holds_.next_change();
     holds_.begin_write_back(inode);
     const bool sends = transfers_.may_skip_commit(inode, keep);
-    Task<Status> committing = sends ? transfers_.prepare(inode) : write_back_.commit_or_lose(inode);
+    Task<Status> committing = sends ? transfers_.prepare(inode) : commit_for_release(inode);
     Status committed = co_await committing;
     holds_.end_write_back(inode);
+    if (!committed && committed.error().code == Errc::again) {
+      co_await sleep_for(core_.world, WriteBack::retry_pause);
+      continue;
+    }
     if (!committed) co_return committed;
     write_back_.notify_clean();
     core_.never_shared.erase(inode);
@@ -91,6 +96,17 @@ Task<Status> Revokes::write_back_inode(InodeNumber inode, Mode keep) {
     if (keep == Mode::none) core_.clean_tails.erase(inode);
     co_return Status();
   }
+}
+
+// Errc::again if the disk refuses changes that are still worth another attempt.
+Task<Status> Revokes::commit_for_release(InodeNumber inode) {
+  CO_TRY_STATUS(co_await write_back_.commit_or_keep(inode));
+  const FileState* file = core_.find_file(inode);
+  if (file == nullptr || !file->refusal) co_return Status();
+  CO_TRY(const bool travels, co_await transfers_.pass_on_refused(inode));
+  if (travels) co_return Status();
+  if (write_back_.keeps(*file->refusal, /*is_lock_wanted=*/true)) co_return fail(Errc::again);
+  co_return co_await write_back_.give_up(inode);
 }
 
 // Retires the file's logged data before another mount may change them.
@@ -123,11 +139,13 @@ Task<Status> Revokes::commit_files() {
 }
 
 Task<Status> Revokes::commit_dirty(InodeNumber inode) {
+  const Status ranged = co_await core_.ranged_files->commit(inode);
+  if (!ranged) co_return is_refusal(core_, ranged.error()) ? Status() : ranged;
   for (;;) {
     if (!core_.needs_commit(inode)) co_return Status();
     auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
     if (pin) {
-      CO_TRY_STATUS(co_await write_back_.commit_or_lose(inode));
+      CO_TRY_STATUS(co_await write_back_.commit_or_keep(inode));
       core_.forget_if_idle(inode);
       co_return Status();
     }

@@ -35,6 +35,7 @@ class Revokes {
 
  private:
   Task<Status> write_back_inode(InodeNumber inode, Mode keep);
+  Task<Status> commit_for_release(InodeNumber inode);
   Task<Status> retire_logged_data(InodeNumber inode);
   Task<Status> prepare_for_snapshot();
   Task<Status> commit_files();

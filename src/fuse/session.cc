@@ -154,8 +154,8 @@ Task<void> Session::flush_mappings() {
   if (CacheParts* parts = cache_.parts()) co_await parts->flush_mappings();
 }
 
-Task<Status> Session::sync() {
-  return dispatcher_ != nullptr ? dispatcher_->sync() : operations_->sync_everything();
+Task<Status> Session::sync(std::uint32_t uid) {
+  return dispatcher_ != nullptr ? dispatcher_->sync(uid) : operations_->sync_everything();
 }
 
 bool Session::is_connected() {

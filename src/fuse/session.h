@@ -79,7 +79,8 @@ class Session {
   // Has the kernel write what mappings have changed, which abort() would lose.
   Task<void> flush_mappings();
   // Makes everything durable, as syncfs(2) does where it reaches the daemon. Requires: start().
-  Task<Status> sync();
+  // A loss is reported once to each user.
+  Task<Status> sync(std::uint32_t uid);
   bool receives_syncfs() { return connection_.device().syncfs_route() != SyncfsRoute::none; }
   // Whether MountPoint::wants_idmap was granted. Requires: start().
   bool allows_idmap() const;

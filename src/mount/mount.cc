@@ -407,6 +407,7 @@ Task<void> Mount::State::rejoin() {
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   std::vector<fs::Handle> handles = scope->file_system->handles();
   const std::vector<fs::Loss> lost_files = scope->file_system->losses();
+  const std::optional<Errc> unsynced_loss = scope->file_system->unsynced_loss();
   for (const fs::Loss& lost : lost_files) {
     if (lost.of_changes) {
       lost_paths.report(lost.inode, absl::StrCat("lease ", raw(lease), " has ended"));
@@ -457,7 +458,7 @@ Task<void> Mount::State::rejoin() {
   if (scope == nullptr) co_return co_await invalidate_rest(invalidated_all);
   const std::set<fs::HandleId> released = proxy.take_released();
   std::erase_if(handles, [&](const fs::Handle& handle) { return released.contains(handle.id); });
-  scope->file_system->adopt(handles, lost_files);
+  scope->file_system->adopt(handles, lost_files, unsynced_loss);
   for (fs::InodeNumber inode : proxy.take_refused()) scope->file_system->note_lost(inode);
   ++rejoins;
   log_warning(absl::StrCat(options.label, ": joined again with a new lease; ",

@@ -27,7 +27,8 @@ Task<R> one_after_the_other(Task<void> first, Task<R> second) {
 }
 
 bool has_lost_changes(const FileSystem& file_system) {
-  return std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
+  return file_system.unsynced_loss() ||
+         std::ranges::any_of(file_system.losses(), &fs::Loss::of_changes);
 }
 
 }  // namespace
@@ -322,7 +323,9 @@ Task<Status> ReconnectingProxy::sync_everything() {
   if (ended_) co_return fail(Errc::shut_down);
   if (FileSystem* const file_system = file_system_) {
     ++running_;
+    const std::uint64_t before = file_system->losses_synced();
     const Status synced = co_await file_system->sync_everything();
+    losses_synced_ += file_system->losses_synced() - before;
     if (--running_ == 0) changed_.notify_all();
     if (synced || (file_system_ == file_system && synced.error().code != Errc::lost)) {
       co_return synced;

@@ -113,6 +113,7 @@ class ReconnectingProxy : public fs::Operations {
   // Never waits for the next lease. What was not durable under the last one is lost, and that is
   // reported as Errc::io.
   Task<Status> sync_everything() override;
+  std::uint64_t losses_synced() const override { return losses_synced_; }
   Task<Result<fs::Covered<std::vector<fs::DirectoryEntry>>>> readdir(fs::InodeNumber inode,
                                                                      std::uint64_t cookie,
                                                                      std::size_t max,
@@ -154,6 +155,7 @@ class ReconnectingProxy : public fs::Operations {
   fs::FileSystem* previous_ = nullptr;
   bool previous_lost_changes_ = false;
   std::uint64_t running_ = 0;
+  std::uint64_t losses_synced_ = 0;
   bool paused_ = false;  // by pause_and_commit()
   bool ended_ = false;
   std::optional<Error> refusal_;  // the result of all calls while nothing serves

@@ -209,8 +209,10 @@ Task<nlohmann::json> answer_sync(Mounted& mounted) {
   co_return answer;
 }
 
-Task<nlohmann::json> answer_syncfs(Mounted& mounted) {
-  const Status synced = co_await mounted.session->sync();
+// Only root and the daemon's user can use the socket, so the question is trusted to say who asks.
+Task<nlohmann::json> answer_syncfs(Mounted& mounted, nlohmann::json question) {
+  const std::uint32_t uid = question["is_root"] == true ? 0 : os::user_id();
+  const Status synced = co_await mounted.session->sync(uid);
   nlohmann::json answer = nlohmann::json::object();
   if (!synced) answer["error"] = synced.error().message();
   co_return answer;
@@ -310,8 +312,9 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   mounted.id_note = publish_daemon_id(address, daemon_id);
   mounted.admin.answer_with("sync", Right::read,
                             [&mounted](nlohmann::json) { return answer_sync(mounted); });
-  mounted.admin.answer_with("syncfs", Right::read,
-                            [&mounted](nlohmann::json) { return answer_syncfs(mounted); });
+  mounted.admin.answer_with("syncfs", Right::read, [&mounted](nlohmann::json question) {
+    return answer_syncfs(mounted, std::move(question));
+  });
   mounted.admin.answer_with("ceph", Right::read, [](nlohmann::json) {
     return Task<nlohmann::json>::ready(describe_ceph_access());
   });

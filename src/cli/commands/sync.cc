@@ -7,6 +7,7 @@
 #include "cli/command.h"
 #include "cli/runtime.h"
 #include "fuse/connection/mount_table.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::cli {
 namespace {
@@ -17,7 +18,8 @@ constexpr Duration sync_timeout = 365 * 24h;  // Like fsync(2), it waits for a s
 // for the mount cannot be interrupted. Callers who cannot use the socket go through the mount.
 Status sync_mount_of(const std::string& path) {
   TRY(const fuse::MountEntry mount, fuse::mount_containing(path));
-  const auto answer = ask(admin_address_of_connection(mount.connection), "syncfs", sync_timeout);
+  const nlohmann::json question{{"ask", "syncfs"}, {"is_root", os::user_id() == 0}};
+  const auto answer = ask(admin_address_of_connection(mount.connection), question, sync_timeout);
   if (!answer) {
     const Status synced = fuse::sync_through_mount(path);
     if (synced || !fuse::is_dead_mount(mount.directory)) return synced;
@@ -36,8 +38,8 @@ void add_sync(CLI::App& app, Exit& exit) {
       app.add_subcommand("sync", "Make everything durable that was written through a mount");
   command->footer(
       "As `sync -f PATH`, but on every kernel and with -o nosyncfs. It waits for a server that is\n"
-      "away only if something is not durable yet, and fails if changes were lost since the last\n"
-      "sync. What other mounts have written is synced there.\n"
+      "away only if something is not durable yet, and fails if changes were lost since this\n"
+      "user's last sync. What other mounts have written is synced there.\n"
       "  plumeria sync /mnt\n" +
       exit_codes());
   command->add_option("PATH", *path, "the mount point, or any path inside the mount")

@@ -17,6 +17,7 @@
 #include "fs/data/fallocate.h"
 #include "fs/data/logged_data.h"
 #include "fs/data/new_blocks.h"
+#include "fs/data/refusals.h"
 #include "fs/namespace/orphans.h"
 
 namespace plumeria::fs {
@@ -103,6 +104,7 @@ Result<LogPosition> log_inline(Core& core, FileState& file, const BlockRef& bloc
     editor.size(size);
   }
   edit_times(editor, file);
+  uncount_refusal(bytes, file);
   void_delta(bytes, file);
   return transaction.commit(reservation);
 }
@@ -183,6 +185,7 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
   }
   if (file.size) editor.size(*file.size);
   edit_times(editor, file);
+  uncount_refusal(bytes, file);
   void_delta(bytes, file);
   TRY(const LogPosition position, transaction.commit(reservation));
   if (with_data) {
@@ -195,6 +198,7 @@ Result<LogPosition> log_places(Core& core, FileState& file, const BlockRef& bloc
 // and no space was reserved or freed: then no record has to show it.
 bool is_placed(const InodeView& view, const FileState& file) {
   if (file.segment != 0 || file.left_inline || file.cut_tail || file.space_changed) return false;
+  if (file.refusal) return false;
   // Without a record, the delta would be applied again after a crash, over what was synced.
   if (file.has_delta && !planted(Fault::transfer_fdatasync_without_record)) return false;
   if (file.size && *file.size != view.size()) return false;
@@ -260,8 +264,8 @@ Task<Result<LogPosition>> commit_places(Core& core, FileState& file, BlockRef bl
   const bool clears_tail = file.dirty.end() > size;
   // The record makes all copies of a delta void, so it must not be durable before their bytes.
   const bool ends_delta = file.has_delta && !planted(Fault::transfer_record_before_flush);
-  const bool flushes =
-      (exposes || clears_tail || ends_delta) && !in_log && !planted(Fault::release_before_flush);
+  const bool flushes = (exposes || clears_tail || ends_delta || file.is_marked) && !in_log &&
+                       !planted(Fault::release_before_flush);
   Status written;
   if (flushes && writes.empty() && !plan.pages.empty()) {
     written = co_await core.new_blocks->write_and_flush(plan.blocks);
@@ -327,6 +331,7 @@ Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& bloc
     }
     editor.data_segment(0);
     editor.segment_bytes(0);
+    clear_refusals(bytes, &file);
   }
   const auto keep = static_cast<std::uint32_t>(std::min<std::uint64_t>(view.inline_length(), size));
   MutableByteView area = editor.inline_area();
@@ -368,6 +373,7 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
     file.left_inline = false;
     file.data_written = false;
     file.early_bytes = 0;
+    file.forget_refusal();
     for (std::uint64_t segment : segments) {
       if (segment != 0) core.orphans->look_at(Orphan{OrphanKind::segment, segment});
     }
@@ -378,9 +384,45 @@ Task<Status> shrink_data(Core& core, FileState& file, BlockRef block, std::uint6
 
 Task<Status> commit_and_forget(Core& core, InodeNumber inode) {
   rarely<"fs: a delta is committed before its inode changes">();
-  CO_TRY_STATUS(co_await commit_data(core, inode, SmallData::flushed));
+  Status done = co_await commit_data(core, inode, SmallData::flushed);
+  if (!done && is_refusal(core, done.error())) done = co_await mark_refused(core, core.file(inode));
   core.forget_if_idle(inode);
+  co_return done;
+}
+
+Task<Status> try_commit_data(Core& core, InodeNumber inode, SmallData small) {
+  if (core.keeps_delta(inode)) CO_TRY_STATUS(co_await load_delta(core, inode));
+  FileState* file = core.find_file(inode);
+  if (file == nullptr || !file->is_dirty()) co_return Status();
+  auto loaded = co_await core.load_inode(inode);
+  if (!loaded) co_return fail(std::move(loaded).error());
+  const BlockRef block = std::move(*loaded);
+  if (file->cut_tail) CO_TRY_STATUS(co_await give_back_tail(core, *file, block));
+  Result<LogPosition> position = LogPosition::none;
+  if (fits_inline(InodeView(block.bytes()), *file)) {
+    auto reservation = co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true);
+    if (!reservation) co_return fail(std::move(reservation).error());
+    position = log_inline(core, *file, block, *reservation);
+  } else {
+    position = co_await commit_places(core, *file, block, small);
+    if (!position && position.error().code == Errc::no_space && core.logged_data->holds_any()) {
+      // Then free blocks can be used that have space on the disk.
+      CO_TRY_STATUS(co_await core.logged_data->retire());
+      position = co_await commit_places(core, *file, block, SmallData::flushed);
+    }
+  }
+  if (!position) co_return fail(std::move(position).error());
+  become_clean(core, *file, *position);
   co_return Status();
+}
+
+// Takes back what a failed commit has arranged, if all data are still in memory. That frees the
+// space of the part that was written, and lets the changes travel.
+void undo_placement(Core& core, FileState& file) {
+  const BlockRef block = core.find_inode(file.inode);
+  if (!block || file.data_written || file.space_changed || file.space) return;
+  if (file.segment != 0) core.orphans->abandon(std::exchange(file.segment, 0));
+  if (file.dirty.covers(0, InodeView(block.bytes()).inline_length())) file.left_inline = false;
 }
 
 }  // namespace
@@ -473,7 +515,7 @@ Task<Status> truncate_data(Core& core, InodeNumber inode, std::uint64_t size) {
   // A clean file would be forgotten with its last handle, which may be closed meanwhile.
   touch(core, file, InodeView(block.bytes()));
   const std::uint64_t old = size_of(block.bytes(), &file);
-  if (size < old) {
+  if (size < old || (size == 0 && InodeView(block.bytes()).refusals() > 0)) {
     CO_TRY_STATUS(co_await shrink_data(core, file, block, size));
   } else if (size > old) {
     CO_TRY_STATUS(co_await clear_tail(core, file, block));
@@ -530,29 +572,14 @@ Task<Status> commit_delta(Core& core, InodeNumber inode) {
 }
 
 Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small) {
-  if (core.keeps_delta(inode)) CO_TRY_STATUS(co_await load_delta(core, inode));
+  const Status done = co_await try_commit_data(core, inode, small);
+  if (done || !is_refusal(core, done.error())) co_return done;
   FileState* file = core.find_file(inode);
-  if (file == nullptr || !file->is_dirty()) co_return Status();
-  auto loaded = co_await core.load_inode(inode);
-  if (!loaded) co_return fail(std::move(loaded).error());
-  const BlockRef block = std::move(*loaded);
-  if (file->cut_tail) CO_TRY_STATUS(co_await give_back_tail(core, *file, block));
-  Result<LogPosition> position = LogPosition::none;
-  if (fits_inline(InodeView(block.bytes()), *file)) {
-    auto reservation = co_await core.log.reserve(operation_log_bytes, /*for_revoke=*/true);
-    if (!reservation) co_return fail(std::move(reservation).error());
-    position = log_inline(core, *file, block, *reservation);
-  } else {
-    position = co_await commit_places(core, *file, block, small);
-    if (!position && position.error().code == Errc::no_space && core.logged_data->holds_any()) {
-      // Then free blocks can be used that have space on the disk.
-      CO_TRY_STATUS(co_await core.logged_data->retire());
-      position = co_await commit_places(core, *file, block, SmallData::flushed);
-    }
-  }
-  if (!position) co_return fail(std::move(position).error());
-  become_clean(core, *file, *position);
-  co_return Status();
+  if (file == nullptr || !file->is_dirty()) co_return done;
+  note_refusal(core, *file, done.error());
+  undo_placement(core, *file);
+  if (!file->is_marked) (void)co_await mark_refused(core, *file);  // The next attempt repeats it.
+  co_return done;
 }
 
 Task<Status> commit_before_next_record(Core& core, InodeNumber inode) {

@@ -46,7 +46,7 @@ enum class SmallData : std::uint8_t {
 };
 // Writes out what is dirty, then logs size, times and places as one record. Afterwards the file is
 // clean, but the record is durable only after a sync of the log, which the caller asks for if it
-// needs it.
+// needs it. Changes that the disk refuses stay dirty (fs/data/refusals.h).
 Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small);
 // Commits the file so that no later record of this mount survives a crash without all that has been
 // written to it. Unlike commit_data(), that includes overwrites, which costs a flush if there are
@@ -54,7 +54,8 @@ Task<Status> commit_data(Core& core, InodeNumber inode, SmallData small);
 Task<Status> commit_before_next_record(Core& core, InodeNumber inode);
 // Commits the file if it has adopted a delta. To be called before any other change of a regular
 // file's inode block, which would make the delta void, and before an allocation group is pinned.
-// After an error that change must not be made. Requires: the inode has been loaded.
+// If the disk refuses the delta's changes, they become this mount's own, which is no error. After
+// an error the inode must not be changed. Requires: the inode has been loaded.
 Task<Status> commit_delta(Core& core, InodeNumber inode);
 // The space to log for the file's segment with `size`, once its data have been sent.
 Task<std::uint64_t> space_of_segment(Core& core, const FileState& file, BlockRef block,

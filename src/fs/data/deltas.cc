@@ -5,6 +5,8 @@
 #include "fs/data/data.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/fallocate.h"
+#include "fs/data/lost_data.h"
+#include "fs/data/refusals.h"
 
 namespace plumeria::fs {
 namespace {
@@ -28,8 +30,12 @@ void adopt_delta(Core& core, const cache::Block& block) {
   const InodeNumber inode{name.number};
   if (const FileState* known = core.find_file(inode); known != nullptr && known->has_delta) return;
   const lock::Delta& delta = copy->delta;
+  const format::InodeView view(block.bytes());
   if (!is_delta_of(delta, block)) {
     rarely<"fs: a delta turns out to be void">();
+    if (view.generation() == delta.generation && view.refusals() > 0) {
+      core.lost_data->count_loss(cause_of(view));
+    }
     return core.clerk.deltas().drop(name);
   }
   rarely<"fs: a delta is adopted">();
@@ -37,7 +43,11 @@ void adopt_delta(Core& core, const cache::Block& block) {
   core.becomes_dirty(file);
   file.first_change = copy->first_change;
   file.has_delta = true;
-  if (delta.size != format::InodeView(block.bytes()).size()) file.size = delta.size;
+  if (view.refusals() > 0) {
+    file.is_marked = true;
+    file.refusal = std::make_unique<Refusal>(Refusal{{cause_of(view), ""}, copy->first_change});
+  }
+  if (delta.size != view.size()) file.size = delta.size;
   file.mtime = delta.mtime;
   file.ctime = delta.ctime;
   file.has_holes = delta.has_holes;
@@ -73,7 +83,7 @@ void end_delta(Core& core, FileState& file) {
 // If st_blocks is only a guess, the receiver would have to write the data in order to answer stat.
 bool fits_in_delta(const format::InodeView& view, const FileState& file) {
   return view.is_regular() && !file.has_reached_disk() && !is_space_guessed(view, file) &&
-         file.dirty.bytes() <= lock::delta_bytes_max &&
+         lost_changes(view, &file) == 0 && file.dirty.bytes() <= lock::delta_bytes_max &&
          file.dirty.runs().size() <= lock::delta_runs_max;
 }
 

@@ -14,6 +14,7 @@
 #include "fs/data/deltas.h"
 #include "fs/data/fallocate.h"
 #include "fs/data/ranged_files.h"
+#include "fs/data/refusals.h"
 
 namespace plumeria::fs {
 
@@ -97,7 +98,25 @@ Task<Result<WriteReply>> FileIo::write(InodeNumber inode, std::uint64_t offset, 
 
 Task<Result<WriteReply>> FileIo::write_mapped(InodeNumber inode, std::uint64_t offset,
                                               SharedBytes data, Access access) {
-  return write_as(WriteKind::mapped, inode, offset, std::move(data), nullptr, false, access, 0);
+  CO_TRY_STATUS(lost_data_.check_lost(inode));
+  const Result<WriteReply> written =
+      co_await write_as(WriteKind::mapped, inode, offset, data, nullptr, false, access, 0);
+  if (!written && (written.error().code == Errc::no_space || written.error().code == Errc::io)) {
+    CO_TRY_STATUS(co_await lose_mapped_page(inode, written.error().code, access));
+  }
+  co_return written;
+}
+
+// The kernel does not write the page again, and reports the error only on this machine.
+Task<Status> FileIo::lose_mapped_page(InodeNumber inode, Errc cause, Access access) {
+  CO_TRY(const DataHolds::Hold hold, co_await holds_.hold_data(inode, Mode::exclusive, access));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY_STATUS(core_.check_handles(block));
+  CO_TRY_STATUS(co_await commit_delta(core_, inode));
+  CO_TRY_STATUS(co_await mark_lost(core_, block, cause));
+  lost_data_.note_reported(block);
+  lost_data_.count_loss(cause);
+  co_return Status();
 }
 
 Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std::uint64_t offset,
@@ -123,6 +142,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
     has_space = co_await taking;
     if (!has_space && has_space.error().code != Errc::no_space) co_return fail(has_space.error());
   }
+  if (!has_space && !under_revoke) CO_TRY_STATUS(co_await core_.ranged_files->commit(inode));
   const std::uint64_t promised = has_space ? pages : 0;
   free_space_.begin_write(promised);
   const absl::Cleanup ended = [this, promised] { free_space_.end_write(promised); };
@@ -193,6 +213,7 @@ Task<Result<WriteReply>> FileIo::write_as(WriteKind kind, InodeNumber inode, std
   }
   const bool was_dirty = core_.file(inode).is_dirty();
   CO_TRY_STATUS(co_await write_data(core_, *block, reply.offset, std::move(data)));
+  lost_data_.note_written(inode);
   if (!was_dirty && write_back_.is_half_dirty()) write_back_.wake_flusher();
   if (joins) {
     CHECK(writing_behind_.contains(inode));
@@ -331,30 +352,51 @@ Task<Result<std::uint64_t>> FileIo::seek(InodeNumber inode, std::uint64_t offset
   co_return co_await seek_data(core_, inode, offset, hole);
 }
 
+// See LostData::report_marked(). This adopts a delta too. Requires: the inode's lock is held.
+Task<Result<bool>> FileIo::report_marked(InodeNumber inode) {
+  CO_TRY(const BlockRef block,
+         co_await core_.cache.get(format::inode_block(raw(inode)), inode_lock(inode)));
+  adopt_delta(core_, *block);
+  CO_TRY_STATUS(lost_data_.report_loss(inode));
+  co_return lost_data_.report_marked(block);
+}
+
+Task<Status> FileIo::commit_for_fsync(InodeNumber inode, bool data_only) {
+  if (data_only) {
+    CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+    CO_TRY(const bool is_rewritten, co_await report_marked(inode));
+    CO_TRY(const bool is_written, co_await write_placed_data(core_, inode, disk_is_remote_));
+    if (is_written && !is_rewritten) co_return Status();
+  }
+  // The commit's log space comes from the reserve. It queues with the other operations all the
+  // same, because it would starve them otherwise.
+  CO_TRY(wal::Reservation turn, co_await change_gate_.wait_for_log_space());
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  turn = {};
+  CO_TRY(const bool is_rewritten, co_await report_marked(inode));
+  CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
+  if (!is_rewritten) co_return Status();
+  CO_TRY_STATUS(co_await core_.log.sync_all());
+  CO_TRY(const BlockRef block, co_await core_.load_inode(inode));
+  co_return co_await unmark_lost(core_, block);
+}
+
 Task<Status> FileIo::fsync(InodeNumber inode, bool data_only) {
   CO_TRY_STATUS(lost_data_.report_loss(inode));
+  CO_TRY_STATUS(co_await core_.ranged_files->commit(inode));
   // Another mount may have changed the file. It makes that durable before it releases the lock, or
-  // the lock brings the changes here.
-  const FileState* const file = core_.find_file(inode);
-  const bool is_dirty = file != nullptr && file->is_dirty();
-  if (!is_dirty &&
-      (core_.clerk.held(inode_lock(inode)) == Mode::none || core_.keeps_delta(inode))) {
-    CO_TRY_STATUS(co_await fetch_delta(core_, inode));
+  // the lock brings the changes here, or the inode says that they are lost.
+  bool is_rewritten = false;
+  if (const FileState* file = core_.find_file(inode); file == nullptr || !file->is_dirty()) {
+    Pin pin;
+    if (core_.clerk.held(inode_lock(inode)) == Mode::none || core_.keeps_delta(inode) ||
+        !core_.find_inode(inode)) {
+      CO_TRY(pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+    }
+    CO_TRY(is_rewritten, co_await report_marked(inode));
   }
-  if (core_.needs_commit(inode)) {
-    bool written = false;
-    if (data_only) {
-      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-      CO_TRY(written, co_await write_placed_data(core_, inode, disk_is_remote_));
-    }
-    if (!written) {
-      // The commit's log space comes from the reserve. It queues with the other operations all the
-      // same, because it would starve them otherwise.
-      CO_TRY(wal::Reservation turn, co_await change_gate_.wait_for_log_space());
-      CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
-      turn = {};
-      CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::logged));
-    }
+  if (is_rewritten || core_.needs_commit(inode)) {
+    CO_TRY_STATUS(co_await commit_for_fsync(inode, data_only));
     write_back_.notify_clean();
   }
   // The lease may have gone meanwhile, and the data with it.

@@ -68,6 +68,9 @@ class FileIo {
   Task<void> write_behind(InodeNumber inode, Pin exclusive);
   bool may_join_write_behind(InodeNumber inode, std::uint64_t offset, std::uint64_t length);
   Task<Status> commit_written(InodeNumber inode);
+  Task<Status> lose_mapped_page(InodeNumber inode, Errc cause, Access access);
+  Task<Result<bool>> report_marked(InodeNumber inode);
+  Task<Status> commit_for_fsync(InodeNumber inode, bool data_only);
 
   Core& core_;
   TaskScope& tasks_;

@@ -2,12 +2,19 @@
 
 #include <absl/strings/str_cat.h>
 
+#include "fs/data/refusals.h"
+
 namespace plumeria::fs {
 namespace {
 
 // A generation of 0 is unknown, and differs from no other.
 bool are_of_two_files(std::uint64_t one, std::uint64_t other) {
   return one != 0 && other != 0 && one != other;
+}
+
+tl::unexpected<Error> lacks_changes(const format::InodeView& view) {
+  return fail(cause_of(view),
+              absl::StrCat("inode ", view.number(), " lacks changes that the disk has refused"));
 }
 
 }  // namespace
@@ -22,34 +29,47 @@ std::vector<Loss> LostData::losses(const std::set<InodeNumber>& locked_files) co
     const bool has_changes = file->is_dirty() || file->last > core_.log.durable();
     if (has_changes || file->lost) add(inode, has_changes);
   }
-  for (const auto& one : core_.clerk.deltas().copies()) add(InodeNumber{one.first.number}, true);
   for (const InodeNumber inode : locked_files) add(inode, false);
   for (const LockName& lock : core_.cache.locks_not_durable()) {
     if (lock.lock_class == LockClass::inode) add(InodeNumber{lock.number}, true);
   }
-  for (const auto& [inode, generation] : unreported_) {
-    lost.try_emplace(inode, Loss{inode, generation, true}).first->second.of_changes = true;
+  // The number of these files may belong to another one by now, which has lost nothing of theirs.
+  const auto add_earlier = [&](InodeNumber inode, std::uint64_t generation) {
+    Loss& loss = lost.try_emplace(inode, Loss{inode, generation}).first->second;
+    loss.of_changes |= !are_of_two_files(loss.generation, generation);
+  };
+  for (const auto& [name, copy] : core_.clerk.deltas().copies()) {
+    add_earlier(InodeNumber{name.number}, copy.delta.generation);
   }
+  for (const auto& [inode, generation] : unreported_) add_earlier(inode, generation);
   std::vector<Loss> all;
-  for (const auto& [inode, loss] : lost) all.push_back(loss);
+  for (auto& [inode, loss] : lost) {
+    const FileState* file = core_.find_file(inode);
+    if (has_lost_data(inode) || unreported_.contains(inode)) loss.cause = error_of(inode);
+    if (file != nullptr && file->refusal) loss.cause = cause_of(file->refusal->why);
+    all.push_back(loss);
+  }
   return all;
 }
 
-void LostData::note_lost(InodeNumber inode) { note({inode, known_generation(inode), true}); }
+void LostData::note_lost(InodeNumber inode, Errc cause) {
+  note({inode, known_generation(inode), true, cause});
+}
 
-void LostData::note_no_space(InodeNumber inode) {
-  note_lost(inode);
-  without_space_.insert(inode);
+void LostData::count_loss(Errc cause) {
+  ++losses_noted_;
+  last_cause_ = cause;
 }
 
 void LostData::note(const Loss& loss) {
   without_space_.erase(loss.inode);
+  if (loss.cause == Errc::no_space) without_space_.insert(loss.inode);
   FileState* file = core_.find_file(loss.inode);
   if (file != nullptr && are_of_two_files(loss.generation, file->generation)) return;
   if (file != nullptr && file->handles > 0) file->lost = true;
   if (!loss.of_changes) return;
   unreported_[loss.inode] = loss.generation;
-  ++losses_noted_;
+  count_loss(loss.cause);
 }
 
 std::uint64_t LostData::known_generation(InodeNumber inode) const {
@@ -89,6 +109,56 @@ Status LostData::report_loss(InodeNumber inode) {
   TRY_STATUS(check_lost(inode));
   if (!unreported || are_of_two_files(unreported.mapped(), known_generation(inode))) return {};
   return fail(error_of(inode), absl::StrCat("inode ", raw(inode), " lost changes"));
+}
+
+LostData::Report LostData::report_of(const BlockRef& block, bool is_written_since) const {
+  const format::InodeView view(block.bytes());
+  const FileState* file = core_.find_file(InodeNumber{view.number()});
+  return {view.generation(), view.loss_epoch(), lost_changes(view, file), is_written_since};
+}
+
+Status LostData::check_whole(const BlockRef& block) {
+  const format::InodeView view(block.bytes());
+  if (lost_changes(view, core_.find_file(InodeNumber{view.number()})) == 0) return {};
+  note_reported(block);
+  return lacks_changes(view);
+}
+
+Result<bool> LostData::report_marked(const BlockRef& block) {
+  const format::InodeView view(block.bytes());
+  if (!view.is_regular() || !core_.check_handles(block)) return false;
+  const InodeNumber inode{view.number()};
+  const auto report = reports_.find(inode);
+  if (report != reports_.end() && report->second == report_of(block, /*is_written_since=*/true)) {
+    return true;
+  }
+  TRY_STATUS(check_whole(block));
+  FileState* file = core_.find_file(inode);
+  if (file == nullptr || file->handles == 0) return false;
+  if (std::exchange(file->loss_epoch, view.loss_epoch()) == view.loss_epoch()) return false;
+  return lacks_changes(view);
+}
+
+void LostData::note_reported(const BlockRef& block) {
+  const format::InodeView view(block.bytes());
+  const InodeNumber inode{view.number()};
+  reports_[inode] = report_of(block, /*is_written_since=*/false);
+  if (FileState* file = core_.find_file(inode)) file->loss_epoch = view.loss_epoch() + 1;
+}
+
+void LostData::note_written(InodeNumber inode) {
+  const auto report = reports_.find(inode);
+  if (report != reports_.end()) report->second.is_written_since = !unreported_.contains(inode);
+}
+
+Status LostData::report_to_sync(std::uint64_t synced) {
+  losses_synced_ = losses_noted_;
+  if (losses_noted_ == synced) return {};
+  return fail(last_cause_, absl::StrCat(losses_noted_ - synced, " inodes lost changes"));
+}
+
+std::optional<Errc> LostData::unsynced_loss() const {
+  return losses_noted_ > losses_synced_ ? std::optional(last_cause_) : std::nullopt;
 }
 
 std::size_t LostData::lost_files() const {

@@ -28,6 +28,9 @@ HandleId OpenFiles::add_handle(InodeNumber inode, std::uint64_t generation, std:
   handle.writes_synchronously = handle.writable && (flags & O_DSYNC) != 0;
   FileState& file = core_.file(inode);
   file.generation = generation;
+  if (const BlockRef block = core_.find_inode(inode); block && file.handles == 0) {
+    file.loss_epoch = InodeView(block.bytes()).loss_epoch();
+  }
   ++file.handles;
   if (handle.writable) ++file.writers;
   if (handle.mappable) ++file.mappers;
@@ -85,7 +88,12 @@ bool OpenFiles::may_be_mapped(InodeNumber inode) const {
 
 std::vector<Handle> OpenFiles::handles() const {
   std::vector<Handle> all;
-  for (const auto& [id, handle] : handles_) all.push_back(handle);
+  for (const auto& [id, handle] : handles_) {
+    const FileState& file = core_.file(handle.inode);
+    all.push_back(handle);
+    all.back().may_be_linked = file.may_be_linked;
+    all.back().loss_epoch = file.loss_epoch;
+  }
   return all;
 }
 
@@ -97,6 +105,8 @@ void OpenFiles::adopt(const std::vector<Handle>& handles, const std::vector<Loss
     if (handle.mappable) ++file.mappers;
     if (handle.writes_synchronously) ++file.synchronous_writers;
     file.generation = handle.generation;
+    file.may_be_linked = handle.may_be_linked;
+    file.loss_epoch = handle.loss_epoch;
     handles_.emplace(handle.id, handle);
     next_handle_ = std::max(next_handle_, raw(handle.id) + 1);
   }

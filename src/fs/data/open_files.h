@@ -23,6 +23,9 @@ struct Handle {
   bool writable = false;
   bool mappable = false;              // O_RDWR
   bool writes_synchronously = false;  // O_DSYNC or O_SYNC
+  // These two are those of its FileState, when handles() returns it.
+  bool may_be_linked = false;
+  std::uint16_t loss_epoch = 0;
 };
 
 class OpenFiles {

@@ -11,6 +11,7 @@
 #include "clerk/file_ranges.h"
 #include "fs/data/data.h"
 #include "fs/data/data_steps.h"
+#include "fs/data/refusals.h"
 #include "fs/xattr/xattr_blocks.h"
 
 namespace plumeria::fs {
@@ -130,23 +131,32 @@ Task<Status> RangedFile::write_early() {
 // ---- Commits ----
 
 Task<Status> RangedFile::commit() {
-  return commit_or_lose(std::vector<lock::Range>(1, lock::all_bytes), /*is_leaving=*/false);
+  return commit_or_give_up(std::vector<lock::Range>(1, lock::all_bytes), /*is_leaving=*/false);
 }
 
 Task<Status> RangedFile::commit_leaving(std::vector<lock::Range> leaving) {
   if (!changed_ || !overlaps_any(leaving, *changed_)) return Task<Status>::ready();
   rarely<"fs: a range is written back for another mount">();
-  return commit_or_lose(std::move(leaving), /*is_leaving=*/true);
+  return commit_or_give_up(std::move(leaving), /*is_leaving=*/true);
 }
 
-Task<Status> RangedFile::commit_or_lose(std::vector<lock::Range> bytes, bool is_leaving) {
+Task<Status> RangedFile::commit_or_give_up(std::vector<lock::Range> bytes, bool is_leaving) {
   const auto guard = co_await committing_.lock();
   // What is dirty now may belong to the whole lock.
   if (!has_changes()) co_return Status();
   const Status committed = co_await try_commit(std::move(bytes), is_leaving);
-  if (committed) co_return committed;
+  if (committed || !is_refusal(core_, committed.error())) co_return committed;
+  FileState& refused = core_.file(number_);
+  note_refusal(core_, refused, committed.error());
+  const bool keeps = write_back_.keeps(*refused.refusal, is_leaving);
+  // Before a loss this also reads which refusals other mounts have added.
+  if (!refused.is_marked || !keeps) {
+    const Status marked = co_await log_attributes(std::nullopt, Mark::set);
+    if (!marked && marked.error().code != Errc::corrupt) co_return marked;
+  }
+  if (keeps) co_return committed;
   const auto nothing_is_sent = co_await sending_.lock();
-  CO_TRY_STATUS(co_await write_back_.lose_changes(number_, committed.error()));
+  CO_TRY_STATUS(co_await write_back_.lose_changes(refused, inode_));
   const FileState* file = core_.find_file(number_);
   if (file == nullptr || !file->is_dirty()) changed_.reset();
   co_return Status();
@@ -159,17 +169,20 @@ Task<Status> RangedFile::try_commit(std::vector<lock::Range> bytes, bool is_leav
   if (overlaps_any(bytes, end_of_file)) new_size = core_.file(number_).size;
   if (new_size && is_leaving) rarely<"fs: the end of a file that has grown is released">();
   if (new_size && planted(Fault::range_size_before_data)) {
-    CO_TRY_STATUS(co_await log_attributes(new_size));
+    CO_TRY_STATUS(co_await log_attributes(new_size, Mark::keep));
   }
   if (!is_leaving) bytes.clear();
   const bool sends_all = !is_leaving || new_size.has_value();
   CO_TRY_STATUS(co_await send(std::move(bytes), sends_all));
   // What write_early() sends from now on may miss the flush.
   const bool has_sent_all = core_.file(number_).dirty.empty();
+  const bool ends_refusal =
+      core_.file(number_).refusal && (sends_all || (has_sent_all && !core_.file(number_).size));
   if (sends_all || !planted(Fault::range_released_before_flush)) {
     CO_TRY_STATUS(co_await core_.disk.flush_retained());
-    if (!is_leaving && !new_size && core_.world.clock.now() < times_due_) co_return Status();
-    CO_TRY_STATUS(co_await log_attributes(new_size));
+    const bool needs_record = is_leaving || new_size || ends_refusal;
+    if (!needs_record && core_.world.clock.now() < times_due_) co_return Status();
+    CO_TRY_STATUS(co_await log_attributes(new_size, ends_refusal ? Mark::clear : Mark::keep));
   }
   times_due_ = core_.world.clock.now() + ranged_times_wait;
   FileState& file = core_.file(number_);
@@ -202,11 +215,11 @@ Task<Status> RangedFile::send(std::vector<lock::Range> leaving, bool sends_all) 
   co_return Status();
 }
 
-Task<Status> RangedFile::log_attributes(std::optional<std::uint64_t> new_size) {
+Task<Status> RangedFile::log_attributes(std::optional<std::uint64_t> new_size, Mark mark) {
   CO_TRY(wal::Reservation reservation,
          co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(attribute_lock(number_), Mode::exclusive));
-  const Status logged = co_await log_locked(new_size, &reservation);
+  const Status logged = co_await log_locked(new_size, mark, &reservation);
   reservation = {};
   // The next holder of either lock reads the block from its place. Its write syncs the log.
   while (core_.cache.is_dirty(inode_lock(number_))) {
@@ -221,7 +234,7 @@ Task<Status> RangedFile::log_attributes(std::optional<std::uint64_t> new_size) {
   co_return logged;
 }
 
-Task<Status> RangedFile::log_locked(std::optional<std::uint64_t> new_size,
+Task<Status> RangedFile::log_locked(std::optional<std::uint64_t> new_size, Mark mark,
                                     wal::Reservation* reservation) {
   CO_TRY(const BlockRef block,
          co_await core_.cache.get(format::inode_block(raw(number_)), inode_lock(number_)));
@@ -232,12 +245,17 @@ Task<Status> RangedFile::log_locked(std::optional<std::uint64_t> new_size,
       co_await space_of_segment(core_, core_.file(number_), block, logged_size);
   FileState& file = core_.file(number_);
   Transaction transaction(core_.cache);
-  InodeEditor editor(transaction.edit(block));
+  const MutableByteView bytes = transaction.edit(block);
+  if (mark == Mark::set && !file.is_marked) count_refusal(bytes, file.refusal->why.code);
+  if (mark == Mark::clear) uncount_refusal(bytes, file);
+  InodeEditor editor(bytes);
   editor.size(logged_size);
   editor.segment_bytes(space);
   if (file.mtime && !planted(Fault::range_times_not_logged)) editor.mtime(*file.mtime);
   if (file.ctime && !planted(Fault::range_times_not_logged)) editor.ctime(*file.ctime);
   CO_TRY(file.last, transaction.commit(*reservation));
+  if (mark == Mark::set) file.is_marked = true;
+  if (mark == Mark::clear) file.forget_refusal();
   co_return Status();
 }
 

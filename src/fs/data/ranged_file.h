@@ -11,7 +11,7 @@
 //            the block cache, where a holder of the whole lock would take it for current.
 // Ownership  Borrows the Core and the WriteBack.
 // Threads    The executor's.
-// Errors     Changes that the disk refuses at a commit are lost, as in WriteBack::commit_or_lose().
+// Errors     As fs/data/write_back.h.
 #pragma once
 
 #include <cstdint>
@@ -87,13 +87,17 @@ class RangedFile {
  private:
   static constexpr std::uint64_t turns_max = 1u << 30;  // A read takes one, and a write all.
 
+  // What a record does to the inode's count of refusals (fs/data/refusals.h).
+  enum class Mark : std::uint8_t { keep, set, clear };
+
   Task<Status> load_locked(bool has_end);
   void adopt(BlockRef fresh);
-  Task<Status> commit_or_lose(std::vector<lock::Range> bytes, bool is_leaving);
+  Task<Status> commit_or_give_up(std::vector<lock::Range> bytes, bool is_leaving);
   Task<Status> try_commit(std::vector<lock::Range> bytes, bool is_leaving);
   Task<Status> send(std::vector<lock::Range> leaving, bool sends_all);
-  Task<Status> log_attributes(std::optional<std::uint64_t> new_size);
-  Task<Status> log_locked(std::optional<std::uint64_t> new_size, wal::Reservation* reservation);
+  Task<Status> log_attributes(std::optional<std::uint64_t> new_size, Mark mark);
+  Task<Status> log_locked(std::optional<std::uint64_t> new_size, Mark mark,
+                          wal::Reservation* reservation);
   void evict_inode();
 
   Core& core_;

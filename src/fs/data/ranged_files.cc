@@ -105,6 +105,7 @@ Task<Status> RangedFiles::write(InodeNumber inode, std::uint64_t offset, SharedB
   rarely<"fs: a file is written under a range">();
   const bool was_dirty = file.has_changes();
   CO_TRY_STATUS(co_await file.write(offset, std::move(data)));
+  lost_data_.note_written(inode);
   if (!was_dirty && write_back_.is_half_dirty()) write_back_.wake_flusher();
   if (file.is_much_dirty() && !file.is_sending() && !core_.stopping) {
     tasks_.spawn(write_behind(contended));
@@ -125,12 +126,17 @@ bool RangedFiles::has_changes(InodeNumber inode) const {
   return found != files_.end() && found->second->file.has_changes();
 }
 
-Task<void> RangedFiles::commit(InodeNumber inode) {
+Task<Status> RangedFiles::commit_changes(InodeNumber inode) {
   std::shared_ptr<Contended> contended = find(inode);
-  (void)co_await contended->file.commit();
+  const Status committed = co_await contended->file.commit();
   contended.reset();
+  const FileState* state = core_.find_file(inode);
+  if (committed && (state == nullptr || state->handles == 0)) ranges_.give_back(inode_lock(inode));
   forget_if_unused(inode);
+  co_return committed;
 }
+
+Task<void> RangedFiles::commit_closed(InodeNumber inode) { (void)co_await commit(inode); }
 
 Task<void> RangedFiles::release(clerk::LeavingRanges leaving) {
   const InodeNumber inode{leaving.name.number};
@@ -139,7 +145,7 @@ Task<void> RangedFiles::release(clerk::LeavingRanges leaving) {
     for (;;) {
       const Status committed = co_await contended->file.commit_leaving(leaving.ranges);
       if (committed) break;
-      if (!core_.lease_lost) co_await sleep_for(core_.world, 1s);
+      if (!core_.lease_lost) co_await sleep_for(core_.world, WriteBack::retry_pause);
       if (core_.lease_lost) co_return;
     }
   }
@@ -177,6 +183,7 @@ void RangedFiles::lock_released(InodeNumber inode) {
 
 void RangedFiles::closed(InodeNumber inode) {
   if (!files_.contains(inode)) return;
+  if (has_changes(inode) && !core_.stopping) return tasks_.spawn(commit_closed(inode));
   ranges_.give_back(inode_lock(inode));
   forget_if_unused(inode);
 }

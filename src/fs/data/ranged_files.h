@@ -43,8 +43,11 @@ class RangedFiles {
 
   // Whether what is dirty of the file was written under ranges.
   bool has_changes(InodeNumber inode) const;
-  // The background write-back of such a file: RangedFile::commit(). Requires: has_changes().
-  Task<void> commit(InodeNumber inode);
+  // RangedFile::commit(), if has_changes(). Call it before the whole lock is taken for a commit,
+  // because changes that the disk refuses can be kept only with their ranges.
+  Task<Status> commit(InodeNumber inode) {
+    return has_changes(inode) ? commit_changes(inode) : Task<Status>::ready();
+  }
 
   // The whole lock is being released or downgraded, and no delta goes with it.
   void lock_released(InodeNumber inode);
@@ -68,6 +71,8 @@ class RangedFiles {
   Task<Result<Hold>> hold(Contended* contended, std::uint64_t offset, std::uint64_t length,
                           Mode mode);
   Task<void> write_behind(std::shared_ptr<Contended> contended);
+  Task<Status> commit_changes(InodeNumber inode);
+  Task<void> commit_closed(InodeNumber inode);
   Task<void> release(clerk::LeavingRanges leaving);
   void forget_if_unused(InodeNumber inode);
 

@@ -107,6 +107,26 @@ void Transfers::send(InodeNumber inode) {
   write_back_.notify_clean();
 }
 
+Task<Result<bool>> Transfers::pass_on_refused(InodeNumber inode) {
+  const LockName name = inode_lock(inode);
+  const BlockRef block = core_.find_inode(inode);
+  FileState& file = core_.file(inode);
+  if (!block || !file.is_marked || !core_.clerk.deltas().travel_with(name)) co_return false;
+  if (!core_.clerk.may_transfer(name)) co_return false;
+  const std::uint64_t fence = core_.clerk.fence(name);
+  const bool is_new = file.has_own_changes();
+  if (is_new && (fence == 0 || !fits_in_delta(format::InodeView(block.bytes()), file))) {
+    co_return false;
+  }
+  rarely<"fs: changes that the disk refuses travel">();
+  CO_TRY_STATUS(co_await core_.log.sync_all());
+  CO_TRY_STATUS(co_await core_.cache.write_back(name));
+  if (is_new) core_.clerk.deltas().keep(name, {make_delta(*block, file, fence), file.first_change});
+  write_back_.discard_changes(file);
+  adopt_delta(core_, *block);
+  co_return true;
+}
+
 // ---- Receiving ----
 
 void Transfers::received(LockName name, const lock::InodeImage* image) {
@@ -157,7 +177,7 @@ Task<void> Transfers::commit(InodeNumber inode, bool is_recalled) {
 Task<void> Transfers::commit_exclusively(InodeNumber inode) {
   const auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive);
   if (!pin) co_return;
-  (void)co_await write_back_.commit_or_lose(inode);
+  (void)co_await write_back_.commit_or_keep(inode);
   core_.forget_if_idle(inode);
   write_back_.notify_clean();
 }

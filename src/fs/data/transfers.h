@@ -6,7 +6,7 @@
 //            mount has sent to the disk of the file, or has logged before its last write, is
 //            durable.
 // Threads    The executor's.
-// Errors     A delta that the disk refuses stays as it came. It is tried again, and passed on.
+// Errors     As fs/data/write_back.h.
 #pragma once
 
 #include <cstddef>
@@ -38,6 +38,9 @@ class Transfers final : public clerk::DeltaHandler {
   Task<Status> prepare(InodeNumber inode);
   bool may_release(InodeNumber inode, Mode keep, bool has_skipped_commit) const;
   void send(InodeNumber inode);
+  // To be called when the disk has refused the commit of a revoke. Makes a delta of the changes, of
+  // whatever age, as if it had come with the lock. Returns false if they cannot travel.
+  Task<Result<bool>> pass_on_refused(InodeNumber inode);
 
   // Starts to commit the deltas whose time is up, wherever their locks are. To be called twice in
   // each write-back interval.

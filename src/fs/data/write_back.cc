@@ -14,6 +14,7 @@
 #include "fs/data/data_cache.h"
 #include "fs/data/deltas.h"
 #include "fs/data/ranged_files.h"
+#include "fs/data/refusals.h"
 #include "fs/namespace/orphans.h"
 
 namespace plumeria::fs {
@@ -26,85 +27,131 @@ constexpr Duration snapshot_expected_for = 2s;
 constexpr std::uint64_t dirty_data_careful = 8u << 20;
 // How long a sync of the whole mount waits for removed files to be freed.
 constexpr Duration freeing_at_sync_max = 5s;
+// Refused changes hold up a revoke until this long after their first refusal. Whoever waits may be
+// about to make room, or may have locked the directory in which somebody else would.
+constexpr Duration refusal_holds_lock_for = 5s;
+// How often changes are tried again in the background if they fail although the disk has space.
+constexpr std::uint32_t io_retries_max = 30;
 
 }  // namespace
 
 // There is no need to wait for the lock: a revoke commits the data itself, and a file whose lock is
 // pinned is left to commit_overdue().
 Task<Status> WriteBack::commit_one(InodeNumber inode) {
-  if (core_.ranged_files->has_changes(inode)) {
-    co_await core_.ranged_files->commit(inode);
-  } else if (auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive)) {
-    (void)co_await commit_or_lose(inode);
+  const bool is_due = co_await is_attempt_due(inode);
+  bool is_pinned = false;
+  if (is_due && core_.ranged_files->has_changes(inode)) {
+    (void)co_await core_.ranged_files->commit(inode);
+  } else if (is_due) {
+    const auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
+    if (pin) (void)co_await commit_or_keep(inode);
+    is_pinned = !pin;
   }
   FileState* file = core_.find_file(inode);
   if (file != nullptr && file->is_dirty() && !core_.lease_lost) {
     core_.becomes_dirty(*file);
-    // To wait for the whole lock would take the ranges from all mounts.
-    const bool may_wait =
-        !core_.stopping && core_.clerk.usable() && !core_.ranged_files->has_changes(inode);
+    if (file->refusal && refused_.insert(inode).second) clean_.notify_all();
+    const bool may_wait = is_pinned && !core_.stopping && core_.clerk.usable();
     if (may_wait && !std::exchange(file->is_overdue, true)) tasks_.spawn(commit_overdue(inode));
   }
   core_.forget_if_idle(inode);
   co_return Status();
 }
 
-// Queues for the lock of a file that is read or written without a pause, which is never free. Data
-// that the disk refuses stay dirty, so that a later write or fsync reports the error.
+// Data that cannot fit are not sent again, because a part of them would take what space there is.
+Task<bool> WriteBack::is_attempt_due(InodeNumber inode) {
+  const FileState* file = core_.find_file(inode);
+  if (file == nullptr || !file->refusal) {
+    refused_.erase(inode);
+    co_return true;
+  }
+  Refusal& refusal = *file->refusal;
+  if (core_.world.clock.now() < refusal.next_retry) co_return false;
+  refusal.next_retry = core_.world.clock.now() + retry_pause;
+  clean_.notify_all();  // The refused data may have grown beyond the limit.
+  if (refusal.why.code != Errc::no_space) {
+    ++refusal.io_retries;
+    co_return true;
+  }
+  const std::uint64_t bytes = file->dirty.bytes();
+  const Result<disk::Usage> usage = co_await core_.disk.usage();
+  co_return !usage || usage->available >= bytes;
+}
+
+// Queues for the lock of a file that is read or written without a pause, which is never free.
 Task<void> WriteBack::commit_overdue(InodeNumber inode) {
   rarely<"fs: write-back queues for a lock that is in use">();
   const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
-  if (pin) (void)co_await commit_data(core_, inode, SmallData::flushed);
+  if (pin) (void)co_await commit_or_keep(inode);
   if (FileState* file = core_.find_file(inode)) file->is_overdue = false;
   core_.forget_if_idle(inode);
   clean_.notify_all();
 }
 
-// A file whose data cannot be written (the disk is full or broken) reports that at its next fsync.
-// Its data do not take up memory for ever.
-Task<Status> WriteBack::commit_or_lose(InodeNumber inode) {
-  const Status status = co_await commit_data(core_, inode, SmallData::flushed);
-  if (status) co_return status;
-  co_return co_await lose_changes(inode, status.error());
+bool WriteBack::keeps(const Refusal& refusal, bool is_lock_wanted) const {
+  if (refusal.io_retries >= io_retries_max) return false;
+  if (planted(Fault::transfer_forgotten_after_failure)) return false;
+  return !is_lock_wanted || core_.world.clock.now() - refusal.since < refusal_holds_lock_for;
 }
 
-Task<Status> WriteBack::lose_changes(InodeNumber inode, Error why) {
-  const Errc code = why.code;
-  if (core_.lease_lost || code == Errc::fenced || code == Errc::lost || code == Errc::shut_down) {
-    co_return fail(std::move(why));
+Task<Status> WriteBack::commit_or_keep(InodeNumber inode) {
+  const Status status = co_await commit_data(core_, inode, SmallData::flushed);
+  if (status || !is_refusal(core_, status.error())) co_return status;
+  const FileState* file = core_.find_file(inode);
+  if (file == nullptr || !file->refusal || keeps(*file->refusal, /*is_lock_wanted=*/false)) {
+    co_return Status();
   }
-  FileState* const file = core_.find_file(inode);
-  const bool is_loss = !core_.keeps_delta(inode) || (file != nullptr && file->has_own_changes());
-  if (is_loss && on_loss_) on_loss_(inode, why);
-  if (!is_loss) {
-    log_error(absl::StrCat("cannot write the changes that other mounts have made to inode ",
-                           raw(inode), ", which are kept and tried again: ", why.message()));
+  co_return co_await give_up(inode);
+}
+
+// An inode that is damaged or gone cannot be marked, but fails on every mount without that.
+Task<Status> WriteBack::give_up(InodeNumber inode) {
+  FileState& file = core_.file(inode);
+  const Status marked = co_await mark_refused(core_, file);
+  if (!marked && marked.error().code != Errc::corrupt && marked.error().code != Errc::stale) {
+    co_return marked;
   }
-  if (file != nullptr) {
-    file->forget_changes();
-    core_.count_dirty(*file);
-    core_.clean_tails.erase(inode);  // Some may have been written.
-    if (file->segment != 0) orphans_.abandon(std::exchange(file->segment, 0));
-  }
-  core_.data_cache->invalidate(inode);
-  // The copy must stay. Otherwise its other keepers would think it committed, and fsync succeed.
-  if (planted(Fault::transfer_forgotten_after_failure))
-    core_.clerk.deltas().drop(inode_lock(inode));
-  if (const BlockRef block = core_.find_inode(inode)) adopt_delta(core_, *block);
-  if (!is_loss) co_return co_await core_.disk.flush_retained();
-  // A disk that reserves no space also tells late that it is full, so this is how it fills up.
-  if (code == Errc::no_space && !core_.disk.traits().reserves_space) {
-    lost_data_.note_no_space(inode);
-  } else {
-    lost_data_.note_lost(inode);
-  }
-  upcalls_.lost_data(inode);
+  co_return co_await lose_changes(file, core_.find_inode(inode));
+}
+
+Task<Status> WriteBack::lose_changes(FileState& file, BlockRef block) {
+  rarely<"fs: changes that the disk refuses are given up">();
+  const Error why = file.refusal->why;
+  if (on_loss_) on_loss_(file.inode, why);
+  discard_changes(file);
+  lost_data_.note_lost(file.inode, cause_of(why));
+  if (block) lost_data_.note_reported(block);
+  upcalls_.lost_data(file.inode);
   // Writes that did go out must not be retried once another mount may own their blocks.
   co_return co_await core_.disk.flush_retained();
 }
 
-// Data that the disk refuses stay dirty.
+void WriteBack::discard_changes(FileState& file) {
+  file.forget_changes();
+  core_.count_dirty(file);
+  core_.clean_tails.erase(file.inode);  // Some may have been written.
+  if (file.segment != 0) orphans_.abandon(std::exchange(file.segment, 0));
+  core_.data_cache->invalidate(file.inode);
+}
+
+void WriteBack::report_unwritten() {
+  for (const InodeNumber inode : core_.dirty_files()) {
+    const FileState* file = core_.find_file(inode);
+    if (file != nullptr && file->refusal && on_loss_) on_loss_(inode, file->refusal->why);
+  }
+}
+
+// Files that were just removed may be the ones that fail, or may have the space that is missing.
+Task<Status> WriteBack::commit_everything() {
+  const Commit commit = std::bind_front(&WriteBack::commit_or_fail, this);
+  const Status status = co_await commit_all_dirty(commit);
+  if (status || status.error().code != Errc::no_space) co_return status;
+  co_await orphans_.catch_up(core_.world.clock.now() + freeing_at_sync_max);
+  co_return co_await commit_all_dirty(commit);
+}
+
 Task<Status> WriteBack::commit_or_fail(InodeNumber inode) {
+  CO_TRY_STATUS(co_await core_.ranged_files->commit(inode));
   if (!core_.needs_commit(inode)) co_return Status();
   CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
   CO_TRY_STATUS(co_await commit_data(core_, inode, SmallData::flushed));
@@ -130,7 +177,8 @@ Task<Status> WriteBack::commit_all_dirty(Commit commit) {
 }
 
 Task<Status> WriteBack::sync_everything() {
-  const std::uint64_t reported = losses_reported_;  // Calls that overlap all report a loss.
+  const std::uint64_t reported =
+      lost_data_.losses_synced();  // Calls that overlap all report a loss.
   // Even a sync of an unchanged log would queue behind a write to a disk that is away.
   if (core_.log.durable() < core_.orphans->log_end_without_reclaiming() ||
       !core_.dirty_files().empty()) {
@@ -138,9 +186,7 @@ Task<Status> WriteBack::sync_everything() {
   }
   // As on a local disk, the space of removed files is free after a sync.
   co_await orphans_.catch_up(core_.world.clock.now() + freeing_at_sync_max);
-  losses_reported_ = lost_data_.losses_noted();
-  const std::uint64_t count = lost_data_.losses_noted() - reported;
-  co_return count == 0 ? Status() : fail(Errc::io, absl::StrCat(count, " inodes lost changes"));
+  co_return lost_data_.report_to_sync(reported);
 }
 
 void WriteBack::expect_snapshot() {
@@ -162,10 +208,25 @@ std::uint64_t WriteBack::dirty_data_max() const {
 Task<Status> WriteBack::wait_while_too_dirty(InodeNumber inode, Access access) {
   while (access == Access::normal && core_.dirty_bytes > dirty_data_max() && !core_.lease_lost) {
     if (core_.clerk.revoking(inode_lock(inode))) co_return fail(Errc::again);
+    CO_TRY_STATUS(check_refused_bytes());
     wake_.notify_all();
     co_await clean_.next();
   }
   co_return Status();
+}
+
+Status WriteBack::check_refused_bytes() {
+  std::erase_if(refused_, [this](InodeNumber inode) {
+    const FileState* file = core_.find_file(inode);
+    return file == nullptr || !file->refusal;
+  });
+  std::uint64_t bytes = 0;
+  for (const InodeNumber inode : refused_) {
+    const FileState& file = core_.file(inode);
+    bytes += file.dirty.bytes();
+    if (bytes > dirty_data_max_) return fail(cause_of(file.refusal->why), file.refusal->why.what);
+  }
+  return {};
 }
 
 Task<void> WriteBack::wait_for_cache() {

@@ -4,10 +4,12 @@
 //
 // Invariant  Whoever makes data clean calls notify_clean(), or throttled callers would wait on.
 // Threads    The executor's.
-// Errors     The commit methods differ in what happens to data that the disk refuses.
+// Errors     Changes that the disk refuses stay dirty and are tried again, for as long as keeps()
+//            says (docs/durability.md, "Data that the disk refuses").
 #pragma once
 
 #include <functional>
+#include <set>
 
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
@@ -31,12 +33,20 @@ class WriteBack {
         dirty_data_max_(dirty_data_max),
         on_loss_(std::move(on_loss)) {}
 
-  // Discards data that the disk refuses and records the loss. A delta stays as it came. An error
-  // means that the lease is over. Requires: the inode is held exclusively.
-  Task<Status> commit_or_lose(InodeNumber inode);
-  // The second half of commit_or_lose(), after a commit that has failed with `why`.
-  Task<Status> lose_changes(InodeNumber inode, Error why);
-  // Like commit_or_lose(), but takes the inode's lock itself and never waits for it. Always
+  static constexpr Duration retry_pause = 250ms;  // the least between two attempts at one file
+
+  // Whether refused changes are worth another attempt.
+  bool keeps(const Refusal& refusal, bool is_lock_wanted) const;
+  // Commits the file. A refusal of the disk is no error. Requires: the inode is held exclusively.
+  Task<Status> commit_or_keep(InodeNumber inode);
+  // Marks the inode, and calls lose_changes(). Requires: it is held exclusively, and was refused.
+  Task<Status> give_up(InodeNumber inode);
+  // Discards refused changes, and reports their loss. `block` is the marked inode, or empty.
+  Task<Status> lose_changes(FileState& file, BlockRef block);
+  void discard_changes(FileState& file);
+  // Tells people of the refused changes that a mount takes with it when it ends.
+  void report_unwritten();
+  // Like commit_or_keep(), but takes the inode's lock itself and never waits for it. Always
   // succeeds; the file may still be dirty afterwards.
   Task<Status> commit_one(InodeNumber inode);
 
@@ -49,16 +59,15 @@ class WriteBack {
     return commit_all_dirty(std::bind_front(&WriteBack::commit_one, this));
   }
   // Commits every dirty file, waiting for its lock. Data that the disk refuses stay dirty.
-  Task<Status> commit_everything() {
-    return commit_all_dirty(std::bind_front(&WriteBack::commit_or_fail, this));
-  }
+  Task<Status> commit_everything();
   Task<Status> sync_everything();  // See FileSystem::sync_everything().
 
   // The limit on dirty file data, in bytes. It is lower while a snapshot is expected.
   std::uint64_t dirty_data_max() const;
   bool is_half_dirty() const { return core_.dirty_bytes > dirty_data_max() / 2; }
   // Waits until the dirty data are within the limit; with Access::under_revoke it does not wait.
-  // Errc::again if a revoke of `inode` begins.
+  // Errc::again if a revoke of `inode` begins. Fails as the disk does if the data that it refuses
+  // exceed the limit by themselves.
   Task<Status> wait_while_too_dirty(InodeNumber inode, Access access);
   // Waits while changed blocks take up the whole cache.
   Task<void> wait_for_cache();
@@ -81,6 +90,8 @@ class WriteBack {
  private:
   Task<Status> commit_or_fail(InodeNumber inode);
   Task<void> commit_overdue(InodeNumber inode);
+  Task<bool> is_attempt_due(InodeNumber inode);
+  Status check_refused_bytes();
 
   Core& core_;
   TaskScope& tasks_;
@@ -93,7 +104,7 @@ class WriteBack {
   Event wake_{core_.world.executor};
   Event wake_trimmer_{core_.world.executor};
   TimePoint snapshot_expected_until_{};  // see awaits_snapshot()
-  std::uint64_t losses_reported_ = 0;    // by sync_everything(), of LostData::losses_noted()
+  std::set<InodeNumber> refused_;        // may also have files that were written or lost since
 };
 
 }  // namespace plumeria::fs

@@ -38,7 +38,8 @@ Task<Result<Covered<Attributes>>> Links::link(InodeNumber inode, InodeNumber par
   const InodeView view(target->bytes());
   if (view.is_directory()) co_return fail(Errc::not_permitted);
   const FileState* const open = core_.find_file(inode);
-  const bool gets_first = view.links() == 0 && open != nullptr && open->may_be_linked;
+  const bool gets_first =
+      view.links() == 0 && open != nullptr && open->may_be_linked && core_.check_handles(*target);
   if (view.links() == 0 && !gets_first) co_return fail(Errc::no_entry);
   if (view.links() >= links_max) co_return fail(Errc::too_many_links);
   auto place = co_await find_name(core_, *directory, name);

@@ -218,6 +218,8 @@ Task<Result<bool>> Rename::try_rename(const RenameRequest& request, const Rename
       if (target_is_directory && view.directory_entries() > 0) co_return fail(Errc::not_empty);
     }
     // A program that replaces a file must find either the old or the new data after a crash.
+    CO_TRY_STATUS(lost_data_.check_whole(*source));
+    if (exchange) CO_TRY_STATUS(lost_data_.check_whole(target));
     CO_TRY_STATUS(co_await commit_before_next_record(core_, source_number));
     if (exchange) CO_TRY_STATUS(co_await commit_before_next_record(core_, peek.target->inode));
   }

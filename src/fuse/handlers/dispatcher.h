@@ -22,7 +22,7 @@ class Dispatcher : public Handler {
   Dispatcher(CacheParts& cache, const fuse_init_out& init, SnapshotStore* snapshots);
 
   void dispatch(Request request, Arguments& arguments);
-  Task<Status> sync() { return syncs_.sync(); }
+  Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
   // The connection has ended, and every request that waits for the kernel or a file lock goes on.
   void stop();
   // Without killed requests, which may wait until the mount is stopped.

@@ -1,5 +1,7 @@
 #include "fuse/handlers/sync_requests.h"
 
+#include <unistd.h>
+
 #include <cerrno>
 #include <utility>
 
@@ -7,20 +9,30 @@
 
 namespace plumeria::fuse {
 
-Task<void> SyncRequests::syncfs(Request request) {
+// With -o idmap the kernel names no user. Such callers fail until the daemon's user has been told.
+Task<Status> SyncRequests::sync_for(std::uint32_t uid) {
+  const std::uint64_t losses = operations_.losses_synced();
   const Status synced = co_await operations_.sync_everything();
-  if (!synced && synced.error().code == Errc::io && unreported_) {
-    log_warning("syncfs(2) fails until `plumeria sync` has reported this: " + synced.error().what);
-    unreported_ = synced;
+  if (!synced && operations_.losses_synced() != losses) {
+    log_warning("a user's syncfs(2) fails until that user's `plumeria sync` has reported this: " +
+                synced.error().what);
+    loss_ = synced;
+    told_.clear();
   }
-  replies_.status(request, synced ? unreported_ : synced);
+  if (uid == ~std::uint32_t{0}) uid = ::geteuid();
+  co_return loss_ || told_.contains(uid) ? synced : loss_;
 }
 
-Task<Status> SyncRequests::sync() {
+Task<void> SyncRequests::syncfs(Request request) {
+  const Status synced = co_await sync_for(request.caller.uid);
+  replies_.status(request, synced);
+}
+
+Task<Status> SyncRequests::sync(std::uint32_t uid) {
   co_await cache_.flush_mappings();
-  const Status synced = co_await operations_.sync_everything();
-  const Status earlier = std::exchange(unreported_, Status());
-  co_return earlier ? synced : earlier;
+  const Status synced = co_await sync_for(uid);
+  if (!loss_) told_.insert(uid);
+  co_return synced;
 }
 
 Task<void> SyncRequests::ioctl(Request request, std::uint32_t command) {
@@ -28,7 +40,7 @@ Task<void> SyncRequests::ioctl(Request request, std::uint32_t command) {
     replies_.failed(request, ENOSYS);  // The kernel makes ENOTTY of it.
     co_return;
   }
-  const Status synced = co_await sync();
+  const Status synced = co_await sync(request.caller.uid);
   if (synced) {
     replies_.with(request, fuse_ioctl_out{});
   } else {

@@ -115,16 +115,16 @@ class FailedWrites(harness.Case):
         self.pair("64M")
         fd = os.open(self.a / "f", os.O_CREAT | os.O_RDWR)
         os.path.exists(self.b / "none")  # The directory is in its place, the inode is not.
-        os.write(fd, b"n" * 12 * KIB)
+        os.write(fd, b"n" * 60 * KIB)  # too much to travel with the lock
         self.a.signal(signal.SIGSTOP)
         self.fill_host(leave=0)
         self.a.signal(signal.SIGCONT)
         return fd
 
-    def test_a_new_file_that_loses_its_data_on_a_full_disk_is_empty_and_can_be_removed(self):
+    def test_a_new_file_keeps_its_data_on_a_full_disk_and_can_be_removed(self):
         os.close(self.write_what_will_be_refused())
-        self.eventually(lambda: os.stat(self.a / "f").st_size == 0, 20, "its size goes")
-        self.assertEqual((self.a / "f").read_bytes(), b"")
+        self.eventually(lambda: "are kept" in self.a.messages(), 20, "the data are refused")
+        self.assertEqual((self.a / "f").read_bytes(), b"n" * 60 * KIB)
         os.unlink(self.a / "f")
 
     def test_it_can_be_closed_while_another_mount_waits_for_it(self):
