@@ -83,6 +83,47 @@ TEST(LookAheadTest, ADiskThatFailsMeanwhileLeavesNothingWrong) {
   EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, files)), sum);
 }
 
+TEST(LookAheadTest, AMountThatFallsSilentHasNoLockOfFilesThatAnotherIsUsing) {
+  Cluster cluster({.mounts = 2, .lease = 10s});
+  cluster.start();
+  Kernel& user = cluster.kernel(0);
+  ASSERT_TRUE(cluster.run(0, make_files(&user, 12)));
+  const Descriptor open = cluster.run(0, user.open("d/9", {.writable = true}, 0)).value();
+  cluster.simulation().run_for(10s);
+  ASSERT_TRUE(cluster.run(0, write_file(&user, "d/10", Bytes(1))));
+  EXPECT_EQ(cluster.run(1, add_sizes(&cluster.kernel(1), 0, 3)), 3u);
+  cluster.simulation().run_for(100ms);
+  cluster.pause_mount(1);
+  const Duration begun = cluster.simulation().now();
+  EXPECT_TRUE(cluster.run(0, user.pwrite(open, 0, Bytes(1))));
+  EXPECT_TRUE(cluster.run(0, write_file(&user, "d/10", Bytes(1))));
+  EXPECT_LT(cluster.simulation().now() - begun, Duration(100ms));
+  EXPECT_TRUE(cluster.run(0, write_file(&user, "d/11", Bytes(1))));
+  EXPECT_GT(cluster.simulation().now() - begun, Duration(1s)) << "the idle file was prefetched";
+}
+
+TEST(LookAheadTest, NoReaderQueuesBehindAPrefetchThatWaitsForASilentMount) {
+  Cluster cluster({.mounts = 4, .lease = 10s});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, make_files(&cluster.kernel(0), 12)));
+  cluster.run(1, add_sizes(&cluster.kernel(1), 0, 12));
+  cluster.simulation().run_for(2s);
+  const auto names = cluster.run(1, cluster.kernel(1).list_unsorted("d")).value();
+  const std::string last = "d/" + names.back().name;
+  ASSERT_TRUE(cluster.run(2, cluster.kernel(2).stat(last)));
+  ASSERT_TRUE(cluster.run(3, cluster.kernel(3).stat(last)));
+  cluster.pause_mount(2);
+  for (int i = 0; i < 4; ++i) {
+    ASSERT_TRUE(cluster.run(1, cluster.kernel(1).chmod("d/" + names[i].name, 0600)));
+  }
+  cluster.simulation().run_for(100ms);
+  const Duration begun = cluster.simulation().now();
+  const std::uint64_t requests = cluster.mount(3).status().clerk.requests;
+  EXPECT_TRUE(cluster.run(3, cluster.kernel(3).stat(last)));
+  EXPECT_GT(cluster.mount(3).status().clerk.requests, requests) << "the prefetch took its lock";
+  EXPECT_LT(cluster.simulation().now() - begun, Duration(100ms));
+}
+
 // The other mount hangs while it releases the locks that are being fetched.
 TEST(LookAheadTest, AMountThatEndsDoesNotWaitForWhatItFetches) {
   Cluster cluster({.mounts = 2, .lease = 10s});

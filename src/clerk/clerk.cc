@@ -287,14 +287,14 @@ void Clerk::weaken(Pin& pin) {
 
 void Clerk::unpin(LockName name, Mode mode) { state_->locks.unpin(name, mode); }
 
-Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, bool is_try,
+Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, Take take,
                                   std::source_location by) {
   State& s = *state_;
   if (s.lease_client.is_over() || !check_mode(mode)) co_return 0;
-  if (s.options.observer != nullptr && !is_try) {
+  if (s.options.observer != nullptr && take == Take::always) {
     for (const LockName name : names) s.options.observer->asked(name, by);
   }
-  Task<std::size_t> fetching = s.locks.prefetch(std::move(names), mode, is_try);
+  Task<std::size_t> fetching = s.locks.prefetch(std::move(names), mode, take);
   const std::size_t granted = co_await fetching;
   co_return granted;
 }

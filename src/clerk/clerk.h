@@ -85,7 +85,8 @@ class RevokeHandler {
   virtual void revoke_ended(LockName name, Mode keep) = 0;
   // Another client tries to get this lock. Returning false refuses the try: the file is in use here
   // and this mount must reclaim it, or it first follows a directory's rename. Called only for the
-  // classes open and program; for the others the server refuses any try that conflicts.
+  // classes open and program, and for the prefetch of an inode's lock; the server refuses any other
+  // try that conflicts.
   virtual bool may_take(LockName name) = 0;
 
   // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
@@ -231,9 +232,9 @@ class Clerk final : public PinOwner {
   // Turns an exclusive pin into a shared one, so that other operations and clients may share it.
   void weaken(Pin& pin);
   // Requests all these locks at once, in as few messages as possible, so that try_local() finds
-  // them later. Returns how many were granted, when all are answered. With `is_try`, which is meant
-  // for the locks of free inodes, no other client is revoked.
-  Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, bool is_try,
+  // them later. Returns how many were granted, when all are answered. Only Take::if_unused
+  // upgrades a lock that is held shared.
+  Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, Take take,
                              std::source_location by = std::source_location::current());
   // Makes all running prefetches return now.
   void end_prefetches();

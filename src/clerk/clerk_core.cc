@@ -221,7 +221,7 @@ void ClerkCore::cancel(TimePoint now, LockName name, WaiterId waiter, Effects& o
 }
 
 PrefetchId ClerkCore::prefetch(TimePoint now, const std::vector<LockName>& names, Mode mode,
-                               bool is_try, Effects& out) {
+                               Take take, Effects& out) {
   CHECK(!lost_ && mode != Mode::none);
   const PrefetchId id{++last_prefetch_};
   prefetches_[id].left = names.size() + 1;  // one for this call itself
@@ -229,8 +229,12 @@ PrefetchId ClerkCore::prefetch(TimePoint now, const std::vector<LockName>& names
     Entry& entry = find_or_make(now, name);
     if (entry.held == Mode::none && entry.asked == Mode::none &&
         entry.stage == Entry::Stage::none) {
-      request(now, entry, mode, is_try, out);
+      request(now, entry, mode, take, out);
       entry.prefetch = id;
+    } else if (take == Take::if_unused && entry.held == Mode::shared && mode == Mode::exclusive &&
+               !needs_advance(entry)) {
+      entry.prefetch = id;
+      begin_release(now, entry, Mode::none, out);  // advance() sends the request afterwards.
     } else {
       count_prefetched(id, lock::covers(entry.held, mode), out);
     }
@@ -240,6 +244,9 @@ PrefetchId ClerkCore::prefetch(TimePoint now, const std::vector<LockName>& names
 }
 
 void ClerkCore::end_prefetches(TimePoint now, Effects& out) {
+  for (Entry* entry = oldest_; entry != nullptr; entry = entry->newer) {
+    if (entry->asked == Mode::none) leave_prefetch(*entry, false, out);
+  }
   const std::vector<LockName> names(outstanding_.begin(), outstanding_.end());
   for (LockName name : names) {
     Entry* entry = find(name);
@@ -272,12 +279,12 @@ bool ClerkCore::is_only_user_of_class(LockName name) const {
   return held(*presence) == Mode::exclusive && (entry == nullptr || !entry->taken);
 }
 
-void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, bool is_try, Effects& out) {
+void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, Take take, Effects& out) {
   CHECK(entry.held == Mode::none && entry.asked == Mode::none && entry.stage == Entry::Stage::none);
   if (is_only_user_of_class(entry.name)) mode = Mode::exclusive;
   entry.sequence = Sequence{++last_sequence_};
   entry.asked = mode;
-  entry.asked_try = is_try;
+  entry.asked_how = take;
   entry.asked_at = now;
   entry.remembered_keep = Mode::exclusive;
   entry.may_transfer = false;
@@ -285,9 +292,14 @@ void ClerkCore::request(TimePoint now, Entry& entry, Mode mode, bool is_try, Eff
   entry.ask_again_at = now + entry.ask_again_after;
   request_timers_.insert({entry.ask_again_at, entry.name});
   outstanding_.insert(entry.name);
-  Effect effect = about(Kind::send_request, entry, mode);
-  effect.is_try = is_try;
-  out.push_back(effect);
+  out.push_back(request_of(entry));
+}
+
+Effect ClerkCore::request_of(const Entry& entry) {
+  Effect effect = about(Kind::send_request, entry, entry.asked);
+  effect.is_try = entry.asked_how != Take::always;
+  effect.is_prefetch = entry.asked_how == Take::if_unused;
+  return effect;
 }
 
 // The outstanding request is over.
@@ -296,6 +308,10 @@ void ClerkCore::answered(Entry& entry, bool granted, Effects& out) {
   request_timers_.erase({entry.ask_again_at, entry.name});
   entry.ask_again_at = TimePoint::max();
   outstanding_.erase(entry.name);
+  leave_prefetch(entry, granted, out);
+}
+
+void ClerkCore::leave_prefetch(Entry& entry, bool granted, Effects& out) {
   const PrefetchId prefetch = std::exchange(entry.prefetch, PrefetchId::none);
   if (prefetch != PrefetchId::none) count_prefetched(prefetch, granted, out);
 }
@@ -316,7 +332,9 @@ void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
   serve_waiters(now, entry, out);
   release_if_drained(now, entry, out);
   if (entry.stage != Entry::Stage::none || entry.asked != Mode::none) return;
-  if (!entry.waiters.empty()) {
+  if (entry.prefetch != PrefetchId::none) {
+    request(now, entry, Mode::exclusive, Take::if_unused, out);
+  } else if (!entry.waiters.empty()) {
     const Entry::Waiter head = entry.waiters.front();
     if (entry.held == Mode::none) {
       const auto writes = [](const Entry::Waiter& w) {
@@ -326,7 +344,8 @@ void ClerkCore::advance(TimePoint now, Entry& entry, Effects& out) {
           !head.is_try && entry.name.lock_class == lock::LockClass::inode &&
           (access_history_.of(entry.name).migrates || std::ranges::any_of(entry.waiters, writes));
       if (will_write && head.mode == Mode::shared) rarely<"clerk: a reader asks for exclusive">();
-      request(now, entry, will_write ? Mode::exclusive : head.mode, head.is_try, out);
+      request(now, entry, will_write ? Mode::exclusive : head.mode,
+              head.is_try ? Take::if_free : Take::always, out);
     } else if (!lock::covers(entry.held, head.mode)) {
       rarely<"clerk: shared is released to ask for exclusive">();
       begin_release(now, entry, Mode::none, out);  // Upgrade: release, then queue.
@@ -417,7 +436,7 @@ void ClerkCore::refused(TimePoint now, const lock::Refused& refused, Effects& ou
   if (lost_) return;
   Entry* entry = find(refused.name);
   if (entry == nullptr || entry->asked == Mode::none || entry->sequence != refused.sequence) return;
-  const bool is_blocked = !entry->asked_try;
+  const bool is_blocked = entry->asked_how == Take::always;
   answered(*entry, false, out);
   std::vector<Entry::Waiter> rest;
   for (const Entry::Waiter& waiter : entry->waiters) {
@@ -478,18 +497,21 @@ void ClerkCore::revoke(TimePoint now, const lock::Revoke& revoke, Effects& out) 
 }
 
 void ClerkCore::may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round,
-                         bool may, Effects& out) {
+                         bool may, Effects& out, Mode keep) {
   Entry* entry = find(name);
   if (lost_ || entry == nullptr || entry->sequence != sequence || entry->held == Mode::none) return;
-  // The lock is still needed if a local operation pins it or waits for it.
+  // The lock is still needed if a local operation pins it or waits for it. For an inode the handler
+  // knows better, because write-back pins files that nobody uses.
+  const bool is_inode = name.lock_class == lock::LockClass::inode;
   const bool going =
       entry->stage == Entry::Stage::draining || entry->stage == Entry::Stage::releasing;
-  if (!may || (!entry->idle() && !going)) {
+  if (!may || (!entry->idle() && !going && !is_inode)) {
+    if (entry->stage == Entry::Stage::none) entry->may_transfer = false;
     rarely<"clerk: a try is refused because the file is open">();
     out.push_back(keep_of(name, sequence, round));
     return;
   }
-  start_revoke(now, *entry, Mode::none, out);
+  start_revoke(now, *entry, is_inode ? keep : Mode::none, out);
   advance(now, *entry, out);
 }
 
@@ -615,6 +637,7 @@ void ClerkCore::lose(Effects& out) {
     }
     entry->waiters.clear();
     if (entry->asked != Mode::none) answered(*entry, false, out);
+    leave_prefetch(*entry, false, out);
     set_linger(*entry, TimePoint::max());
     if (entry->stage == Entry::Stage::lingering) entry->stage = Entry::Stage::none;
     // A running release is finished. One that is still draining never runs, but the handler gets
@@ -647,9 +670,7 @@ void ClerkCore::ask_again(TimePoint now, Effects& out) {
     request_timers_.erase({entry->ask_again_at, name});
     entry->ask_again_at = now + entry->ask_again_after;
     request_timers_.insert({entry->ask_again_at, name});
-    Effect effect = about(Kind::send_request, *entry, entry->asked);
-    effect.is_try = entry->asked_try;
-    out.push_back(effect);
+    out.push_back(request_of(*entry));
   }
 }
 
@@ -665,9 +686,7 @@ void ClerkCore::tick(TimePoint now, Effects& out) {
     entry->ask_again_after = std::min(entry->ask_again_after * 2, options_.request_again_most);
     entry->ask_again_at = now + entry->ask_again_after;
     request_timers_.insert({entry->ask_again_at, entry->name});
-    Effect effect = about(Kind::send_request, *entry, entry->asked);
-    effect.is_try = entry->asked_try;
-    out.push_back(effect);
+    out.push_back(request_of(*entry));
   }
   give_back_unused(now, out);
   give_back_long_asleep(now, out);
@@ -723,7 +742,8 @@ std::vector<stats::PendingLock> ClerkCore::pending_locks() const {
   std::vector<stats::PendingLock> pending;
   for (const LockName name : outstanding_) {
     const Entry* entry = awake(name);
-    if (entry != nullptr && !entry->asked_try) pending.push_back({name, entry->asked_at});
+    if (entry != nullptr && entry->asked_how == Take::always)
+      pending.push_back({name, entry->asked_at});
   }
   return pending;
 }

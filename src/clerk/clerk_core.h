@@ -25,6 +25,7 @@
 #include "base/time.h"
 #include "clerk/access_history.h"
 #include "clerk/linger.h"
+#include "clerk/pin.h"
 #include "lock/messages.h"
 #include "lock/name.h"
 #include "stats/pending_lock.h"
@@ -40,10 +41,10 @@ enum class PrefetchId : std::uint64_t { none = 0 };
 
 struct Effect {
   enum class Kind : std::uint8_t {
-    send_request,     // name, sequence, mode, is_try
+    send_request,     // name, sequence, mode, is_try, is_prefetch
     send_release,     // name, sequence, mode: what is kept, ends_hold
     send_keep,        // name, sequence, round
-    ask_may_take,     // name, sequence, round: the shell answers with may_take()
+    ask_may_take,     // name, sequence, round, mode to keep: the shell answers with may_take()
     revoke_begins,    // name, mode: what will be kept
     prepare_release,  // name, mode: run the handler, then call released()
     revoke_ended,     // name, mode: what is kept
@@ -56,7 +57,7 @@ struct Effect {
   Kind kind = Kind::send_request;
   LockName name;
   Mode mode = Mode::none;
-  bool is_try = false;
+  bool is_try = false, is_prefetch = false;
   bool ends_hold = false;  // the release follows released(), and is no repetition
   Sequence sequence{};
   std::uint64_t round = 0;  // also the count of `prefetched`
@@ -107,7 +108,7 @@ class ClerkCore {
   // Refuses `waiter` if it still waits, and withdraws the request if no other waiter needs it.
   void cancel(TimePoint now, LockName name, WaiterId waiter, Effects& out);
   // Requests all locks that are not held. One `prefetched` effect follows the last answer.
-  PrefetchId prefetch(TimePoint now, const std::vector<LockName>& names, Mode mode, bool is_try,
+  PrefetchId prefetch(TimePoint now, const std::vector<LockName>& names, Mode mode, Take take,
                       Effects& out);
   // Ends all prefetches now, and withdraws the requests that only they needed.
   void end_prefetches(TimePoint now, Effects& out);
@@ -129,7 +130,7 @@ class ClerkCore {
   void revoke(TimePoint now, const lock::Revoke& revoke, Effects& out);
   // Answers of the shell.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
-                Effects& out);
+                Effects& out, Mode keep = Mode::none);
   // Call before released(). The lock is then treated as if an operation had waited for it.
   void will_be_missed(LockName name);
   void released(TimePoint now, LockName name, Effects& out);
@@ -177,7 +178,7 @@ class ClerkCore {
     LockName name;
     Mode held = Mode::none;
     Mode asked = Mode::none;  // of the outstanding request
-    bool asked_try = false;
+    Take asked_how = Take::always;
     Stage stage = Stage::none;
     Mode keep = Mode::none;                  // what the revoke under way leaves
     Mode remembered_keep = Mode::exclusive;  // below exclusive: a revoke that runs later
@@ -198,7 +199,7 @@ class ClerkCore {
     TimePoint linger_due = TimePoint::max();
     TimePoint ask_again_at = TimePoint::max();
     Duration ask_again_after{};
-    PrefetchId prefetch{};  // that the outstanding request belongs to
+    PrefetchId prefetch{};  // that the outstanding request, or the upgrade, belongs to
     std::vector<Waiter> waiters;
     Entry* older = nullptr;
     Entry* newer = nullptr;
@@ -247,7 +248,9 @@ class ClerkCore {
   void serve_waiters(TimePoint now, Entry& entry, Effects& out);
   void advance(TimePoint now, Entry& entry, Effects& out);
   bool is_only_user_of_class(LockName name) const;
-  void request(TimePoint now, Entry& entry, Mode mode, bool is_try, Effects& out);
+  void request(TimePoint now, Entry& entry, Mode mode, Take take, Effects& out);
+  static Effect request_of(const Entry& entry);
+  void leave_prefetch(Entry& entry, bool granted, Effects& out);
   void answered(Entry& entry, bool granted, Effects& out);
   void start_revoke(TimePoint now, Entry& entry, Mode keep, Effects& out);
   void begin_release(TimePoint now, Entry& entry, Mode keep, Effects& out);

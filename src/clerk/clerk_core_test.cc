@@ -504,7 +504,7 @@ TEST_F(ClerkCoreTest, WhoWaitsWhenTheLeaseIsLostIsTold) {
   hold(name, Mode::shared);
   core_.acquire(now_, {lock::LockClass::inode, 8}, Mode::shared, out_);
   const PrefetchId prefetch =
-      core_.prefetch(now_, {{lock::LockClass::inode, 9}}, Mode::shared, true, out_);
+      core_.prefetch(now_, {{lock::LockClass::inode, 9}}, Mode::shared, Take::if_free, out_);
   core_.lose(out_);
   EXPECT_TRUE(has(Effect::Kind::lost));
   EXPECT_EQ(last(Effect::Kind::prefetched).prefetch, prefetch);
@@ -514,7 +514,7 @@ TEST_F(ClerkCoreTest, WhoWaitsWhenTheLeaseIsLostIsTold) {
 
 TEST_F(ClerkCoreTest, WhatOnlyAPrefetchAskedForIsWithdrawnWithIt) {
   const LockName other{lock::LockClass::inode, 8};
-  const PrefetchId prefetch = core_.prefetch(now_, {name, other}, Mode::shared, false, out_);
+  const PrefetchId prefetch = core_.prefetch(now_, {name, other}, Mode::shared, Take::always, out_);
   core_.acquire(now_, other, Mode::shared, out_);
   out_.clear();
   core_.end_prefetches(now_, out_);

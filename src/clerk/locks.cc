@@ -106,8 +106,8 @@ void Locks::unpin(LockName name, Mode mode) {
   process();
 }
 
-Task<std::size_t> Locks::prefetch(std::vector<LockName> names, Mode mode, bool is_try) {
-  const PrefetchId id = core_.prefetch(now(), names, mode, is_try, effects_);
+Task<std::size_t> Locks::prefetch(std::vector<LockName> names, Mode mode, Take take) {
+  const PrefetchId id = core_.prefetch(now(), names, mode, take, effects_);
   Promise<std::size_t> promise(world_.executor);
   prefetches_.emplace(id, promise);
   process();
@@ -216,6 +216,7 @@ void Locks::carry_out(const Effect& effect) {
     case Effect::Kind::send_request: {
       ++counts_.requests;
       lock::Request request{effect.name, effect.sequence, effect.mode, effect.is_try};
+      request.is_prefetch = effect.is_prefetch;
       deltas_.complete(request);
       servers_.request(request);
       break;
@@ -231,7 +232,7 @@ void Locks::carry_out(const Effect& effect) {
       break;
     case Effect::Kind::ask_may_take: {
       const bool may = handler_->may_take(effect.name);
-      core_.may_take(now(), effect.name, effect.sequence, effect.round, may, effects_);
+      core_.may_take(now(), effect.name, effect.sequence, effect.round, may, effects_, effect.mode);
       break;
     }
     case Effect::Kind::revoke_begins:

@@ -56,7 +56,7 @@ class Locks {
   void cancel(std::uint64_t request);
   void weaken(LockName name);
   void unpin(LockName name, Mode mode);
-  Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, bool is_try);
+  Task<std::size_t> prefetch(std::vector<LockName> names, Mode mode, Take take);
   void end_prefetches();
   void give_back(LockName name);
   void used_unseen(LockName name) { core_.used_unseen(name); }

@@ -5,12 +5,20 @@
 // Threads     Every call comes from the executor.
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <utility>
 
 #include "lock/name.h"
 
 namespace plumeria::clerk {
+
+// When a request takes a lock (docs/protocol.md, "Try").
+enum class Take : std::uint8_t {
+  always,     // it waits as long as that takes
+  if_unused,  // for the lock of an inode: if its holders say that they are not using the file
+  if_free,    // a try
+};
 
 // The object that gives a pin and takes it back: the clerk, or a stand-in in a test.
 class PinOwner {

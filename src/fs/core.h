@@ -43,6 +43,7 @@ using cache::BlockRef;
 using cache::LogPosition;
 using cache::Transaction;
 using clerk::Pin;
+using clerk::Take;
 using lock::LockClass;
 using lock::LockName;
 using lock::Mode;

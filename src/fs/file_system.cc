@@ -154,6 +154,7 @@ Task<void> FileSystem::prepare_release(LockName name, Mode keep) {
 
 bool FileSystem::may_take(LockName name) {
   const InodeNumber inode = inode_of(name);
+  if (name.lock_class == LockClass::inode) return !look_ahead_.is_in_use(inode);
   return name == open_lock(inode) ? orphans_.may_take(inode) : directory_renames_.may_take(inode);
 }
 

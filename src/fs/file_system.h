@@ -197,7 +197,7 @@ class FileSystem : public Operations {
   }
   // Whether the inode has a handle here, or the kernel has not forgotten it.
   bool is_held(InodeNumber inode) const { return held_.is_held(inode); }
-  // Answers another mount's try of an open lock or a location lock. Never waits.
+  // Answers another mount's prefetch, or its try of an open lock or a location lock. Never waits.
   bool may_take(LockName name);
 
   // After a lost lease, the next FileSystem adopts the handles and the losses of this one.

@@ -83,6 +83,9 @@ class Encoder {
  public:
   explicit Encoder(Writer& writer) : writer_(writer) {}
 
+  void try_kind(const Request& request) {
+    writer_.put(static_cast<std::uint8_t>(request.is_prefetch ? 2 : request.is_try));
+  }
   void field(bool value) { writer_.put(static_cast<std::uint8_t>(value ? 1 : 0)); }
   template <class T>
   requires(std::is_integral_v<T> || std::is_enum_v<T>) void field(T value) { writer_.put(value); }
@@ -175,6 +178,12 @@ class Decoder {
 
   bool ok() const { return reader_.ok() && sane_; }
 
+  void try_kind(Request& request) {
+    const auto byte = reader_.get<std::uint8_t>();
+    request.is_try = byte > 0;
+    request.is_prefetch = byte == 2;
+    require(byte <= (request.name.lock_class == LockClass::inode ? 2 : 1));
+  }
   void field(bool& value) {
     const auto byte = reader_.get<std::uint8_t>();
     require(byte <= 1);
@@ -325,7 +334,7 @@ void fields(Coder& coder, T& item) {
     coder.field(item.wall);
   } else if constexpr (std::is_same_v<I, Request>) {
     coder.field(item.name), coder.field(item.sequence), coder.field(item.mode);
-    coder.field(item.is_try), coder.field(item.takes_delta), coder.field(item.delta);
+    coder.try_kind(item), coder.field(item.takes_delta), coder.field(item.delta);
   } else if constexpr (std::is_same_v<I, Release>) {
     coder.field(item.name), coder.field(item.sequence), coder.field(item.keep);
     coder.field(item.delta), coder.field(item.version), coder.field(item.image);

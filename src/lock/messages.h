@@ -86,6 +86,7 @@ struct Request {
   // These two only for the whole lock of an inode.
   bool takes_delta = false;    // the feature bit: the sender adopts and commits deltas
   std::optional<Delta> delta;  // the sender's copy
+  bool is_prefetch = false;    // a try for which the holders are asked, and which delays nobody
   friend bool operator==(const Request&, const Request&) = default;
 };
 struct Release {

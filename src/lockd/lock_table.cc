@@ -123,16 +123,15 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   if (!is_first) return;
   Waiter waiter{from, request.sequence, request.mode, request.is_try, now, request.range};
   waiter.takes_delta = request.takes_delta && !read_only_.contains(from);
+  waiter.is_prefetch = request.is_prefetch && !request.range;
+  if (!request.is_try) refuse_prefetches(request.name, entry, waiter, out);
   // The common case makes no queue.
   if (!entry.contention && !is_attached && granting(request.name) && !conflicts(entry, waiter)) {
     grant(now, entry, request.name, waiter, out);
     return;
   }
   waiter.ahead = count_ahead(entry, waiter);
-  const bool may_ask = request.name.lock_class == lock::LockClass::open ||
-                       request.name.lock_class == lock::LockClass::program;
-  if (request.is_try &&
-      (waiter.ahead > 0 || is_attached || (!may_ask && conflicts(entry, waiter)))) {
+  if (request.is_try && !may_queue_try(request.name, entry, waiter)) {
     out.push_back(refusal(request.name, waiter));
   } else {
     contention_of(request.name, entry).queue.push_back(waiter);
@@ -140,6 +139,33 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   }
   const bool has_freed = entry.holders.size() < holders_before;
   serve_queue(now, request.name, has_freed ? lock::all_bytes : nothing_freed, out);
+}
+
+// Whoever holds a range of a file is using it. Mounts that read one tree can prefetch together.
+bool LockTable::may_queue_try(LockName name, const Entry& entry, const Waiter& waiter) const {
+  if (waiter.is_prefetch) {
+    const auto reads = [](const Waiter& one) {
+      return one.is_prefetch && one.mode == Mode::shared;
+    };
+    if (!entry.ranges.empty() || (deltas_.has(name) && !waiter.takes_delta)) return false;
+    return waiter.ahead == 0 ||
+           (reads(waiter) && std::ranges::all_of(entry.contention->queue, reads));
+  }
+  const bool may_ask =
+      name.lock_class == lock::LockClass::open || name.lock_class == lock::LockClass::program;
+  return waiter.ahead == 0 && !deltas_.has(name) && (may_ask || !conflicts(entry, waiter));
+}
+
+// A shared prefetch may stay ahead of a reader, because both wait for the same holder.
+void LockTable::refuse_prefetches(LockName name, Entry& entry, const Waiter& newcomer,
+                                  Decisions& out) {
+  if (!entry.contention) return;
+  const auto& queue = entry.contention->queue;
+  for (std::size_t i = queue.size(); i-- > 0;) {
+    if (!queue[i].is_prefetch || lock::compatible(queue[i].mode, newcomer.mode)) continue;
+    out.push_back(refusal(name, queue[i]));
+    remove_waiter(entry, queue[i]);
+  }
 }
 
 // Answers a retry again and returns false. A new request cancels what was recorded under a lower
@@ -573,13 +599,14 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   // A program may hold its lock as long as its command runs and it renews its lease. But a stopped
   // holder must not keep a try waiting.
   const bool of_program = name.lock_class == lock::LockClass::program;
-  const Duration timeout = of_program ? options_.try_deadline : options_.revoke_deadline;
   rarely<"lock server: a revoke is repeated">();
   repeat_revokes(now, name, entry, out);
   if (of_program && program_deadline_ != Duration::zero()) expire_programs(now, name, entry, out);
   for (std::size_t i = 0; i < contention.queue.size();) {
     const Waiter& waiter = contention.queue[i];
-    if (waiter.round != 0 && now >= waiter.since + timeout) {
+    const Duration timeout =
+        of_program || waiter.is_prefetch ? options_.try_deadline : options_.revoke_deadline;
+    if (waiter.is_try && now >= waiter.since + timeout) {
       out.push_back(refusal(name, waiter));
       remove_waiter(entry, waiter);
       continue;
@@ -748,7 +775,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
   CHECK(!contention.queue.empty());
   for (const Waiter& waiter : contention.queue) {
     CHECK(waiter.range || seen.insert(waiter.lease).second);
-    CHECK(waiter.is_try == (waiter.round != 0));
+    CHECK(waiter.is_try == (waiter.round != 0) || (waiter.is_prefetch && waiter.ahead > 0));
     CHECK(waiter.ahead == count_ahead(entry, waiter));
     const bool awaits_commit = !waiter.has_asked && !waiter.takes_delta && deltas_.has(name);
     CHECK(awaits_commit || waiter.has_asked == (granting(name) && waiter.ahead == 0));

@@ -66,7 +66,7 @@ struct LockTableOptions {
   Duration revoke_again_first = 250ms;
   Duration revoke_again_most = 2s;
   Duration revoke_deadline = 60s;  // for locks of mounts
-  Duration try_deadline = 1s;      // for the answer whether a lock of programs is in use
+  Duration try_deadline = 1s;      // for answers to a prefetch, or to a program's try
 };
 
 class LockTable {
@@ -161,6 +161,7 @@ class LockTable {
     TimePoint since{};
     std::optional<Range> range;
     bool takes_delta = false;
+    bool is_prefetch = false;
     std::size_t ahead = 0;   // earlier ones in the queue that overlap it
     bool has_asked = false;  // the conflicting holders were asked; no new ones can appear
     TimePoint asked_at{};
@@ -207,6 +208,8 @@ class LockTable {
   void count_less(LeaseNumber lease);
   static Waiter* find_range_waiter(Entry& entry, LeaseNumber lease, Sequence sequence);
   void remove_waiter(Entry& entry, const Waiter& waiter);
+  bool may_queue_try(LockName name, const Entry& entry, const Waiter& waiter) const;
+  void refuse_prefetches(LockName name, Entry& entry, const Waiter& newcomer, Decisions& out);
   void remove_waiters(Entry& entry, LeaseNumber lease);
   bool is_new(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);
   bool is_new_range(Entry& entry, LeaseNumber from, const lock::Request& request, Decisions& out);

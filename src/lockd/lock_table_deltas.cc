@@ -77,7 +77,8 @@ LockTable::DeltaTurn LockTable::arrange_for_delta(TimePoint now, LockName name, 
     waiter.mode = Mode::exclusive;
     return DeltaTurn::look_again;
   }
-  if (waiter.commits >= failed_commits_max && now >= waiter.since + wait_for_commit_max) {
+  if (waiter.is_try ||
+      (waiter.commits >= failed_commits_max && now >= waiter.since + wait_for_commit_max)) {
     rarely<"lock server: a request is refused for a delta that cannot be committed">();
     out.push_back(refusal(name, waiter));
     remove_waiter(entry, waiter);

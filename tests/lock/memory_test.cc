@@ -207,7 +207,8 @@ TEST_F(CrowdTest, ThousandsJoinAtOnceHoldAMillionLocksAndOutliveTheirServer) {
       names.push_back({lock::LockClass::program, static_cast<std::uint64_t>(i) << 32 | number});
     }
     Machine& client = world.client(i);
-    world.simulation().run(client.node(), client.clerk().prefetch(names, Mode::exclusive, false));
+    world.simulation().run(client.node(),
+                           client.clerk().prefetch(names, Mode::exclusive, clerk::Take::always));
   }
   EXPECT_EQ(world.server().status().locks, clerks * holds_each);
   world.crash_server();

@@ -163,7 +163,8 @@ void rebuild(benchmark::State& state) {
   for (Client& client : service.clients) {
     std::vector<LockName> names(static_cast<std::size_t>(state.range(1)));
     std::generate(names.begin(), names.end(), next_name);
-    CHECK(service.run(client.clerk.prefetch(names, Mode::exclusive, false)) == names.size());
+    CHECK(service.run(client.clerk.prefetch(names, Mode::exclusive, clerk::Take::always)) ==
+          names.size());
   }
   service.kill_server();
   for (auto _ : state) {

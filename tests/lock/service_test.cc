@@ -46,7 +46,8 @@ TEST_F(ServiceTest, PrefetchBringsManyLocksWithOneMessage) {
   world.simulation().run_for(1s);
   const auto before = world.client(0).clerk().status();
   const std::size_t granted = world.simulation().run(
-      world.client(0).node(), world.client(0).clerk().prefetch(names, Mode::exclusive, true));
+      world.client(0).node(),
+      world.client(0).clerk().prefetch(names, Mode::exclusive, clerk::Take::if_free));
   EXPECT_EQ(granted, 299u);
   EXPECT_EQ(world.client(0).clerk().status().messages_sent, before.messages_sent + 1);
   EXPECT_FALSE(world.client(0).clerk().try_local(names[5], Mode::exclusive).has_value());

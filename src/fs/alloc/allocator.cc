@@ -400,7 +400,8 @@ Task<void> Allocator::refill(bool stays) {
     co_return;
   }
   if (!names.empty()) {
-    const std::size_t granted = co_await core_.clerk.prefetch(names, Mode::exclusive, true);
+    const std::size_t granted =
+        co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_free);
     const auto here = std::find_if(names.begin(), names.end(), [this](LockName name) {
       return core_.clerk.held(name) == Mode::exclusive;
     });
@@ -419,7 +420,7 @@ Task<void> Allocator::refill(bool stays) {
       co_return;
     }
     rarely<"fs: locks of free inodes are taken from mounts that have freed them">();
-    co_await core_.clerk.prefetch(names, Mode::exclusive, false);
+    co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_unused);
   }
   // A prefetch does not wait for what somebody else here has asked for.
   const LockName wanted = busy ? *busy : names.front();
@@ -641,7 +642,7 @@ Task<Status> Allocator::refill_with_placed(Needs needs) {
     CO_TRY(const std::vector<LockName> names, co_await placed_free_inodes(&*alloc_group));
     if (names.empty()) continue;
     alloc_group->pin.drop();  // Hold nothing while waiting.
-    co_await core_.clerk.prefetch(names, Mode::exclusive, /*is_try=*/false);
+    co_await core_.clerk.prefetch(names, Mode::exclusive, Take::if_unused);
     CO_TRY(const Pin first, co_await core_.clerk.acquire(names.front(), Mode::exclusive));
     make_current(number);
     inode_hint_ = names.front().number;

@@ -50,7 +50,7 @@ void HeldInodes::prepare_to_protect(InodeNumber inode) {
 }
 
 Task<void> HeldInodes::fetch(std::vector<LockName> names) {
-  (void)co_await core_.clerk.prefetch(std::move(names), Mode::shared, /*is_try=*/false);
+  (void)co_await core_.clerk.prefetch(std::move(names), Mode::shared, Take::always);
 }
 
 // Open files come first, because they are surely in use.

@@ -14,6 +14,9 @@ namespace {
 constexpr std::size_t walks_max = 16;
 constexpr Duration walk_idle_max = 10s;
 constexpr std::uint64_t nearby = 2048, neighbours = 16;  // inode numbers
+// A file or directory counts as in use for this long after a write, as a log does that is opened
+// for each line. Writes just after its creation do not count, or no new tree could be prefetched.
+constexpr Duration in_use_after_write = 5s, creation_lasts = 500ms;
 
 }  // namespace
 
@@ -169,12 +172,15 @@ Task<std::vector<DirectoryEntry>> LookAhead::scan(Walk::Scan where) {
 Task<void> LookAhead::fetch(Walk::Batch batch) {
   const bool is_exclusive = batch.intent == Walk::Intent::change;
   if (is_exclusive && !core_.stopping) {
-    std::vector<Task<bool>> takes;
-    for (const InodeNumber inode : batch.wanted) takes.push_back(take_exclusively(inode));
-    (void)co_await gather(core_.world.executor, std::move(takes));
+    std::vector<LockName> names;
+    for (const InodeNumber inode : batch.wanted) {
+      if (!is_in_use(inode)) names.push_back(inode_lock(inode));
+    }
+    co_await core_.clerk.prefetch(std::move(names), Mode::exclusive, Take::if_unused);
   }
   if (core_.stopping) co_return;
-  std::vector<std::optional<Pin>> pins = co_await take(batch.wanted, /*is_try=*/is_exclusive);
+  const Take when = is_exclusive ? Take::if_free : Take::if_unused;
+  std::vector<std::optional<Pin>> pins = co_await take(batch.wanted, when);
   std::vector<BlockRef> inodes;
   for (std::size_t i = 0; i < pins.size(); ++i) {
     if (!pins[i]) continue;
@@ -183,16 +189,18 @@ Task<void> LookAhead::fetch(Walk::Batch batch) {
   if (batch.intent == Walk::Intent::read) core_.data_cache->prefetch(inodes);
   co_await read_further_blocks(std::move(inodes));
   pins.clear();
-  if (!core_.stopping) (void)co_await take(batch.tried, /*is_try=*/true);
+  if (!core_.stopping) (void)co_await take(batch.tried, Take::if_free);
 }
 
-// Clerk::prefetch() would not do, because it does not upgrade a shared lock.
-Task<bool> LookAhead::take_exclusively(InodeNumber inode) {
-  const std::uint64_t request = *requests_.insert(++core_.last_lock_request).first;
-  const auto pin = co_await core_.clerk.acquire_until_cancelled(inode_lock(inode), Mode::exclusive,
-                                                                /*is_try=*/false, request);
-  requests_.erase(request);
-  co_return pin.has_value();
+bool LookAhead::is_in_use(InodeNumber inode) const {
+  const FileState* file = core_.find_file(inode);
+  if (file != nullptr && (file->handles > 0 || file->refusal)) return true;
+  const BlockRef block = held(inode) == Mode::exclusive ? core_.find_inode(inode) : BlockRef();
+  if (!block) return false;
+  const format::InodeView view(block.bytes());
+  const std::int64_t written = file != nullptr && file->mtime ? *file->mtime : view.mtime_floor();
+  return written > core_.now() - in_use_after_write.count() &&
+         written - creation_lasts.count() > view.btime();
 }
 
 // Reads the first blocks of directories and of extended attributes. Requires: the inodes' locks are
@@ -211,14 +219,13 @@ Task<void> LookAhead::read_further_blocks(std::vector<BlockRef> inodes) {
   co_await core_.cache.read_ahead(std::move(blocks));
 }
 
-Task<std::vector<std::optional<Pin>>> LookAhead::take(std::vector<InodeNumber> inodes,
-                                                      bool is_try) {
+Task<std::vector<std::optional<Pin>>> LookAhead::take(std::vector<InodeNumber> inodes, Take when) {
   std::vector<LockName> missing;
   for (InodeNumber inode : inodes) {
     const LockName name = inode_lock(inode);
     if (core_.clerk.held(name) == Mode::none) missing.push_back(name);
   }
-  if (!missing.empty()) co_await core_.clerk.prefetch(std::move(missing), Mode::shared, is_try);
+  if (!missing.empty()) co_await core_.clerk.prefetch(std::move(missing), Mode::shared, when);
   std::vector<std::optional<Pin>> pins;
   std::vector<cache::BlockCache::Wanted> blocks;
   for (InodeNumber inode : inodes) {
@@ -251,9 +258,6 @@ Task<void> LookAhead::read_around(InodeNumber inode) {
   if (!pins.empty()) co_await core_.cache.read_ahead(std::move(blocks));
 }
 
-void LookAhead::stop() {
-  core_.clerk.end_prefetches();
-  for (const std::uint64_t request : requests_) core_.clerk.cancel(request);
-}
+void LookAhead::stop() { core_.clerk.end_prefetches(); }
 
 }  // namespace plumeria::fs

@@ -15,7 +15,6 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
-#include <set>
 #include <span>
 #include <vector>
 
@@ -44,9 +43,10 @@ class LookAhead {
   void will_change(InodeNumber inode);
 
   // Takes the shared locks of these inodes and reads them, with one message and few reads for all
-  // that are not here. With `is_try`, no lock is revoked from another mount. The result is empty
-  // for each inode whose lock could not be had.
-  Task<std::vector<std::optional<Pin>>> take(std::vector<InodeNumber> inodes, bool is_try);
+  // that are not here. The result is empty for each inode whose lock could not be had.
+  Task<std::vector<std::optional<Pin>>> take(std::vector<InodeNumber> inodes, Take when);
+  // Whether this mount is using the file or directory, so that no prefetch may take its lock.
+  bool is_in_use(InodeNumber inode) const;
   // To be called when an inode's lock is held but its block is not cached; a mount keeps many more
   // locks than blocks. If the same has just happened to an inode nearby, reads the block with its
   // neighbours, which were probably made with it. Waits for no lock.
@@ -71,14 +71,12 @@ class LookAhead {
   Task<void> prefetch(WalkPointer walk);
   Task<std::vector<DirectoryEntry>> scan(Walk::Scan where);
   Task<void> fetch(Walk::Batch batch);
-  Task<bool> take_exclusively(InodeNumber inode);
   Task<void> read_further_blocks(std::vector<BlockRef> inodes);
 
   Core& core_;
   TaskScope& tasks_;
   std::vector<WalkPointer> walks_;  // the newest last
   AscendingRuns runs_;
-  std::set<std::uint64_t> requests_;  // of take_exclusively(), at the clerk
   InodeNumber last_absent_{};
 };
 

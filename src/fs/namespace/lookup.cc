@@ -241,7 +241,7 @@ Task<void> NameLookup::add_attributes(std::vector<DirectoryEntry>& entries,
     inodes.push_back(entries[i].inode);
   }
   std::vector<std::optional<Pin>> taken =
-      co_await look_ahead_.take(std::move(inodes), /*is_try=*/true);
+      co_await look_ahead_.take(std::move(inodes), Take::if_free);
   for (std::size_t i = 0; i < taken.size(); ++i) {
     if (!taken[i]) continue;
     DirectoryEntry& entry = entries[indices[i]];
