@@ -42,6 +42,7 @@ class EmbeddedSource final : public MountSource {
         loopback_(runtime.executor),
         server_(runtime.world(), *store_.disk, loopback_.server(),
                 options_of_embedded(store_.superblock)) {
+    store_.disk->keep_ballast();
     store_.disk->on_broken([this](const Error&) {
       if (!is_ending_) reopening_.spawn(reopen());
     });

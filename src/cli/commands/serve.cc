@@ -196,6 +196,7 @@ Exit run_serve(const ServeArguments& arguments) {
   if (!store) return failed(store.error());
   Service service(runtime, store_runtime, std::move(*store), arguments);
   service.announces = !arguments.no_announce;
+  service.store.disk->keep_ballast();
   // When the disk breaks, the server restarts instead of returning errors, which would make mounts
   // lose data. They wait for the new server and resend what no flush has covered. All logs are
   // replayed, as after a power cut.

@@ -183,6 +183,7 @@ std::uint64_t DirectoryStore::incarnation() const { return state_->directory.inc
 std::uint64_t DirectoryStore::identity() const { return state_->directory.identity(); }
 const std::string& DirectoryStore::path() const { return state_->path; }
 const std::string& DirectoryStore::half_damaged() const { return state_->directory.half_damaged(); }
+void DirectoryStore::keep_ballast() { state_->ballast.open(state_->path); }
 void DirectoryStore::on_broken(std::function<void(const Error&)> handler) {
   state_->broken_handler = std::move(handler);
 }
@@ -232,7 +233,7 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
 }
 
 Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lease,
-                                   disk::Durability) {
+                                   disk::Durability durability) {
   CHECK(!data.empty() && data.size() <= disk::transfer_max);
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
@@ -241,20 +242,25 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
     co_return fail(Errc::file_too_big, absl::StrCat("segment ", disk::to_string(to)));
   }
   if (end > state.overflow.reach()) co_return co_await state.write_overflow(*this, to, data, lease);
+  const bool is_region = directory_of(to.segment) == regions_directory;
   std::optional<State::UnderWay> guard;
   while (state.snapshots.needs(to.segment, {to.offset, end})) {
     if (!guard) guard.emplace(state, lease);
-    CO_TRY_STATUS(co_await state.keep(to.segment, {to.offset, end}));
+    const Status kept = co_await state.keep(to.segment, {to.offset, end});
+    if (!is_region || !state.ballast.makes_room_for(kept)) CO_TRY_STATUS(kept);
   }
   CO_TRY(const SegmentFilePointer file, state.find_or_make(to.segment));
   // Update the length even after an error, because part of the data may have been written.
   file->length = std::max(file->length, end);
   state.mark_dirty(file);
-  const bool is_region = directory_of(to.segment) == regions_directory;
   if (is_region && file->syncs.load(std::memory_order_relaxed) >= syncs_to_fill) {
     fill_ahead(*file, to.offset, end);
   }
-  CO_TRY_STATUS(write_cached(*file, to.offset, data.view()));
+  Status written;
+  do {
+    written = write_cached(*file, to.offset, data.view());
+  } while (durability == disk::Durability::logged && state.ballast.makes_room_for(written));
+  CO_TRY_STATUS(written);
   if (!is_region) write_behind(state.pool, state.writes_behind, file, data.size());
   co_return Status();
 }
@@ -326,7 +332,7 @@ Task<Status> DirectoryStore::preallocate(Address from, std::uint64_t length, Lea
   }
   // Check the free space first. Otherwise the host would fill the disk before it fails, and starve
   // other writers.
-  CO_TRY(const disk::Usage capacity, co_await usage());
+  CO_TRY(const disk::Usage capacity, state.usage());
   if (capacity.available < length) {
     CO_TRY(const std::uint64_t has, co_await allocated(from.segment));
     CO_TRY(const SegmentFilePointer there, state.find(from.segment));
@@ -497,18 +503,19 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_segments(Segment first, 
   co_return state_->overflow.visible(std::move(found), first, limit);
 }
 
-Task<Result<disk::Usage>> DirectoryStore::usage() {
+Result<disk::Usage> DirectoryStore::State::usage() const {
   struct statvfs status {};
-  if (::statvfs(state_->path.c_str(), &status) != 0) {
-    co_return fail(os::host_error(errno, "statvfs", state_->path));
-  }
-  disk::Usage usage;
-  usage.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
-  usage.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
-  if (state_->snapshots.any()) {
-    const std::uint64_t reserve = state_->snapshot_reserve();
-    usage.available -= std::min(usage.available, reserve);
-  }
+  if (::statvfs(path.c_str(), &status) != 0) return fail(os::host_error(errno, "statvfs", path));
+  disk::Usage space;
+  space.total = static_cast<std::uint64_t>(status.f_blocks) * status.f_frsize;
+  space.available = static_cast<std::uint64_t>(status.f_bavail) * status.f_frsize;
+  if (snapshots.any()) space.available -= std::min(space.available, snapshot_reserve());
+  return space;
+}
+
+Task<Result<disk::Usage>> DirectoryStore::usage() {
+  CO_TRY(disk::Usage usage, state_->usage());
+  usage.available -= state_->ballast.refill(usage.available);
   co_return usage;
 }
 

@@ -82,6 +82,9 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   // release it.
   void ending();
 
+  // For a store that mounts use: holds space back for metadata (ballast.h), from the next usage().
+  void keep_ballast();
+
   // `handler` is called once when the store breaks, from inside the first call that fails.
   void on_broken(std::function<void(const Error&)> handler);
 

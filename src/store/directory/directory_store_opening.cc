@@ -127,6 +127,7 @@ Task<Status> DirectoryStore::reopen() {
   CO_TRY(std::unique_ptr<State> fresh,
          open_state(old.executor, old.pool, old.path, old.options, &old));
   fresh->broken_handler = std::move(old.broken_handler);
+  fresh->ballast = std::move(old.ballast);
   // Close the old files. Otherwise a file that is removed later would keep its space, and
   // descriptors would run out.
   old.dirty_files.clear();

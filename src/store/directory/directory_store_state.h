@@ -13,6 +13,7 @@
 
 #include "base/async.h"
 #include "base/number.h"
+#include "store/directory/ballast.h"
 #include "store/directory/control_files.h"
 #include "store/directory/directory_store.h"
 #include "store/directory/history_file.h"
@@ -155,6 +156,7 @@ struct DirectoryStore::State {
   Task<Status> make_snapshot(std::string name, WallTime created);
   // Bytes that stay free for copies of logs and metadata while there are snapshots.
   std::uint64_t snapshot_reserve() const;
+  Result<disk::Usage> usage() const;
   struct Part {
     SnapshotFiles::Source source;
     std::uint64_t at = 0, length = 0;  // in the result
@@ -195,6 +197,7 @@ struct DirectoryStore::State {
   SharedSyncs<int> directory_syncs{executor,
                                    [this](int one) { return sync_segment_directory(one); }};
   SegmentFiles files;
+  Ballast ballast;
   std::optional<Error> broken;
   std::function<void(const Error&)> broken_handler;
 

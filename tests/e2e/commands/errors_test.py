@@ -701,6 +701,31 @@ class Errors(harness.Case):
         server.stop()
         self.world.fsck(store)
 
+    @harness.alone
+    def test_something_else_fills_the_host_disk_before_new_files_are_written(self):
+        disk = self.small_disk("tmpfs")
+        run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")
+        server = self.world.serve(disk / "store")
+        a, b = self.world.mount(server, "a"), self.world.mount(server, "b")
+        content = os.urandom(900_000)
+        (a / "good").write_text("good")
+        # The disk must be full within the second before the write-back.
+        with open(a / "kept", "wb", 0) as kept, open(a / "lost", "wb", 0) as lost:
+            kept.write(content)
+            lost.write(content)
+            run("mount", "-o", f"remount,size={shutil.disk_usage(disk).used}", disk)
+            self.assertErrno(errno.ENOSPC, os.fsync, kept.fileno())
+        self.assertEqual((b / "lost").stat().st_size, 0)
+        os.unlink(b / "good")
+        run("mount", "-o", "remount,size=96m", disk)
+        self.assertErrno(errno.ENOSPC, os.rename, b / "lost", b / "kept")
+        self.assertEqual((b / "kept").read_bytes(), content)
+        with open(b / "lost", "rb") as lost:
+            self.assertErrno(errno.ENOSPC, os.fsync, lost.fileno())
+        (b / "lost").write_bytes(b"")
+        os.rename(b / "lost", b / "kept")
+        self.assertEqual(a.status()["mount"]["rejoins"], 0)
+
     def test_what_was_just_reserved_is_written_on_a_full_disk(self):
         disk = self.small_disk("ext4")
         run(PLUMERIA, "mkfs", disk / "store", "--log-size", "4M")

@@ -77,6 +77,8 @@ class BrokenDisk(harness.Case):
         mount = self.world.mount(store, "m")
         kept = {"old": b"old" * MIB}
         write(mount / "old", kept["old"])
+        # If the very first write of the log's second header fails, ext4 cannot read it afterwards.
+        write(mount / "old", kept["old"])
         for _ in range(2):
             disk.fail()
             self.write_until_it_fails(mount, kept)
