@@ -1,24 +1,13 @@
 // What the tests of send, receive and rollback share: an original store with two snapshots, and a
-// store of either kind in a simulation of its own, on which one process at a time runs a command.
+// store that receives them.
 #pragma once
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <algorithm>
-#include <functional>
-#include <memory>
-#include <optional>
 #include <string>
 
-#include "backup/receive.h"
-#include "backup/rollback.h"
-#include "backup/send.h"
-#include "disk/object/object_disk.h"
-#include "fsck/scan/check.h"
-#include "fsck/scan/superblocks.h"
-#include "net/loopback.h"
-#include "sim/cluster/cluster.h"
+#include "sim/backup/lone_store.h"
 #include "sim/scenarios/test_write_file.h"
 #include "sim/workloads/tree_run.h"
 
@@ -40,30 +29,6 @@ std::string complaint(const Result<T>& result) {
 }
 
 inline const char* name_of(StoreKind kind) { return kind == StoreKind::pool ? "Pool" : "Disk"; }
-
-struct MemorySink final : backup::ByteSink {
-  Task<Status> write(std::vector<SharedBytes> parts) override {
-    for (const SharedBytes& part : parts) writer.put_raw(part.view());
-    co_return Status();
-  }
-  Writer writer;
-};
-
-struct MemorySource final : backup::ByteSource {
-  explicit MemorySource(ByteView bytes) : reader(bytes) {}
-  Task<Result<Bytes>> read(std::size_t length) override {
-    co_return to_bytes(reader.get_raw(std::min(length, reader.left())));
-  }
-  Reader reader;
-};
-
-inline Result<Bytes> stream_from(Node& node, disk::VirtualDisk& disk, std::string name,
-                                 std::string since) {
-  MemorySink sink;
-  const backup::SendOptions options{.name = std::move(name), .since = std::move(since)};
-  TRY_STATUS(node.simulation().run(node, backup::send(node.world(), disk, sink, options)));
-  return sink.writer.take();
-}
 
 // Two mounts are running, and both have changes in their logs at each snapshot. One of them also
 // has a deleted file open.
@@ -122,85 +87,15 @@ class Original {
   }
 };
 
-// An embedded mount of any disk.
-class EmbeddedMount {
+class TestStore : public LoneStore {
  public:
-  EmbeddedMount(Node& node, disk::VirtualDisk& disk, const format::Superblock& superblock)
-      : loopback_(node.world().executor),
-        server_(node.world(), disk, loopback_.server(),
-                {.log_size = superblock.log_size,
-                 .geometry = superblock.geometry,
-                 .in_process = true,
-                 .of_snapshot = true}),
-        kernel_(node, KernelOptions{}, 1, applications_),
-        mount_(node.world(), disk, loopback_.client(), loopback_.client().connect("server"),
-               kernel_, {.label = "embedded"}) {
-    kernel_.set_operations(&mount_.operations());
-  }
+  using LoneStore::LoneStore;
 
-  Task<Status> start() {
-    CO_TRY_STATUS(co_await server_.start());
-    co_return co_await mount_.start();
-  }
-  Task<Status> stop() {
-    CO_TRY_STATUS(co_await mount_.stop());
-    co_return co_await server_.stop();
-  }
-  Kernel& kernel() { return kernel_; }
-  mount::Mount& mount() { return mount_; }
-
- private:
-  net::Loopback loopback_;
-  serve::Server server_;
-  TaskScope applications_;
-  Kernel kernel_;
-  mount::Mount mount_;
-};
-
-// It begins as an empty disk. Each command runs in a new process.
-class TestStore {
- public:
-  explicit TestStore(StoreKind kind, std::uint64_t seed = 1) : simulation(seed) {
-    if (kind == StoreKind::disk) {
-      medium.emplace(simulation, DiskOptions{});
-    } else {
-      pool.emplace(simulation, PoolOptions{});
-      disk_ = run(disk::ObjectDisk::create(node.world(), pool->open(node), "S")).value();
-    }
-    restart();
-  }
-  TestStore(const TestStore& other, std::uint64_t seed) : simulation(seed) {
-    if (other.medium) medium.emplace(simulation, DiskOptions{}).become_copy_of(*other.medium);
-    if (other.pool) pool.emplace(simulation, PoolOptions{}).become_copy_of(*other.pool);
-    restart();
-  }
-  ~TestStore() {
-    if (node.alive()) node.crash();
-  }
-
-  // The next command loses its power, or on a pool its process, at that many changes from now.
-  void cut_after(std::uint64_t changes) {
-    if (medium) return medium->cut_power_after(changes);
-    pool->on_change([this, changes](const AppliedChange&) mutable {
-      if (changes-- > 0) return;
-      simulation.after(Duration{0}, [this, life = node.life()] {
-        if (node.alive() && node.life() == life) node.crash();
-      });
-    });
-  }
-
-  // Others take all space but for `bytes`.
-  void leave_room(std::uint64_t bytes) {
-    if (medium) medium->set_capacity(medium->used_bytes() + bytes);
-    if (pool) pool->set_quota(pool->used_bytes() + bytes);
-  }
-  // The same with no bytes left, at that many changes into the next command.
-  void fill_after(std::uint64_t changes) {
-    const auto count = [this, changes](const auto&) mutable {
-      if (changes-- == 0) leave_room(0);
-    };
-    if (medium) medium->on_change(count);
-    if (pool) pool->on_change(count);
+  std::string tree(const std::string& snapshot = "") {
+    const Result<std::uint64_t> whole = check_whole();
+    if (whole || !snapshot.empty()) return LoneStore::tree(snapshot);
+    EXPECT_THAT(complaint(use(idle)), AnyOf(whole.error().message(), HasSubstr("superblock")));
+    return whole.error().message();
   }
   // Rolls back as a half-restored store advises, while the disk is full.
   Status repair_without_room(const std::string& advised) {
@@ -211,122 +106,6 @@ class TestStore {
     leave_room(1u << 30);
     return repaired;
   }
-
-  // These two fail with Errc::shut_down if they were cut.
-  Status receive(const Bytes& stream) { return command(receiving(stream)); }
-  Status roll_back(std::string name) { return command(rolling_back(std::move(name))); }
-  Bytes send(std::string name, std::string since = "") {
-    return stream_from(node, *disk_, name, since).value();
-  }
-
-  // Mounts the store, and runs `work`. Unless `unmounts`, the process is killed then.
-  Status use(const std::function<Task<Status>(EmbeddedMount&)>& work, bool unmounts = true) {
-    return mounted(*disk_, work, unmounts);
-  }
-  // What a mount shows, or why there can be none. Changes nothing.
-  std::string tree(const std::string& snapshot = "") {
-    const Result<std::uint64_t> whole = run(disk::check_not_half_restored(*disk_));
-    if (snapshot.empty() && !whole) {
-      EXPECT_THAT(complaint(use(idle)), AnyOf(whole.error().message(), HasSubstr("superblock")));
-      return whole.error().message();
-    }
-    std::optional<disk::SnapshotId> id;
-    if (!snapshot.empty()) id = run(backup::snapshot_named(*disk_, snapshot)).value().id;
-    disk::SnapshotView view(*disk_, id);
-    std::string described;
-    const auto describe = [&described](EmbeddedMount& one) {
-      return keep(describe_tree(&one.kernel(), ""), &described);
-    };
-    const Status looked = mounted(view, describe, /*unmounts=*/false);
-    return looked ? described : looked.error().message();
-  }
-  // What fsck finds, unused space included.
-  std::vector<std::string> findings() {
-    Result<fsck::Report> report = run(fsck::run(node.world(), *disk_, {}));
-    if (!report) return {report.error().message()};
-    report->problems.insert(report->problems.end(), report->leaks.begin(), report->leaks.end());
-    return report->problems;
-  }
-  std::vector<std::string> snapshots() {
-    const std::vector<disk::Snapshot> all = run(disk_->list_snapshots()).value();
-    std::vector<std::string> names;
-    for (const disk::Snapshot& one : all) names.push_back(one.name);
-    return names;
-  }
-  format::Superblock superblock() { return run(fsck::read_superblock(*disk_)).value(); }
-  // Of any kind, so far.
-  std::uint64_t changes() const { return medium ? medium->changes() : pool->counts().changes; }
-
-  static Task<Status> idle(EmbeddedMount&) { co_return Status(); }
-
-  Simulation simulation;
-  Node& node = simulation.add_node("command");
-  std::optional<SimDisk> medium;
-  std::optional<SimPool> pool;
-
- private:
-  template <class T>
-  T run(Task<T> task) {
-    return simulation.run(node, std::move(task));
-  }
-  static Task<Status> keep(Task<std::string> task, std::string* result) {
-    *result = co_await task;
-    co_return Status();
-  }
-  backup::RestoreOptions options() const { return {.is_shared = pool.has_value(), .label = "us"}; }
-
-  Task<Status> receiving(ByteView bytes) {
-    MemorySource source(bytes);
-    backup::StreamReader stream(source);
-    CO_TRY_STATUS(co_await stream.read_header());
-    co_return co_await backup::receive(node.world(), *disk_, stream, options());
-  }
-  Task<Status> rolling_back(std::string name) {
-    CO_TRY_STATUS(co_await backup::roll_back(node.world(), *disk_, name, options()));
-    co_return Status();
-  }
-  Status command(Task<Status> task) {
-    const std::optional<Status> ended = simulation.try_run(node, std::move(task));
-    if (medium) medium->never_cut_power();
-    if (medium) medium->on_change({});
-    if (pool) pool->on_change({});
-    restart();
-    return ended ? *ended : fail(Errc::shut_down);
-  }
-
-  Status mounted(disk::VirtualDisk& on, const std::function<Task<Status>(EmbeddedMount&)>& work,
-                 bool unmounts) {
-    TRY(const format::Superblock found, run(fsck::read_superblock(on)));
-    std::optional<EmbeddedMount> embedded(std::in_place, node, on, found);
-    Status status = run(embedded->start());
-    if (status) status = run(work(*embedded));
-    if (status && unmounts) status = run(embedded->stop());
-    node.crash();
-    embedded.reset();
-    restart();
-    return status;
-  }
-
-  void restart() {
-    if (node.alive()) node.crash();
-    disk_.reset();
-    if (medium && !medium->power_is_on()) medium->power_on();
-    node.start();
-    if (medium) disk_ = medium->open(node);
-    if (pool) disk_ = run(disk::ObjectDisk::open(node.world(), pool->open(node), "S")).value();
-  }
-
-  std::unique_ptr<disk::VirtualDisk> disk_;
 };
-
-// The snapshot that the message about a half-restored store says to roll back to; empty if `text`
-// is something else.
-inline std::string advised_snapshot(const std::string& text) {
-  const std::string command = "`plumeria snapshot rollback STORE ";
-  const std::size_t found = text.find(command);
-  if (found == std::string::npos) return "";
-  const std::size_t begin = found + command.size();
-  return text.substr(begin, text.find('`', begin) - begin);
-}
 
 }  // namespace plumeria::sim::backup_test
