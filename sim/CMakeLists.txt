@@ -42,8 +42,14 @@ add_unit_tests(backup
     world/tell_run.cc
   LINKS sim_cluster)
 
+# The workload in which features meet.
+add_layer(sim_mixed
+  SOURCES mixed/backups.cc mixed/clients.cc mixed/conditions.cc mixed/ledger.cc mixed/mixed_run.cc
+  LINKS backup sim_cluster)
+add_unit_tests(sim_mixed SOURCES mixed/ledger_test.cc)
+
 add_executable(plumeria-sim main.cc)
-target_link_libraries(plumeria-sim PRIVATE planted_faults sim_cluster)
+target_link_libraries(plumeria-sim PRIVATE planted_faults sim_mixed)
 
 add_executable(plumeria-ace ace_main.cc)
 target_link_libraries(plumeria-ace PRIVATE sim_cluster)
@@ -122,6 +128,14 @@ foreach(store disk pool)
     TIER full LABELS sim TIMEOUT 1800 COST 30 BUILDS plumeria-sim)
   add_program_test(NAME sim.parts_${store}_long COMMAND ${parts} --seeds 21-500
     TIER long LABELS sim TIMEOUT 6000 COST 600 BUILDS plumeria-sim)
+endforeach()
+# Random subsets of the features, together.
+foreach(store disk pool)
+  set(mixed plumeria-sim --quiet --store ${store} --workload mixed)
+  add_program_test(NAME sim.mixed_${store} COMMAND ${mixed} --seeds 1-10
+    LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+  add_program_test(NAME sim.mixed_${store}_long COMMAND ${mixed} --seeds 11-1000
+    TIER long LABELS sim TIMEOUT 6000 COST 400 BUILDS plumeria-sim)
 endforeach()
 # A disk that fails for a while. Histories of files take the judge long.
 add_program_test(NAME sim.disk_errors_names

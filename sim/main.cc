@@ -6,6 +6,7 @@
 //   --workload NAME                           of sim/cluster/run.h; default: by the seed
 //   --fault NAME                              of sim/cluster/trouble.h; default: by the seed
 //   --calls N                                 of the workload tree; default: 400
+//   --features A,B|none                       of the workload mixed; default: by the seed
 //   --lock-servers N                          processes of `lockd`; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
 //   --plant NAME|none                         a planted fault (base/fault.h)
@@ -16,6 +17,7 @@
 //
 // Exit code: 0 all is well, 1 a run failed (with its seed and how to repeat it), 2 wrong arguments.
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
 #include <absl/strings/str_split.h>
 #include <malloc.h>
 
@@ -31,6 +33,7 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "sim/cluster/run.h"
+#include "sim/mixed/mixed_run.h"
 #include "sim/world/which_run.h"
 
 namespace plumeria::sim {
@@ -44,6 +47,7 @@ struct Arguments {
   std::size_t mounts = 0;
   std::optional<std::size_t> lock_servers;
   std::optional<std::uint64_t> calls;
+  std::optional<std::vector<std::string>> features;
 };
 
 void choose_disk_cluster(RunOptions& options, RandomStream& random, const Arguments& arguments) {
@@ -88,6 +92,9 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   } else {
     choose_disk_cluster(options, random, arguments);
   }
+  if (options.workload == "mixed") {
+    options.features = arguments.features.value_or(mixed::draw_features(seed));
+  }
   // Comparing call by call makes no sense where calls may be lost.
   if (options.workload == "tree" && !costs_no_lease(options.trouble)) {
     options.trouble = Trouble::calm;
@@ -96,10 +103,16 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   return options;
 }
 
+std::string conditions_of(const RunOptions& options) {
+  if (options.workload != "mixed") return trouble_name(options.trouble);
+  return options.features.empty() ? "none" : absl::StrJoin(options.features, ",");
+}
+
 std::string hint_for(const RunOptions& options, const Arguments& arguments) {
   std::string hint = absl::StrCat(
       "seed ", options.seed, " (commit ", commit(), "); repeat it: plumeria-sim --seed ",
-      options.seed, " --workload ", options.workload, " --fault ", trouble_name(options.trouble));
+      options.seed, " --workload ", options.workload,
+      options.workload == "mixed" ? " --features " : " --fault ", conditions_of(options));
   if (options.store == StoreKind::pool) hint += " --store pool";
   if (options.embedded) hint += " --embedded";
   if (options.mounts != 0) absl::StrAppend(&hint, " --mounts ", options.mounts);
@@ -134,7 +147,7 @@ struct Totals {
 
 RunReport run_once(const RunOptions& options, const Arguments& arguments) {
   set_replay_hint(hint_for(options, arguments));
-  RunReport report = run(options);
+  RunReport report = options.workload == "mixed" ? mixed::run(options) : run(options);
   if (!report.failure.empty()) {
     std::fprintf(stderr, "plumeria-sim: failed: %s\n  %s\n", which_run().c_str(),
                  report.failure.c_str());
@@ -156,7 +169,7 @@ bool run_seed(std::uint64_t seed, const Arguments& arguments, Totals& totals) {
         "seed %llu: %s under %s%s, %zu more lock servers, %llu calls, %llu events, %.1f s, trace "
         "%016llx\n",
         static_cast<unsigned long long>(seed), options.workload.c_str(),
-        trouble_name(options.trouble), options.embedded ? ", embedded" : "", options.lock_servers,
+        conditions_of(options).c_str(), options.embedded ? ", embedded" : "", options.lock_servers,
         static_cast<unsigned long long>(report.calls),
         static_cast<unsigned long long>(report.events),
         static_cast<double>(report.virtual_time / 1ms) / 1000.0,
@@ -198,6 +211,10 @@ int complain(const std::string& what) {
   return 2;
 }
 
+bool is_workload(const std::string& name) {
+  return name == "mixed" || std::ranges::count(workload_names(), name) > 0;
+}
+
 bool parse_seeds(const std::string& text, Arguments& arguments) {
   const std::vector<std::string> ends = absl::StrSplit(text, '-');
   char* rest = nullptr;
@@ -231,10 +248,10 @@ int main(const std::vector<std::string>& words) {
       arguments.store = kind == "pool" ? StoreKind::pool : StoreKind::disk;
     } else if (word == "--workload") {
       arguments.workload = words[++i];
-      const auto& names = workload_names();
-      if (std::find(names.begin(), names.end(), arguments.workload) == names.end()) {
-        return complain("no workload: " + words[i]);
-      }
+      if (!is_workload(words[i])) return complain("no workload: " + words[i]);
+    } else if (word == "--features") {
+      arguments.features = mixed::parse_features(words[++i]);
+      if (!arguments.features) return complain("no features: " + words[i]);
     } else if (word == "--fault") {
       arguments.fault = words[++i];
       if (!trouble_of(arguments.fault)) return complain("no fault: " + words[i]);

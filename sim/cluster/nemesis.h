@@ -25,6 +25,8 @@ class Nemesis {
   Nemesis(const Nemesis&) = delete;
   Nemesis& operator=(const Nemesis&) = delete;
 
+  // Without this, each nemesis of one simulation would make the same choices.
+  void reseed(std::uint64_t seed) { random_ = RandomStream(seed); }
   // Begins one fault; it ends by itself after a while.
   void strike();
   // Looks for mounts that lost their lease and joined again, and for the recovery of those that

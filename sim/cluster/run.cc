@@ -18,6 +18,8 @@ namespace {
 constexpr Duration up_limit = 300s;
 constexpr Duration quiet_limit = 300s;
 
+}  // namespace
+
 ClusterOptions cluster_options(const RunOptions& options) {
   RandomStream random(options.seed * 7919 + 1);
   ClusterOptions cluster;
@@ -59,6 +61,8 @@ std::unique_ptr<Nemesis> make_nemesis(Cluster& cluster, Workload* workload, Trou
   }
   return make_disk_nemesis(cluster, workload, trouble);
 }
+
+namespace {
 
 std::unique_ptr<Workload> make_workload(const std::string& name, Cluster& cluster) {
   RandomStream random = cluster.simulation().stream(absl::StrCat("workload ", name));

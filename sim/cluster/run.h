@@ -5,6 +5,7 @@
 //             parts          the same in one file, of which each mount mostly uses a part
 //             tree           one call after the other, alternating between mounts, compared with
 //                            sim/checkers/reference.h call by call and as a whole tree at the end
+//             mixed          has a run of its own: sim/mixed/mixed_run.h
 //
 // A run passes if:
 //   - everything that the workload saw is right;
@@ -39,6 +40,7 @@ struct RunOptions {
   Duration faults_for = 20s;             // of virtual time
   std::optional<double> trim_log_above;  // wal::Log; nothing: by the seed
   std::optional<std::uint64_t> calls;    // of the workload "tree"
+  std::vector<std::string> features;     // of the workload "mixed"
   std::function<void(std::string_view)> trace;
 };
 
@@ -51,6 +53,10 @@ struct RunReport {
 };
 
 const std::vector<std::string>& workload_names();
+// The sizes and speeds of the cluster, as the seed draws them.
+ClusterOptions cluster_options(const RunOptions& options);
+// For the cluster's kind of store. Null for a trouble that has a run of its own.
+std::unique_ptr<Nemesis> make_nemesis(Cluster& cluster, Workload* workload, Trouble trouble);
 
 // Requires: a workload of that name, and a trouble that applies to the store; for
 // Trouble::rollback, neither "tree" nor an embedded mount.

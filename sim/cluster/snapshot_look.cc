@@ -43,10 +43,11 @@ struct Looker {
     kernel.set_operations(&mount.operations());
   }
 
-  Task<std::string> look() {
+  Task<std::string> look(const SnapshotVisitor& visit) {
     Status started = co_await server.start();
     if (started) started = co_await mount.start();
     if (!started) co_return absl::StrCat("cannot start: ", started.error().message());
+    if (visit) co_await visit(kernel);
     co_return co_await describe_tree(&kernel, "");
   }
 
@@ -60,7 +61,8 @@ struct Looker {
 
 }  // namespace
 
-SnapshotLook look_at_snapshot(const Backend& store, disk::SnapshotId id) {
+SnapshotLook look_at_snapshot(const Backend& store, disk::SnapshotId id,
+                              const SnapshotVisitor& visit) {
   SnapshotLook look;
   Simulation elsewhere(1);
   Node& node = elsewhere.add_node("looker");
@@ -69,12 +71,13 @@ SnapshotLook look_at_snapshot(const Backend& store, disk::SnapshotId id) {
   const auto report = elsewhere.run(node, fsck::run(node.world(), view, {}));
   if (report) {
     look.problems = report->problems;
+    look.leaks = report->leaks;
   } else {
     look.problems.push_back(absl::StrCat("the check is impossible: ", report.error().message()));
   }
   const auto superblock = elsewhere.run(node, fsck::read_superblock(copy->disk()));
   Looker looker(node, copy->disk(), id, superblock.value());
-  look.tree = elsewhere.run(node, looker.look());
+  look.tree = elsewhere.run(node, looker.look(visit));
   node.crash();
   return look;
 }
