@@ -190,7 +190,7 @@ TEST_P(Receive, AStreamThatWouldFillTheDiskIsRefused) {
   Cluster& cluster = original.cluster;
   ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "huge", filled(9u << 20, 1))));
   original.snapshot("huge");
-  copy.leave_room(8u << 20);
+  copy.leave_room(11u << 20);
   expect_refusal(original.send("huge", "monday"), "no space");
   expect_advances(copy);
   TestStore empty(GetParam());

@@ -155,7 +155,7 @@ TEST_P(Rollback, WithoutRoomChangesNothingButCountsWhatItFrees) {
   EXPECT_EQ(store.changes(), changes);
 
   store.leave_room(1u << 30);
-  for (const char* path : {"one", "two"}) {
+  for (const char* path : {"one", "two", "three", "four"}) {
     const auto fill = [path](EmbeddedMount& one) {
       return write_file(&one.kernel(), path, filled(3u << 20, 1));
     };

@@ -15,6 +15,8 @@ using disk::SegmentRange;
 
 // A store's own records of a restore take this much, and this fraction of what is written.
 constexpr std::uint64_t overhead_min = 4u << 20, overhead_divisor = 64;
+// A store that is mounted holds this much back before the first log gets its space.
+constexpr std::uint64_t held_by_server = 4u << 20;
 
 std::uint64_t bytes_within(const std::vector<SegmentRange>& ranges, SegmentRange range) {
   std::uint64_t bytes = 0;
@@ -118,7 +120,7 @@ class Planner {
     plan_.kept_back = usage.available > 0 ? std::min(regions, disk::snapshot_reserve_max) : 0;
     const std::uint64_t kept_back_after =
         std::min(regions + all.region_bytes, disk::snapshot_reserve_max);
-    plan_.margin += goal_.superblock.log_size + kept_back_after - plan_.kept_back;
+    plan_.margin += held_by_server + goal_.superblock.log_size + kept_back_after - plan_.kept_back;
     CO_TRY(const std::uint64_t reserved, co_await disk_.allocated(disk::restore_reserve_segment));
     plan_.available += reserved;
     co_return Status();

@@ -302,9 +302,9 @@ class Room(Backups, harness.Case):
 
     def setUp(self):
         super().setUp()
-        store = self.world.mkfs("store", "--log-size", "1M")
+        store = self.world.mkfs("store", "--log-size", "6M")
         mount = self.world.mount(store, "original")
-        (mount / "large").write_bytes(b"l" * 24 * MIB)
+        (mount / "large").write_bytes(b"l" * 32 * MIB)
         self.monday = describe(mount.path)
         create(mount.path, "monday")
         (mount / "large").unlink()
@@ -315,7 +315,7 @@ class Room(Backups, harness.Case):
         self.incremental = send(store, "tuesday", "monday")
         self.disk = self.world.directory / "disk"
         self.disk.mkdir()
-        run("mount", "-t", "tmpfs", "-o", "size=40m", "none", self.disk)
+        run("mount", "-t", "tmpfs", "-o", "size=60m", "none", self.disk)
         self.copy = self.disk / "copy"
         self.receives(self.copy, send(store, "monday"))
 
@@ -324,7 +324,7 @@ class Room(Backups, harness.Case):
         refused = snapshot("rollback", self.copy, "monday", check=False)
         self.assertIn("nothing was changed", refused.stderr)
         self.assert_holds(self.copy, self.tuesday)
-        run("mount", "-o", "remount,size=60m", self.disk)
+        run("mount", "-o", "remount,size=96m", self.disk)
         snapshot("rollback", self.copy, "monday")
         self.assert_holds(self.copy, self.monday)
 
