@@ -1,10 +1,23 @@
 #!/usr/bin/env python3
 """`snapshot send`, `receive` and `rollback` with stores on a pool."""
+import json
+
 import harness
 from commands.backup_test import Backups, send
-from commands.snapshot_test import KIB, MIB, create, describe, snapshot
+from commands.snapshot_test import KIB, MIB, create, describe, names, snapshot
 from harness.ceph import POOL
 from pool.case import TIMEOUT, PoolCase
+
+# Overwrites both superblocks as any writer could. Only Debian's own Python has the module.
+DESTROY_SUPERBLOCKS = """
+import rados, sys
+conf, pool, store, *snapshots = sys.argv[1:]
+with rados.Rados(conffile=conf) as cluster, cluster.open_ioctx(pool) as objects:
+    objects.set_namespace(store)
+    objects.set_self_managed_snap_write([int(one) for one in snapshots])
+    for segment in 0, 5:
+        objects.write(f"{segment:016x}.{0:016x}", b"x" * 4096)
+"""
 
 
 class Commands(Backups, PoolCase):
@@ -46,6 +59,20 @@ class Commands(Backups, PoolCase):
         self.assert_needed(copy, "monday")
         self.receives(copy, incremental)
         self.assert_holds(copy, self.tuesday)
+
+    @harness.slow
+    def test_snapshots_outlast_the_superblocks_of_the_present(self):
+        store = self.world.mkfs()
+        self.make_original(store).umount()
+        stream = send(store, "monday")
+        ids = [one["id"] for one in json.loads(snapshot("list", store, "--json").stdout)]
+        harness.run("/usr/bin/python3", "-c", DESTROY_SUPERBLOCKS, self.cluster.conf, POOL,
+                    store.rsplit("/", 1)[1], *ids)
+        self.assertNotEqual(harness.run(harness.PLUMERIA, "fsck", store, check=False).returncode, 0)
+        self.assertEqual(names(store), ["monday", "tuesday"])
+        self.assertEqual(send(store, "monday"), stream)
+        snapshot("rollback", store, "monday")
+        self.assert_holds(store, self.monday)
 
     @harness.slow
     def test_a_pool_over_its_quota_takes_only_the_repair(self):
