@@ -18,7 +18,7 @@ SharedBytes filled(std::size_t size) { return SharedBytes(Bytes(size, std::byte{
 StreamHeader some_header() {
   StreamHeader header{.snapshot = {"tuesday", WallTime{2}}};
   header.base = SnapshotName{"monday", WallTime{1}};
-  header.superblock = {.log_size = 1u << 20, .lease_milliseconds = 1, .hash_seed = 9};
+  header.superblock = {.log_size = 1u << 20, .lease_milliseconds = 1000, .hash_seed = 9};
   return header;
 }
 

@@ -197,10 +197,13 @@ Task<Result<Bytes>> RemoteDisk::State::read(Request request) {
 }
 
 Task<Result<std::optional<Extent>>> RemoteDisk::State::next_extent(Request request) {
+  const std::uint64_t from = request.address.offset;
   const Answer answer = co_await call(std::move(request));
   if (answer.reply.error) co_return error_of<std::optional<Extent>>(answer);
   std::optional<Extent> extent;
   if (answer.reply.second > 0) extent = Extent{answer.reply.first, answer.reply.second};
+  // Callers go on from the extent's end, and would never finish.
+  if (extent && extent->offset + extent->length <= from) co_return fail(unreadable());
   co_return extent;
 }
 

@@ -59,9 +59,10 @@ Result<LogHeader> decode_log_header(ByteView block, BlockId id) {
   header.first = load<std::uint64_t>(from + 64);
   header.log_size = load<std::uint64_t>(from + 72);
   header.durable = load<std::uint64_t>(from + 80);
-  if (header.generation == 0 || log_header_block(header.slot, header.generation) != id ||
-      header.start % log_sector != 0 || header.log_size % block_size != 0 ||
-      header.log_size <= log_ring_start || header.state > LogState::in_use) {
+  if (header.generation == 0 || (header.generation | header.start) >> 63 != 0 ||
+      log_header_block(header.slot, header.generation) != id || header.start % log_sector != 0 ||
+      header.log_size % block_size != 0 || header.log_size <= log_ring_start ||
+      header.state > LogState::in_use) {
     return fail(Errc::corrupt, absl::StrCat(to_string(id), " (impossible values)"));
   }
   return header;

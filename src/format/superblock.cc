@@ -57,7 +57,8 @@ Result<Superblock> decode_superblock(ByteView block) {
   superblock.uuid = load<std::array<std::uint64_t, 2>>(block.data() + 80);
   const std::size_t label_size = load<std::uint8_t>(block.data() + 96);
   if (label_size > label_max || superblock.log_size % block_size != 0 ||
-      superblock.log_size < (1u << 20) || superblock.lease_milliseconds == 0) {
+      superblock.log_size < (1u << 20) || superblock.log_size > (1ull << 62) ||
+      superblock.lease_milliseconds < 100 || superblock.lease_milliseconds > 24 * 3'600'000) {
     return fail(Errc::corrupt, "superblock (impossible parameters)");
   }
   superblock.label = std::string(as_text(block.subspan(97, label_size)));

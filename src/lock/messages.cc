@@ -417,6 +417,7 @@ bool meaningful(const T& item) {
   if constexpr (std::is_same_v<T, Serve>) {
     return item.instance != 0 && !item.address.empty() && item.address.size() <= server_address_max;
   }
+  if constexpr (std::is_same_v<T, Joined>) return item.lease != LeaseNumber::none;
   if constexpr (std::is_same_v<T, Figures>) return item.encoded.size() <= figures_size_max;
   if constexpr (std::is_same_v<T, Named>) {
     return is_valid(item.called) && item.name == lock_of(item.called);

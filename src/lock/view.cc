@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/checksum.h"
 #include "base/number.h"
+#include "lock/lease_clock.h"
 
 namespace plumeria::lock {
 namespace {
@@ -204,6 +205,11 @@ Result<View> decode_view(ByteView bytes) {
   }
   if (!reader.finished()) return fail(corrupt("wrong length"));
   if (view.lease_duration < Duration::zero()) return fail(corrupt("negative lease duration"));
+  // A coordinator counts on from these values, and must be able to write the view again.
+  if (view.next_lease == LeaseNumber::none || (raw(view.next_lease) | raw(view.epoch)) >> 63 != 0 ||
+      view.lease_duration > lease_duration_max) {
+    return fail(corrupt("impossible values"));
+  }
   TRY_STATUS(check(view));
   return view;
 }

@@ -37,7 +37,7 @@ Bytes with_checksums(ByteView bytes) {
     backup::StreamHeader header;
     header.snapshot.name = "name";
     header.superblock.log_size = 1u << 20;
-    header.superblock.lease_milliseconds = 1;
+    header.superblock.lease_milliseconds = 1000;
     encoder.begin(header);
   }
   while (reader.left() > 0) {

@@ -37,7 +37,8 @@ Task<Result<Register>> Registers::read(std::string name, PoolSnapshot snapshot) 
 
 Task<Result<std::uint64_t>> Registers::write(std::string name, std::uint64_t expected, Bytes value,
                                              LeaseNumber lease) const {
-  CHECK(value.size() <= register_size_max);
+  if (value.size() > register_size_max)
+    co_return fail(Errc::no_space, "the value is too long for a register");
   ControlUpdate update;
   update.expected[version_key(name)] = stored_version(expected);
   update.desired[version_key(name)] = stored_version(expected + 1);

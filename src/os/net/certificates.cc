@@ -131,12 +131,13 @@ Certificate begin_certificate(const std::string& name, EVP_PKEY& key, std::optio
   return certificate;
 }
 
-void sign(X509& certificate, X509& issuer, EVP_PKEY& key) {
+// False if the key cannot sign.
+bool sign(X509& certificate, X509& issuer, EVP_PKEY& key) {
   ::X509_set_issuer_name(&certificate, ::X509_get_subject_name(&issuer));
   add_extension(certificate, issuer, NID_subject_key_identifier, "hash");
   add_extension(certificate, issuer, NID_authority_key_identifier, "keyid");
   const bool has_own_digest = ::EVP_PKEY_get_id(&key) == EVP_PKEY_ED25519;
-  CHECK(::X509_sign(&certificate, &key, has_own_digest ? nullptr : ::EVP_sha256()) > 0);
+  return ::X509_sign(&certificate, &key, has_own_digest ? nullptr : ::EVP_sha256()) > 0;
 }
 
 std::string text_of(const Buffer& buffer) {
@@ -184,7 +185,7 @@ Result<std::string> alternative_names(const std::vector<std::string>& names) {
 Authority finish_authority(X509& certificate, EVP_PKEY& key) {
   add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
   add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign");
-  sign(certificate, certificate, key);
+  CHECK(sign(certificate, certificate, key));
   return {to_text(certificate), to_text(key)};
 }
 
@@ -244,7 +245,10 @@ Result<Credentials> issue_credentials(const Authority& authority, const std::str
   add_extension(*certificate, *ca, NID_ext_key_usage,
                 may_serve ? "serverAuth,clientAuth" : "clientAuth");
   if (!names.empty()) add_extension(*certificate, *ca, NID_subject_alt_name, alternatives);
-  sign(*certificate, *ca, *ca_key);
+  if (!sign(*certificate, *ca, *ca_key)) {
+    return fail_because(Errc::not_supported,
+                        "the certificate authority needs an EC, Ed25519 or RSA key");
+  }
   return Credentials{authority.certificate, to_text(*certificate), to_text(*key)};
 }
 

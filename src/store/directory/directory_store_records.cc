@@ -29,7 +29,8 @@ Task<Result<std::uint64_t>> DirectoryStore::write_register(std::string_view name
 Task<Result<std::uint64_t>> DirectoryStore::update_register(std::string name,
                                                             std::uint64_t expected, Bytes value,
                                                             LeaseNumber lease) {
-  CHECK(value.size() <= disk::register_size_max);
+  if (value.size() > disk::register_size_max)
+    co_return fail(Errc::no_space, "the value is too long for a register");
   State& state = *state_;
   CO_TRY_STATUS(state.may_change(lease));
   const State::UnderWay under_way(state, lease);
