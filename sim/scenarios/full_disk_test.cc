@@ -198,7 +198,7 @@ TEST_F(FilledDiskTest, WhoWaitsForSpaceIsToldOfADiskThatFails) {
   }
   cluster_.simulation().run_for(2s);
   cluster_.disk().set_capacity(cluster_.disk().used_bytes() + (16u << 20) + (200u << 10));
-  cluster_.disk().fail_next(DiskOperation::write, Errc::io);
+  cluster_.disk().fail_next(DiskOperation::write, Errc::io, 100);
   const Status linked = cluster_.run(0, kernel().link("file", "other"));
   ASSERT_FALSE(linked);
   EXPECT_EQ(linked.error().code, Errc::io);

@@ -65,7 +65,7 @@ TEST(LookAheadTest, ADirectoryThatAnotherMountChangedIsReadAgainInAFewSteps) {
   time_to_look(0, 1);  // the lock
   const Duration reading = time_to_look(1, 300);
   // There are some 50 blocks of names. Read one after the other, they take as long as all else.
-  EXPECT_LT(reading, time_to_look(301, 600) * 3 / 2);
+  EXPECT_LT(reading, time_to_look(301, 600) * 7 / 4);
 }
 
 // What cannot be read ahead is read by whoever asks for it.

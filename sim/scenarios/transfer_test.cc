@@ -115,6 +115,8 @@ class Stage {
       if (cluster.node(i).alive()) cluster.crash_mount(i);
     }
     cluster.wait_until_all_up(losing::limit);
+    // A lock server that has survived has the delta until the lease of its last keeper ends.
+    cluster.simulation().run_for(2 * cluster.options().lease);
     return read(third);
   }
   void expect_sound() {

@@ -131,7 +131,8 @@ class SimDisk {
   LeaseCount count(LeaseNumber lease) const;
   const std::map<LeaseNumber, LeaseCount>& counts() const { return counts_; }
   std::uint64_t changes() const { return changes_; }  // applied so far
-  // Of calls of read(), from their beginning on.
+  // Of calls of read(), from their beginning on. reads() leaves out those of the version table,
+  // which go along with others.
   std::uint64_t reads() const { return reads_; }
   std::uint64_t bytes_read() const { return bytes_read_; }
   std::uint64_t flushes() const { return flushes_; }

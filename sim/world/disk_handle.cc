@@ -5,6 +5,7 @@
 
 #include "base/fault.h"
 #include "base/number.h"
+#include "format/layout.h"
 #include "sim/world/disk.h"
 
 namespace plumeria::sim {
@@ -16,7 +17,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override {
     CHECK(length > 0 && length <= disk::transfer_max);
-    ++disk_.reads_;
+    if (static_cast<std::uint64_t>(from.segment) != format::version_segment) ++disk_.reads_;
     disk_.bytes_read_ += length;
     Operation<Result<Bytes>> operation(*this);
     operation.answer([from, length](SimDisk& disk) -> Result<Bytes> {
@@ -50,7 +51,7 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   }
 
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease) override {
-    CHECK(length > 0);
+    if (length == 0) return Task<Status>::ready();
     Operation<Status> operation(*this);
     operation.may_end([lease, from, length](SimDisk& disk, std::uint64_t number) -> Status {
       TRY_STATUS(disk.by_plan_or_at_random(DiskOperation::discard));
@@ -70,7 +71,8 @@ class SimDisk::Handle final : public disk::VirtualDisk {
   }
 
   Task<Status> preallocate(Address from, std::uint64_t length, LeaseNumber lease) override {
-    CHECK(length > 0);
+    if (length == 0) return Task<Status>::ready();
+    if (length > 1ull << 36) return Task<Status>::ready(fail(Errc::no_space, "too long"));
     Operation<Status> operation(*this);
     operation.if_admitted(lease, from, length, /*takes_space=*/true);
     operation.answer([from, length](SimDisk& disk) {

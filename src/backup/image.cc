@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/number.h"
+#include "disk/keeps_index.h"
 #include "fsck/scan/superblocks.h"
 #include "lockd/term.h"
 #include "recovery/replay.h"
@@ -39,6 +40,14 @@ Image::Image(disk::VirtualDisk& disk, disk::SnapshotId id)
 
 Task<Status> Image::recover(World world) {
   CO_TRY(superblock_, co_await fsck::read_superblock(stored_));
+  CO_TRY(const std::vector<Segment> unindexed, co_await disk::find_unindexed(disk_, id_));
+  if (!unindexed.empty()) {
+    co_return fail_because(Errc::corrupt,
+                           absl::StrCat("the pool's index lacks objects of segment ",
+                                        absl::Hex(raw(unindexed.front())),
+                                        ", which would become zeros; run `plumeria fsck --repair`, "
+                                        "and use a snapshot made after that"));
+  }
   CO_TRY(const lockd::Sighting seen, co_await lockd::read_view(stored_));
   std::vector<std::uint32_t> slots;
   for (const lock::LeaseRecord& lease : seen.view.leases) {

@@ -32,6 +32,7 @@ class Image {
   const format::Superblock& superblock() const { return superblock_; }  // Requires: recover().
 
   disk::VirtualDisk& disk() const { return disk_; }
+  disk::VirtualDisk& recovered() { return recovered_; }
   disk::SnapshotId id() const { return id_; }
   bool is_live() const { return id_ == disk::SnapshotId::none; }
   // Where the replay has changed the image, in ascending order.

@@ -7,6 +7,7 @@
 
 #include "backup/compare.h"
 #include "disk/space.h"
+#include "wal/version_table.h"
 
 namespace plumeria::backup {
 namespace {
@@ -47,8 +48,9 @@ class Planner {
 
  private:
   // The versions of blocks go back with the contents, so a record that stayed in a log would be
-  // replayed over them.
+  // replayed over them, and the version table would take them for lost writes.
   Task<Status> list_logs() {
+    plan_.holes.push_back({wal::version_table_segment, 0, disk::segment_limit});
     for (disk::Segment first{format::log_segment_base};;) {
       CO_TRY(const std::vector<disk::Segment> next, co_await disk_.list_segments(first, 1));
       if (next.empty() || raw(next.front()) >= format::log_segment_base + format::slot_limit) break;

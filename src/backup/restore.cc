@@ -9,6 +9,7 @@
 #include "backup/compare.h"
 #include "base/checksum.h"
 #include "base/log.h"
+#include "disk/keeps_index.h"
 #include "fsck/scan/superblocks.h"
 #include "lockd/term.h"
 
@@ -73,8 +74,9 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
       options_.is_shared ? claim_.take(use_, options_.label) : claim_.take_alone();
   CO_TRY_STATUS(co_await taking);
   warn_of_live_leases(use_.view);
-  // A process that had stalled may have written between the plan and its fence.
-  if (options_.is_shared && !use_.view.leases.empty() && !mark.arrival) {
+  CO_TRY(const auto unindexed, co_await disk::repair_index(disk_, claim_.lease()));
+  // The plan has missed those objects, and what a stalled process has written before its fence.
+  if (options_.is_shared && (!unindexed.empty() || !use_.view.leases.empty()) && !mark.arrival) {
     CO_TRY_STATUS(co_await plan(goal_, is_repair_));
   }
   // A server looks for a forgotten reserve only if the register exists.

@@ -7,6 +7,7 @@
 
 #include "backup/compare.h"
 #include "backup/pipeline.h"
+#include "backup/source_check.h"
 
 namespace plumeria::backup {
 namespace {
@@ -16,8 +17,8 @@ constexpr std::size_t reads_in_flight = 32;
 // The header tells how much follows, so that the receiver can find out whether it has room.
 class Sender {
  public:
-  Sender(Executor& executor, ByteSink& sink, Progress progress)
-      : executor_(executor), sink_(sink), progress_(std::move(progress)) {}
+  Sender(Executor& executor, ByteSink& sink, SourceCheck& check, Progress progress)
+      : executor_(executor), sink_(sink), check_(check), progress_(std::move(progress)) {}
 
   // Goes by extents, and so counts blocks of zeros too, rather than read the whole store twice.
   Task<Status> send_all(StreamHeader header, Image& image) {
@@ -27,10 +28,7 @@ class Sender {
       if (holds_contents(extent.segment)) header.data.add(extent.segment, extent.length());
     }
     CO_TRY_STATUS(co_await begin(header));
-    ChangeConsumer encode = [this](std::vector<Change> changes) {
-      for (const Change& change : changes) encoder_.add(change);
-      return write_encoded();
-    };
+    ChangeConsumer encode = [this](std::vector<Change> changes) { return add(std::move(changes)); };
     CO_TRY_STATUS(co_await compare(executor_, nullptr, image, std::move(encode)));
     co_return co_await end();
   }
@@ -41,10 +39,8 @@ class Sender {
       if (!one.is_hole) header.data.add(one.range.segment, one.range.length());
     }
     Status status = co_await begin(header);
-    Pipeline<Change> reads(executor_, reads_in_flight, [this](Change change) {
-      encoder_.add(change);
-      return write_encoded();
-    });
+    Pipeline<Change> reads(executor_, reads_in_flight,
+                           [this](Change change) { return add({std::move(change)}); });
     for (auto one = all.begin(); status && one != all.end(); ++one) {
       status = co_await reads.push(read_change(image, *one));
     }
@@ -53,6 +49,12 @@ class Sender {
   }
 
  private:
+  Task<Status> add(std::vector<Change> changes) {
+    for (const Change& change : changes) encoder_.add(change);
+    CO_TRY_STATUS(co_await check_.see(std::move(changes)));
+    co_return co_await write_encoded();
+  }
+
   Task<Status> begin(const StreamHeader& header) {
     encoder_.begin(header);
     return write_encoded();
@@ -70,6 +72,7 @@ class Sender {
 
   Executor& executor_;
   ByteSink& sink_;
+  SourceCheck& check_;
   const Progress progress_;
   StreamEncoder encoder_;
 };
@@ -95,9 +98,14 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   CO_TRY_STATUS(co_await image.recover(world));
   header.superblock = image.superblock();
 
-  Sender sender(world.executor, sink, std::move(options.progress));
-  if (base) co_return co_await sender.send_differences(header, *base, image);
-  co_return co_await sender.send_all(header, image);
+  SourceCheck check(world, image);
+  Sender sender(world.executor, sink, check, std::move(options.progress));
+  Task<Status> sending =
+      base ? sender.send_differences(header, *base, image) : sender.send_all(header, image);
+  CO_TRY_STATUS(co_await sending);
+  CO_TRY(const std::string doubt, co_await check.conclude());
+  if (!doubt.empty() && options.on_doubt) options.on_doubt(doubt);
+  co_return Status();
 }
 
 }  // namespace plumeria::backup

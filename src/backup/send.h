@@ -4,7 +4,8 @@
 //
 // Ownership   Borrows the disk and the sink until the call returns.
 // Threads     The executor's.
-// Errors      After an error the stream lacks its end, so no receiver accepts it.
+// Errors      After an error the stream lacks its end, so no receiver accepts it. The exception
+//             is lost metadata (source_check.h), so that a damaged store can still be saved.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +20,8 @@ struct SendOptions {
   std::string name;
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
+  // Gets a message if the stream may have zeros in place of data that the store has lost.
+  std::function<void(const std::string&)> on_doubt;
 };
 
 // Errc::no_entry: one of the snapshots does not exist. Errc::invalid: `since` is not the older one.

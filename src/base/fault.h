@@ -28,6 +28,7 @@ enum class Fault {
   old_server_believed,         // a clerk obeys a lock server that no longer has the lock
   discard_before_trim,         // free metadata are discarded while other mounts' logs name them
   broadcast_without_guard,     // a broadcast misses a mount that has just answered another one
+  lost_write_ignored,          // a block that is read is not compared with the version table
   // Rules of dirty transfer (docs/protocol.md).
   transfer_base_not_checked,          // a delta is applied to any version of its inode
   transfer_request_without_delta,     // a request does not carry the copy

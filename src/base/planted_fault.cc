@@ -29,6 +29,7 @@ bool plant_named(std::string_view name) {
       {"locked_out_of_order", Fault::locked_out_of_order},
       {"old_server_believed", Fault::old_server_believed},
       {"discard_before_trim", Fault::discard_before_trim},
+      {"lost_write_ignored", Fault::lost_write_ignored},
       {"broadcast_without_guard", Fault::broadcast_without_guard},
       {"transfer_base_not_checked", Fault::transfer_base_not_checked},
       {"transfer_request_without_delta", Fault::transfer_request_without_delta},

@@ -17,6 +17,17 @@ constexpr std::size_t blocks_per_write = 128;                 // 512 KiB in one 
 constexpr std::size_t blocks_per_batch = 2048;                // 8 MiB on their way at once
 constexpr std::size_t neighbours_max = blocks_per_write / 2;  // on each side
 
+tl::unexpected<Error> not_of(BlockId id, LockName lock) {
+  return fail(Errc::corrupt,
+              absl::StrCat(to_string(id), " (does not belong to ", to_string(lock), ")"));
+}
+
+template <class T>
+Task<Status> store_result(Task<Result<T>> task, T* to) {
+  CO_TRY(*to, co_await task);
+  co_return Status();
+}
+
 }  // namespace
 
 BlockRef::BlockRef(BlockCache* cache, Block* block) : cache_(cache), block_(block) {
@@ -141,6 +152,12 @@ BlockRef BlockCache::find(BlockId id) {
   return BlockRef(this, entry->second.get());
 }
 
+std::optional<LockName> BlockCache::lock_of(BlockId id) const {
+  const auto entry = blocks_.find(id);
+  if (entry == blocks_.end()) return std::nullopt;
+  return entry->second->lock_;
+}
+
 BlockRef BlockCache::create(BlockId id, LockName lock) {
   const auto entry = blocks_.find(id);
   Block* block = entry == blocks_.end() ? enter(id, lock) : entry->second.get();
@@ -154,12 +171,17 @@ void BlockCache::install(BlockId id, LockName lock, ByteView start) {
   if (blocks_.contains(id)) return;
   const BlockRef block(this, enter(id, lock));
   std::ranges::copy(start, MutableByteView(block.block_->bytes_).begin());
-  if (block->never_written() || !check(block.bytes(), id)) leave(block.block_);
+  if (block->never_written() || !check(block.bytes(), *block)) leave(block.block_);
 }
 
-Status BlockCache::check(ByteView bytes, BlockId id) const {
+Status BlockCache::check(ByteView bytes, const Block& as) const {
+  const BlockId id = as.id_;
   TRY_STATUS(format::verify(bytes, id));
   TRY_STATUS(geometry_.check_size(bytes, id));
+  // Under a wrong lock, the block would be of no use to its true owner.
+  if (id.segment == format::directory_segment && format::owner_of(bytes) != as.lock_.number) {
+    return not_of(id, as.lock_);
+  }
   return format::check_contents(bytes, id);
 }
 
@@ -176,8 +198,7 @@ Task<Status> BlockCache::confirm_lease() {
 
 Task<Result<BlockRef>> BlockCache::get(BlockId id, LockName lock) {
   BlockRef here = find(id);
-  if (!here) return fetch(id, lock);
-  CHECK(here->lock() == lock);
+  if (!here || here->lock() != lock) return fetch(id, lock);
   return Task<Result<BlockRef>>::ready(std::move(here));
 }
 
@@ -186,7 +207,7 @@ Task<Result<BlockRef>> BlockCache::fetch(BlockId id, LockName lock) {
     const auto entry = blocks_.find(id);
     if (entry == blocks_.end()) break;
     if (!entry->second->loading_) {
-      CHECK(entry->second->lock_ == lock);
+      if (entry->second->lock_ != lock) co_return not_of(id, lock);
       co_return BlockRef(this, entry->second.get());
     }
     co_await progress_.next();
@@ -224,18 +245,27 @@ Task<Status> BlockCache::read_run(std::vector<BlockRef> run) {
   counters_.reads += run.size();
   const BlockId first = run.front()->id();
   const disk::Address from{disk::Segment{first.segment}, geometry_.offset(first)};
-  auto bytes = co_await disk_.read(from, run.size() * geometry_.stride(first.segment));
-  if (bytes) bytes = geometry_.unpack(first.segment, *std::move(bytes));
+  Bytes bytes;
+  std::vector<std::uint64_t> recorded;
+  std::vector<Task<Status>> reads;
+  reads.push_back(
+      store_result(disk_.read(from, run.size() * geometry_.stride(first.segment)), &bytes));
+  reads.push_back(store_result(versions_.read(first, run.size()), &recorded));
+  const Status read = co_await run_all(world_.executor, std::move(reads));
+  bytes = geometry_.unpack(first.segment, std::move(bytes));
   Status status = co_await confirm_lease();
-  if (!bytes) status = fail(bytes.error());
+  if (!read) status = read;
   Status result = status;
   for (std::size_t i = 0; i < run.size(); ++i) {
     Block* block = run[i].block_;
     block->loading_ = false;
     Status good = status;
     if (good) {
-      const ByteView one = ByteView(*bytes).subspan(i * format::block_size, format::block_size);
-      good = check(one, block->id_);
+      const ByteView one = ByteView(bytes).subspan(i * format::block_size, format::block_size);
+      good = check(one, *block);
+      if (good && !planted(Fault::lost_write_ignored)) {
+        good = wal::check_version(block->id_, format::version_of(one), recorded[i]);
+      }
       if (good) std::memcpy(MutableByteView(block->bytes_).data(), one.data(), one.size());
     }
     if (good && read_callback_ && !block->dropped_) read_callback_(*block);
@@ -385,6 +415,7 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
   std::vector<BlockRef> taken;
   std::vector<std::pair<BlockId, Bytes>> copies;  // each a run of consecutive blocks
   LogPosition last{};
+  wal::Versions versions;
   for (BlockRef& reference : blocks) {
     Block* block = reference.block_;
     while (block->writing_ || is_being_discarded(block->id_)) co_await progress_.next();
@@ -400,6 +431,7 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
     const ByteView bytes = block->bytes_;
     run.insert(run.end(), bytes.begin(), bytes.end());
     format::seal(MutableByteView(run).last(format::block_size), id);
+    versions.emplace(id, block->version());
     block->writing_ = true;
     block->needs_image_ = true;
     block->first_writing_ = std::exchange(block->first_, LogPosition::none);
@@ -414,7 +446,8 @@ Task<Status> BlockCache::write_blocks(std::vector<BlockRef> blocks) {
   if (last > log_.durable() && !skips_log && !planted(Fault::release_before_flush)) {
     status = co_await log_.sync(last);
   }
-  if (status) status = co_await write_copies(std::move(copies));
+  if (status)
+    status = co_await versions_.record(std::move(versions), write_copies(std::move(copies)));
   if (status && skips_log) committed_in_place_ = std::max(committed_in_place_, last);
   for (BlockRef& reference : taken) {
     Block* block = reference.block_;
@@ -477,6 +510,7 @@ Task<Status> BlockCache::checkpoint() {
     CO_TRY_STATUS(co_await write_blocks(std::move(batch)));
   }
   all.clear();
+  co_await record_versions();
   // The flush covers what was acknowledged before it begins. Later writes wait for the next
   // checkpoint, and so do later records that hold data and change no block.
   const std::size_t covered = unflushed_.size();
@@ -564,7 +598,9 @@ Result<LogPosition> Transaction::commit(wal::Reservation& reservation) {
     if (format::version_of(block->bytes_) == before) {
       format::set_version(block->bytes_, before + 1);
     }
-    CHECK(format::version_of(block->bytes_) > before);
+    if (format::version_of(block->bytes_) <= before) {
+      return fail(Errc::corrupt, to_string(block->id_) + " (newer than its allocation group)");
+    }
     const bool follows = format::version_of(block->bytes_) == before + 1 && before != 0;
     const bool image = !follows || (block->needs_image_ && !planted(Fault::delta_without_image));
     if (image) {

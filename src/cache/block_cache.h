@@ -15,7 +15,8 @@
 // Invariant  A block is dirty only while this mount holds its lock exclusively.
 // Ownership  Borrows the disk, the log and the clerk, which outlive it.
 // Threads    The executor's. Transactions do not wait, so they are atomic for everyone else.
-// Errors     Errc::corrupt from get() names the block. Failed writes leave blocks dirty.
+// Errors     Errc::corrupt from get() names a block that is damaged, has lost a write, or belongs
+//            to another lock. Failed writes leave blocks dirty.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -34,6 +35,7 @@
 #include "base/result.h"
 #include "base/task.h"
 #include "base/world.h"
+#include "cache/recorded_versions.h"
 #include "clerk/clerk.h"
 #include "disk/disk.h"
 #include "format/block.h"
@@ -184,6 +186,8 @@ class BlockCache {
   Task<Status> confirm_lease();
   // The block if it is cached, else an empty reference. Never waits.
   BlockRef find(BlockId id);
+  // The lock under which the block is cached or being read, if it is.
+  std::optional<LockName> lock_of(BlockId id) const;
   // Returns a free block without reading it, since its old content does not matter. If it was not
   // cached it is all zeros. The transaction that takes it into use formats it with a version above
   // the floor of its allocation group.
@@ -218,6 +222,8 @@ class BlockCache {
 
   // Writes everything dirty back, flushes, and trims the log as far as that allows.
   Task<Status> checkpoint();
+  // Brings the version table up to date (cache/recorded_versions.h). To be called often.
+  Task<void> record_versions() { return versions_.write_batch(); }
   // Makes checkpoints until no replay can see a record that was logged before the call.
   Task<Status> empty_log();
   // Discards free blocks durably. They may be taken into use meanwhile, and their writes in place
@@ -254,7 +260,7 @@ class BlockCache {
 
   Block* enter(BlockId id, LockName lock);
   Task<Result<BlockRef>> fetch(BlockId id, LockName lock);
-  Status check(ByteView bytes, BlockId id) const;
+  Status check(ByteView bytes, const Block& as) const;
   Task<Status> read_run(std::vector<BlockRef> run);
   void leave(Block* block);
   void join_lock(Block* block, LockName lock);
@@ -280,6 +286,7 @@ class BlockCache {
   lock::LeaseNumber lease_;
   std::uint64_t capacity_;
   format::Geometry geometry_;
+  RecordedVersions versions_{world_, disk_, lease_};
   // The pool for the blocks' bytes. On the general heap, small long-lived allocations between them
   // would keep the heap from shrinking (measured: four times the memory in use). Declared before
   // the members that hold blocks, because it must outlive them.
@@ -327,6 +334,7 @@ class Transaction {
   void log_data(std::uint64_t number, ByteView block) { record_.add_data(number, block); }
 
   // Logs all differences as one record. If there are none, logs nothing and returns log.end().
+  // Errc::corrupt if a block was formatted with a version that it has had before.
   Result<LogPosition> commit(wal::Reservation& reservation);
 
  private:

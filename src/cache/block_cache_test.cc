@@ -97,7 +97,7 @@ TEST_F(BlockCacheTest, WhatIsDurableInTheLogIsWrittenBackWithItsNeighboursInOneW
     ASSERT_TRUE(wait_for(cache.write_back({lock::LockClass::inode, number})));
     EXPECT_FALSE(cache.is_dirty({lock::LockClass::inode, number}));
   }
-  EXPECT_EQ(disk.writes, writes + 1);
+  EXPECT_EQ(disk.writes, writes + 2) << "the blocks, and their versions";
   EXPECT_EQ(disk.flushes, flushes);
   EXPECT_TRUE(cache.is_dirty({lock::LockClass::inode, 9}));
 }

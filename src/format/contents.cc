@@ -6,12 +6,28 @@
 #include "format/xattrs.h"
 
 namespace plumeria::format {
+namespace {
+
+// check_inode() lets these pass, because a repair can mend them and keep the file.
+Status check_data_places(const InodeView& inode) {
+  if (inode.is_free()) return {};
+  const bool has_blocks = inode.has_small_blocks() || inode.data_segment() != 0;
+  bool is_possible = !has_blocks || (inode.is_regular() && inode.inline_length() == 0);
+  for (std::size_t page = 0; page < small_count; ++page) {
+    is_possible &= alloc_group_of(Unit::small_block, inode.small(page)) < alloc_group_limit;
+  }
+  if (is_possible) return {};
+  return fail(Errc::corrupt, absl::StrCat("inode ", inode.number(), " (impossible data blocks)"));
+}
+
+}  // namespace
 
 Status check_contents(ByteView block, BlockId id) {
-  if (type_of(block) == BlockType::none) return {};
+  if (type_of(block) == BlockType::none && all_zero(block)) return {};
   switch (id.segment) {
     case inode_segment:
-      return check_inode(block, id.number);
+      TRY_STATUS(check_inode_strictly(block, id.number));
+      return check_data_places(InodeView(block));
     case alloc_group_segment:
       return check_alloc_group(block, id.number);
     case directory_segment:

@@ -17,6 +17,7 @@ constexpr std::uint64_t inode_segment = 2;        // inodes; number 0 is never u
 constexpr std::uint64_t directory_segment = 3;    // directory and xattr blocks; 0 is never used
 constexpr std::uint64_t small_segment = 4;  // data blocks of small files; number 0 is never used
 constexpr std::uint64_t spare_superblock_segment = 5;
+constexpr std::uint64_t version_segment = 6;  // the version table
 // Slot s of a mount: its log, and its orphan list.
 constexpr std::uint64_t log_segment_base = 1ull << 32;
 constexpr std::uint64_t orphan_segment_base = 2ull << 32;

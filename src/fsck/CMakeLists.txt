@@ -3,7 +3,8 @@ add_layer(fsck
     repair/directory_repair.cc repair/directory_tree.cc repair/exclusive_access.cc repair/repair.cc
     repair/salvage_table.cc repair/space_repair.cc repair/store_claim.cc repair/tree_plan.cc
     scan/check.cc scan/directory_walk.cc scan/entry_checker.cc scan/flipped_bit.cc
-    scan/inode_scan.cc scan/store_reader.cc scan/superblocks.cc
+    scan/inode_scan.cc scan/missing_data.cc scan/store_reader.cc scan/superblocks.cc
+    scan/version_check.cc
   LINKS absl::any_invocable absl::flat_hash_map absl::flat_hash_set absl::strings base disk format
     lock lockd recovery wal)
 add_unit_tests(fsck

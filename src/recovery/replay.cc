@@ -16,6 +16,7 @@
 #include "format/block.h"
 #include "format/log_record.h"
 #include "wal/log_reader.h"
+#include "wal/version_table.h"
 
 namespace plumeria::recovery {
 namespace {
@@ -113,6 +114,7 @@ class Replayer {
   Task<Result<ReplayReport>> run(std::vector<std::uint32_t> slots) {
     const TimePoint begin = world_.clock.now();
     CO_TRY_STATUS(co_await bring_up(std::move(slots)));
+    co_await record_versions();
     CO_TRY_STATUS(co_await disk_.flush());
     CO_TRY_STATUS(co_await trim());
     report_.took = world_.clock.now() - begin;
@@ -151,7 +153,9 @@ class Replayer {
   Task<Status> read_log(std::uint32_t slot) {
     auto visitor = [this, slot](const wal::LogRecord& record) { return collect(slot, record); };
     data_in_place_ = 0;
+    data_dropped_ = 0;
     const auto before = static_cast<std::ptrdiff_t>(changes_.size());
+    CO_TRY_STATUS(co_await check_header(slot));
     const auto check =
         options_.searches_whole_logs ? wal::DamageCheck::whole_ring : wal::DamageCheck::near_end;
     auto log = co_await wal::read_log(disk_, slot, options_.log_size, check, std::move(visitor));
@@ -166,6 +170,15 @@ class Replayer {
     report_.bytes_read += log->bytes_read;
     logs_.emplace(slot, *log);
     co_return Status{};
+  }
+
+  // An old header would hide the owner's records, or bring back those of a former owner.
+  Task<Status> check_header(std::uint32_t slot) {
+    const BlockId id{format::log_segment(slot), 0};
+    CO_TRY(const auto recorded, co_await wal::read_versions(disk_, id, 1));
+    CO_TRY(const wal::LogState log, co_await wal::read_log_header(disk_, slot));
+    if (log.other_damaged) co_return Status{};
+    co_return wal::check_version(id, log.header.generation, recorded.front());
   }
 
   void note_doubtful_data(std::ptrdiff_t first) {
@@ -200,9 +213,7 @@ class Replayer {
       }
       // Data have no version; a block has at most one such change.
       if (change.kind == ChangeKind::data) change.version = raw(record.number);
-      if (change.kind != ChangeKind::data || !only_look_) {
-        changes_.push_back(LoggedChange{change, slot});
-      }
+      changes_.push_back(LoggedChange{change, slot});
     }
     if (memory_.empty() || memory_.back().view().data() != record.memory.view().data()) {
       memory_.push_back(record.memory);
@@ -346,14 +357,30 @@ class Replayer {
     co_return Status{};
   }
 
+  // The writer may have died before it recorded them. A full disk must not stop the replay.
+  Task<void> record_versions() {
+    wal::Versions versions;
+    for (const BlockChanges& block : blocks_) {
+      if (!errors_.contains(block.id)) versions[block.id] = block.changes.back().change.version;
+    }
+    (void)co_await wal::raise_versions(world_.executor, disk_, std::move(versions), options_.lease);
+  }
+
   Task<Status> trim() {
+    wal::Versions generations;
     for (const std::uint32_t slot : options_.trim) {
       const auto log = logs_.find(slot);
       if (log == logs_.end() && options_.salvage) continue;  // damaged
       CHECK(log != logs_.end());
       CO_TRY_STATUS(co_await wal::mark_empty(disk_, log->second, options_.lease));
+      const format::LogHeader& before = log->second.header;
+      if (before.state == format::LogState::empty) continue;
+      generations[{format::log_segment(slot), 0}] = before.generation + 1;
     }
-    co_return co_await disk_.flush();
+    CO_TRY_STATUS(co_await disk_.flush());
+    (void)co_await wal::write_versions(world_.executor, disk_, std::move(generations),
+                                       options_.lease);
+    co_return Status{};
   }
 
   disk::Address address_of(BlockId id) const {

@@ -70,7 +70,7 @@ struct ReplayOptions {
 Task<Result<ReplayReport>> replay(World world, disk::VirtualDisk& disk,
                                   std::vector<std::uint32_t> slots, ReplayOptions options);
 
-// The metadata blocks that replay() would write, as it would write them; changes nothing. So a
+// The blocks that replay() would write, as it would write them; changes nothing. So a
 // store can be looked at as it will be after recovery. `lease` and `trim` do not matter.
 Task<Result<std::map<format::BlockId, Bytes>>> preview(World world, disk::VirtualDisk& disk,
                                                        std::vector<std::uint32_t> slots,

@@ -298,7 +298,20 @@ TEST_F(ReplayTest, NeighboursAreReadAndWrittenTogether) {
   writer.sync();
   const std::uint64_t writes = disk.writes;
   ASSERT_TRUE(replay_logs({3}));
-  EXPECT_EQ(disk.writes - writes, 2u) << "the blocks, and the log's header";
+  EXPECT_EQ(disk.writes - writes, 5u)
+      << "the blocks, the log's header, and three pages of versions";
+}
+
+TEST_F(ReplayTest, ALogThatHasLostAllItsWritesIsNotTakenForEmpty) {
+  Writer writer(*this, disk, 3, LeaseNumber{7});
+  writer.image({format::inode_segment, 17}, 1);
+  writer.sync();
+  const disk::Address start{disk::Segment{format::log_segment(3)}, 0};
+  ASSERT_TRUE(wait_for(
+      disk.write(start, SharedBytes(Bytes(1 << 16)), LeaseNumber{7}, disk::Durability::retain)));
+  const auto replayed = replay_logs({3});
+  ASSERT_FALSE(replayed);
+  EXPECT_NE(replayed.error().what.find("a write was lost"), std::string::npos);
 }
 
 TEST_F(ReplayTest, AFailedWriteTrimsNothing) {

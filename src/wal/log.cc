@@ -15,6 +15,7 @@
 #include "disk/write_and_flush.h"
 #include "format/log_chunk.h"
 #include "wal/log_reader.h"
+#include "wal/version_table.h"
 
 namespace plumeria::wal {
 namespace {
@@ -93,6 +94,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   void seal(Error error);
 
   Task<Status> take_over();
+  Task<Status> record_generation(std::uint64_t generation);
   void trim(LogPosition last);
 
   World world;
@@ -366,8 +368,11 @@ void Log::State::fail_pending_reservations(const Error& why) {
 Task<Status> Log::State::take_over() {
   CO_TRY(const LogState state, co_await read_log_header(disk, slot));
   LogContents found{.header = state.header, .end = state.header.start};
-  if (state.other_damaged) {
-    log_warning(absl::StrCat(state.damage, ": written again"));
+  const format::BlockId id{format::log_segment(slot), 0};
+  CO_TRY(const auto recorded, co_await read_versions(disk, id, 1));
+  const Status is_newest = check_version(id, state.header.generation, recorded.front());
+  if (state.other_damaged || !is_newest) {
+    log_warning((state.other_damaged ? state.damage : is_newest.error().what) + ": written again");
   } else {
     CO_TRY(found, co_await read_log(disk, slot, header.log_size, DamageCheck::whole_ring,
                                     [](const LogRecord&) { return Status{}; }));
@@ -388,6 +393,7 @@ Task<Status> Log::State::take_over() {
       co_return fail(std::move(error));
     }
   }
+  if (!is_newest) CO_TRY_STATUS(co_await record_generation(0));
   // One header must be durable before the other one is overwritten.
   CO_TRY_STATUS(co_await disk.flush());
   header.generation = found.header.generation + 1;
@@ -403,10 +409,18 @@ Task<Status> Log::State::take_over() {
   SharedBytes block(format::encode_log_header(header));
   CO_TRY_STATUS(co_await disk.write(to, std::move(block), lease, disk::Durability::retain));
   CO_TRY_STATUS(co_await disk.flush());
+  (void)co_await record_generation(header.generation);
   next_header = header;
   closed_end = durable_end = marked_durable = header.start;
   last_checksum = header.predecessor;
   co_return Status{};
+}
+
+// Requires: a header of that generation is durable.
+Task<Status> Log::State::record_generation(std::uint64_t generation) {
+  Versions versions;
+  versions[{format::log_segment(slot), 0}] = generation;
+  return write_versions(world.executor, disk, std::move(versions), lease);
 }
 
 void Log::State::trim(LogPosition last) {
@@ -529,6 +543,7 @@ Task<Status> Log::finish() {
   state.finishing = true;
   state.next_header.state = format::LogState::empty;
   CO_TRY_STATUS(co_await state.join(state.end, /*next_round=*/true));
+  (void)co_await state.record_generation(state.header.generation);
   state.seal(Error{Errc::shut_down, absl::StrCat("log of slot ", state.slot)});
   co_return Status{};
 }

@@ -14,7 +14,6 @@
 #include "cli/store.h"
 #include "cli/store_reader.h"
 #include "disk/restore_mark.h"
-#include "disk/snapshot_view.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/check.h"
 #include "mount/snapshot.h"
@@ -77,8 +76,9 @@ std::string summary(const fsck::Report& report) {
 // Checks the disk and prints the findings.
 Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& arguments,
                                      disk::VirtualDisk& disk, const std::string& half_damaged,
-                                     Progress& progress) {
+                                     Progress& progress, disk::SnapshotId snapshot = {}) {
   fsck::Options options;
+  options.snapshot = snapshot;
   options.findings_max = arguments.findings_max;
   options.observer = &progress;
   auto report = runtime.executor.run_until_done(fsck::run(runtime.world(), disk, options));
@@ -89,12 +89,18 @@ Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& argu
                 half_damaged.c_str());
   }
   print_findings("damaged", report->problems, report->problem_count);
+  print_findings("doubtful", report->doubts, report->doubt_count);
   print_findings("unused", report->leaks, report->leak_count);
   std::printf("%s\n", summary(*report).c_str());
   return report;
 }
 
+bool is_doubtful(const fsck::Report& report) {
+  return report.is_clean() && report.doubt_count > 0 && !report.was_restored;
+}
+
 std::string verdict(const fsck::Report& report) {
+  if (is_doubtful(report)) return absl::StrCat(report.doubt_count, " doubtful");
   return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
 }
 
@@ -111,6 +117,7 @@ void end_at_signal(Runtime& runtime, Progress& progress) {
 Exit print_verdict(const Result<fsck::Report>& report, const std::string& what) {
   if (!report) return complain(report.error());
   std::printf("%s: %s\n", what.c_str(), verdict(*report).c_str());
+  if (is_doubtful(*report)) return Exit::doubtful;
   return report->is_clean() ? Exit::ok : Exit::damaged;
 }
 
@@ -143,8 +150,8 @@ Exit run_check_of_snapshot(const FsckArguments& arguments) {
   const auto snapshot =
       runtime.executor.run_until_done(mount::find_snapshot(store.disk(), arguments.snapshot));
   if (!snapshot) return complain(snapshot.error());
-  disk::SnapshotView view(store.disk(), snapshot->id);
-  const auto report = check_and_print(runtime, arguments, view, /*half_damaged=*/"", progress);
+  const auto report = check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"",
+                                      progress, snapshot->id);
   runtime.executor.run_until_done(store.close());
   return print_verdict(report, absl::StrCat("snapshot ", arguments.snapshot, " of ", place->text));
 }
@@ -203,7 +210,8 @@ Exit print_outcome(const fsck::RepairReport& repaired, const fsck::Report& after
               number(repaired.repairs), number(repaired.losses), number(repaired.found),
               name.c_str(), verdict(after).c_str());
   if (!after.is_clean()) return Exit::damaged;
-  return repaired.has_changed() ? Exit::repaired : Exit::ok;
+  if (repaired.has_changed()) return Exit::repaired;
+  return is_doubtful(after) ? Exit::doubtful : Exit::ok;
 }
 
 Exit repair_directory(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
@@ -299,6 +307,7 @@ void add_fsck(CLI::App& app, Exit& exit) {
       "…\"\n"
       "is a value of which there is another one. Logs that were not replayed are taken into "
       "account.\n"
+      "\"doubtful: …\" names a file whose data seem to be missing; compare it with a backup.\n"
       "With --repair: \"repaired: …\" was put right, \"lost: …\" is missing now. Exit code 6 if "
       "anything\n"
       "was changed and the store is whole again. Copy the store first: what is lost is gone.\n"

@@ -35,7 +35,7 @@ class OutputSink final : public backup::ByteSink {
   os::ThreadPool& pool_;
 };
 
-Status send_snapshot(const SendArguments& arguments) {
+Result<Exit> send_snapshot(const SendArguments& arguments) {
   if (os::is_terminal(stdout)) {
     return fail_because(Errc::invalid,
                         "the stream is not for a terminal; redirect it into a file or a pipe");
@@ -50,12 +50,17 @@ Status send_snapshot(const SendArguments& arguments) {
   ByteMeter meter(runtime.executor, "sending " + arguments.name);
   backup::SendOptions options{.name = arguments.name, .since = arguments.since};
   options.progress = [&meter](std::uint64_t bytes) { meter.show(bytes); };
+  std::string doubt;
+  options.on_doubt = [&doubt](const std::string& text) { doubt = text; };
   OutputSink sink(runtime.pool);
   const Status sent = runtime.executor.run_until_done(
       backup::send(runtime.world(), store->disk(), sink, std::move(options)));
   meter.finish();
   runtime.executor.run_until_done(store->close());
-  return sent;
+  TRY_STATUS(sent);
+  if (doubt.empty()) return Exit::ok;
+  complain(doubt);
+  return Exit::doubtful;
 }
 
 }  // namespace
@@ -93,8 +98,8 @@ void add_snapshot_send(CLI::App& group, Exit& exit) {
       ->capture_default_str();
   add_ceph_options(*command);
   command->callback([arguments, &exit] {
-    const Status sent = send_snapshot(*arguments);
-    exit = sent ? Exit::ok : complain(sent.error());
+    const Result<Exit> sent = send_snapshot(*arguments);
+    exit = sent ? *sent : complain(sent.error());
   });
 }
 

@@ -19,6 +19,13 @@ Task<Status> Bindings::discard(Address from, std::uint64_t length, LeaseNumber l
   co_return done;
 }
 
+Task<Status> Bindings::index(std::vector<ObjectId> objects, LeaseNumber lease) {
+  CO_TRY(Binding* const binding, co_await enter(lease));
+  const Status done = co_await binding->segments->index(std::move(objects));
+  leave(*binding);
+  co_return done;
+}
+
 Task<Result<Bindings::Binding*>> Bindings::enter(LeaseNumber lease) {
   while (true) {
     if (!bindings_.contains(lease)) CO_TRY_STATUS(co_await bind(lease));

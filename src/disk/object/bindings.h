@@ -27,6 +27,7 @@ class Bindings {
   std::uint64_t discard_progress() const { return discard_progress_; }
   Task<Status> unbind(LeaseNumber lease);
 
+  Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);  // See SegmentWriter.
   void unbind_in_background(LeaseNumber lease);
   // Unbinds all leases.
   Task<Status> close();

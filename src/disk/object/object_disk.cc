@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "disk/keeps_index.h"
 #include "disk/object/bindings.h"
 #include "disk/object/change_finder.h"
 #include "disk/object/control_object.h"
@@ -19,8 +20,16 @@ namespace plumeria::disk {
 namespace object {
 namespace {
 
+std::vector<Segment> segments_of(const std::vector<ObjectId>& ascending) {
+  std::vector<Segment> segments;
+  for (const ObjectId& object : ascending) {
+    if (segments.empty() || segments.back() != object.segment) segments.push_back(object.segment);
+  }
+  return segments;
+}
+
 // Puts the parts together, and passes each call to the one that it concerns.
-class OpenDisk final : public ObjectDisk {
+class OpenDisk final : public ObjectDisk, public KeepsIndex {
  public:
   OpenDisk(World world, std::unique_ptr<ObjectStore> store, ControlObject control)
       : world_(world), store_(std::move(store)), control_(std::move(control)) {}
@@ -126,6 +135,18 @@ class OpenDisk final : public ObjectDisk {
     auto ranges = co_await unless_deleted(older, finder.list_changes(from, limit));
     if (newer != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(newer));
     co_return ranges;
+  }
+
+  Task<Result<std::vector<Segment>>> find_unindexed(SnapshotId id) override {
+    const SegmentReader reader = reader_of(id);
+    CO_TRY(const std::vector<ObjectId> objects, co_await reader.find_unindexed());
+    if (id != SnapshotId::none) CO_TRY_STATUS(co_await snapshots_.check_exists(id));
+    co_return segments_of(objects);
+  }
+  Task<Result<std::vector<Segment>>> repair_index(LeaseNumber lease) override {
+    CO_TRY(const std::vector<ObjectId> objects, co_await reader_.find_unindexed());
+    if (!objects.empty()) CO_TRY_STATUS(co_await bindings_.index(objects, lease));
+    co_return segments_of(objects);
   }
 
   Task<Status> begin_removal(LeaseNumber claim) override {

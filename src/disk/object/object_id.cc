@@ -43,6 +43,10 @@ std::string sortable(std::uint64_t number) {
 
 ObjectId ObjectId::group_of(Segment segment) { return group(raw(segment) / segments_per_group); }
 
+std::optional<ObjectId> ObjectId::data_named(std::string_view name) {
+  return parse_pair(Level::data, name);
+}
+
 std::string ObjectId::name() const {
   if (level == Level::data) return sortable_pair(segment, number);
   if (level == Level::root) return std::string(index_prefix);

@@ -40,6 +40,9 @@ struct ObjectId {
   static ObjectId group_of(Segment segment);
   static ObjectId root() { return {Level::root, {}, 0}; }
 
+  // Nothing unless `name` is that of a data object.
+  static std::optional<ObjectId> data_named(std::string_view name);
+
   std::string name() const;
   // The index object that lists this one, and the key under which it does. Keys sort as the numbers
   // do. Data object 0 and span 0 of a segment share their key. Requires: it is not the root.

@@ -4,9 +4,12 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
+#include <limits>
+#include <map>
 #include <utility>
 
 #include "base/async.h"
+#include "base/run_all.h"
 #include "format/layout.h"
 
 namespace plumeria::disk::object {
@@ -16,6 +19,7 @@ constexpr std::size_t keys_per_read = 1024;  // An OSD returns no more.
 // Most segments have one span, and the keys behind it belong to other segments.
 constexpr std::size_t spans_per_read = 4;
 constexpr std::size_t groups_per_read = 64;
+constexpr std::size_t spans_checked_together = 64;
 // allocated() asks this many objects for their extents. It takes those of a longer segment as full.
 constexpr std::size_t measured_objects_max = 16;
 
@@ -169,6 +173,48 @@ Task<Result<SegmentReader::Page>> SegmentReader::objects(ObjectId span, std::uin
   if (first == 0) page.entries.insert(page.entries.begin(), ObjectId::data(span.segment, 0));
   if (page.entries.size() > limit) page.entries.pop_back();
   co_return page;
+}
+
+Task<Result<std::vector<ObjectId>>> SegmentReader::find_unindexed() const {
+  constexpr std::size_t all = std::numeric_limits<std::size_t>::max();
+  CO_TRY(const std::vector<std::string> names, co_await store_.list_objects(all));
+  std::map<ObjectId, std::vector<ObjectId>> by_span;
+  for (const std::string& name : names) {
+    const std::optional<ObjectId> id = ObjectId::data_named(name);
+    if (id) by_span[ObjectId::span(id->segment, id->number / objects_per_span)].push_back(*id);
+  }
+  CO_TRY(const std::vector<ObjectId> listed, co_await list_spans(ObjectId::span({}, 0), all));
+  std::vector<ObjectId> found;
+  for (auto next = by_span.begin(); next != by_span.end();) {
+    std::vector<Task<Status>> checks;
+    for (; next != by_span.end() && checks.size() < spans_checked_together; ++next) {
+      const bool is_listed = std::ranges::binary_search(listed, next->first);
+      checks.push_back(add_unindexed(next->first, is_listed, std::move(next->second), &found));
+    }
+    CO_TRY_STATUS(co_await run_all(executor_, std::move(checks)));
+  }
+  std::ranges::sort(found);
+  co_return found;
+}
+
+// A pool lists the objects of the present and of all snapshots together, so each candidate without
+// a key is tried.
+Task<Status> SegmentReader::add_unindexed(ObjectId span, bool is_listed,
+                                          std::vector<ObjectId> candidates,
+                                          std::vector<ObjectId>* found) const {
+  if (is_listed) std::erase(candidates, ObjectId::data(span.segment, 0));
+  Page indexed;
+  if (is_listed && !candidates.empty()) {
+    CO_TRY(indexed, co_await objects(span, 0, objects_per_span));
+  }
+  for (const ObjectId& object : candidates) {
+    if (std::ranges::binary_search(indexed.entries, object)) continue;
+    ObjectRead question{.snapshot = snapshot_};
+    const Result<ObjectContent> content = co_await store_.read(object.name(), std::move(question));
+    if (!content && content.error().code != Errc::no_entry) co_return fail(content.error());
+    if (content) found->push_back(object);
+  }
+  co_return Status();
 }
 
 // Up to `limit` data objects of a segment, from number `first` on.

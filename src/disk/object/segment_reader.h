@@ -41,7 +41,13 @@ class SegmentReader {
   // there.
   Task<Result<Page>> objects(ObjectId span, std::uint64_t first, std::size_t limit) const;
 
+  // The data objects that exist although the index does not lead to them, in ascending order. It
+  // lists the pool, and needs about 100 bytes of memory for each object of the store.
+  Task<Result<std::vector<ObjectId>>> find_unindexed() const;
+
  private:
+  Task<Status> add_unindexed(ObjectId span, bool is_listed, std::vector<ObjectId> candidates,
+                             std::vector<ObjectId>* found) const;
   Task<Result<Page>> siblings_from(ObjectId first, std::size_t limit) const;
   Task<Result<std::vector<ObjectId>>> objects_of(Segment segment, std::uint64_t first,
                                                  std::size_t limit) const;

@@ -74,6 +74,21 @@ Task<Status> SegmentWriter::send(ObjectId object, ObjectChange change) {
   co_return Status();
 }
 
+Task<Status> SegmentWriter::index(std::vector<ObjectId> objects) {
+  std::map<ObjectId, ObjectKeys, std::greater<>> keys;  // by index object, from the root down
+  for (ObjectId object : objects) {
+    for (; object != ObjectId::root(); object = object.parent()) {
+      keys[object.parent()].emplace(object.key(), Bytes());
+    }
+  }
+  for (auto& one : keys) {
+    ObjectChange change{.even_if_full = true};
+    change.steps.emplace_back(ObjectChange::SetKeys{std::move(one.second)});
+    CO_TRY_STATUS(co_await writer_.change(one.first.name(), std::move(change)));
+  }
+  co_return Status();
+}
+
 // Most writes to a file's segment extend it, and most other writes are overwrites.
 bool SegmentWriter::probably_exists(ObjectId object) const {
   return object.level == ObjectId::Level::group || !format::is_data_segment(raw(object.segment)) ||

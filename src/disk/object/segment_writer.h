@@ -30,6 +30,8 @@ class SegmentWriter {
   // Both are those of VirtualDisk.
   Task<Status> write(Address to, SharedBytes data, Durability durability);
   Task<Status> discard(Address from, std::uint64_t length);
+  // Writes all keys that lead from the root to these objects.
+  Task<Status> index(std::vector<ObjectId> objects);
 
  private:
   // Writes to a segment and removals of its objects exclude each other. Otherwise a write could

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/rare.h"
 #include "disk/discard_and_flush.h"
+#include "format/directory.h"
 #include "format/layout.h"
 #include "fs/data/logged_data.h"
 
@@ -63,6 +64,10 @@ Error never_written(std::uint64_t alloc_group) {
                                       " (never written, but in use)")};
 }
 
+std::string contradiction(std::uint64_t alloc_group) {
+  return format::to_string(format::alloc_group_block(alloc_group)) + " (calls free what is in use)";
+}
+
 }  // namespace
 
 bool Allocator::has_capacity(const format::AllocGroupView& alloc_group, const Needs& needs,
@@ -79,10 +84,12 @@ bool Allocator::has_capacity(const format::AllocGroupView& alloc_group, const Ne
   for (const Unit unit : all_units) {
     if (!has_capacity(alloc_group, needs, unit)) return false;
   }
-  return alloc_group.next_segment() + 1 < format::segments_per_alloc_group;
+  // Any number of files may be between pin() and take_segment().
+  return alloc_group.next_segment() < format::segments_per_alloc_group / 2;
 }
 
 Task<Result<PinnedAllocGroup>> Allocator::load(std::uint64_t number, Pin pin) {
+  if (unusable_.contains(number)) co_return fail(unusable_.at(number));
   PinnedAllocGroup alloc_group;
   alloc_group.number = number;
   alloc_group.pin = std::move(pin);
@@ -144,7 +151,7 @@ Task<Result<std::vector<PinnedAllocGroup>>> Allocator::pin_numbers(
 
 std::optional<PinnedAllocGroup> Allocator::try_pin(std::uint64_t number) {
   auto pin = core_.clerk.try_local(alloc_group_lock(number), Mode::exclusive);
-  if (!pin) return std::nullopt;
+  if (!pin || unusable_.contains(number)) return std::nullopt;
   BlockRef block = core_.cache.find(format::alloc_group_block(number));
   if (!block || block->never_written()) return std::nullopt;
   if (current_ != number) last_used_[number] = core_.world.clock.now();
@@ -192,6 +199,16 @@ Task<Result<std::optional<PinnedAllocGroup>>> Allocator::pin_current(Needs needs
   alloc_group->pin.drop();
   leave(number);
   co_return std::nullopt;
+}
+
+// Nothing in the allocation group is allocated, freed or discarded by this mount any more.
+Error Allocator::give_up(std::uint64_t alloc_group, const std::string& damage) {
+  const auto [entry, is_new] = unusable_.try_emplace(alloc_group, Errc::corrupt, damage);
+  if (is_new) {
+    log_error(entry->second.message() +
+              "; nothing is taken from it until `plumeria fsck --repair`");
+  }
+  return entry->second;
 }
 
 void Allocator::make_current(std::uint64_t alloc_group) {
@@ -284,7 +301,7 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
     auto alloc_group = co_await load(number, std::move(*pin));
     if (!alloc_group && alloc_group.error().code != Errc::corrupt)
       co_return fail(std::move(alloc_group).error());
-    std::string damage = alloc_group ? "" : alloc_group.error().message();
+    std::string damage = alloc_group ? "" : alloc_group.error().what;
     // Data are written to new small blocks before the record that takes the blocks, and with them
     // the allocation group, into use.
     const auto is_ours = [&] {
@@ -303,8 +320,7 @@ Task<Result<PinnedAllocGroup>> Allocator::find_alloc_group(Needs needs) {
       }
     }
     if (!damage.empty()) {
-      log_error(absl::StrCat(damage, "; nothing is taken from it"));
-      unusable_.insert(number);
+      give_up(number, damage);
       passed_over(number, needs, nullptr);
       continue;
     }
@@ -346,6 +362,10 @@ std::optional<Allocator::NewInode> Allocator::pick_inode(const PinnedAllocGroup&
         continue;
       }
       auto pin = core_.clerk.try_local(inode_lock(inode), Mode::exclusive);
+      if (pin && core_.find_inode(inode)) {
+        give_up(alloc_group.number, contradiction(alloc_group.number));
+        return std::nullopt;
+      }
       if (pin) {
         inode_hint_ = *number + 1;
         if (known_to_take_ > 0) --known_to_take_;
@@ -459,13 +479,18 @@ bool Allocator::small_block_usable(std::uint64_t number) const {
          (!busy->second.reserved.contains(number) && !busy->second.freed.contains(number));
 }
 
-std::optional<std::uint64_t> Allocator::take(Transaction& transaction,
-                                             const PinnedAllocGroup& alloc_group, Unit unit) {
+Result<std::uint64_t> Allocator::take(Transaction& transaction, const PinnedAllocGroup& alloc_group,
+                                      Unit unit) {
   CHECK(unit == Unit::directory_block);
   MutableByteView block = edit(transaction, alloc_group);
   const auto number = format::AllocGroupView(block).find_free(unit, 0);
-  if (number) use(transaction, alloc_group, unit, *number);
-  return number;
+  if (!number) return fail(Errc::no_space, "no directory block left");
+  const LockName own = alloc_group_lock(alloc_group.number);
+  if (core_.cache.lock_of(format::directory_block(*number)).value_or(own) != own) {
+    return fail(give_up(alloc_group.number, contradiction(alloc_group.number)));
+  }
+  use(transaction, alloc_group, unit, *number);
+  return *number;
 }
 
 void Allocator::use(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
@@ -475,8 +500,11 @@ void Allocator::use(Transaction& transaction, const PinnedAllocGroup& alloc_grou
   if (unit == Unit::inode) ++inodes_taken_;
 }
 
-void Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
-                     std::uint64_t number, std::uint64_t version) {
+Status Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
+                       std::uint64_t number, std::uint64_t version) {
+  if (!alloc_group.view().is_used(unit, number)) {
+    return fail(give_up(alloc_group.number, contradiction(alloc_group.number)));
+  }
   format::AllocGroupEditor editor(edit(transaction, alloc_group));
   editor.set_used(unit, number, false);
   editor.raise_floor(version);
@@ -486,6 +514,7 @@ void Allocator::free(Transaction& transaction, const PinnedAllocGroup& alloc_gro
     ++inodes_freed_;
   }
   search_from(unit) = std::min(search_from(unit), alloc_group.number);
+  return {};
 }
 
 void Allocator::block_freed(const BlockRef& block) {

@@ -17,7 +17,7 @@
 //            until a later search finds them.
 // Threads    The executor's.
 // Errors     An allocation group is logged as damaged and skipped if its block is corrupt, or is
-//            empty although something in the group was written.
+//            empty although something in the group was written, or calls free what is in use.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -91,14 +91,14 @@ class Allocator {
   std::optional<NewInode> pick_inode(const PinnedAllocGroup& alloc_group);
   Task<void> refill(bool stays);  // as in Needs
 
-  // take(), use(), free() and take_segment() run in a transaction. take() returns nothing if the
-  // allocation group is full.
-  std::optional<std::uint64_t> take(Transaction& transaction, const PinnedAllocGroup& alloc_group,
-                                    Unit unit);
+  // take(), use(), free() and take_segment() run in a transaction. It must be abandoned if
+  // the allocation group turns out to be full (Errc::no_space) or wrong (Errc::corrupt).
+  Result<std::uint64_t> take(Transaction& transaction, const PinnedAllocGroup& alloc_group,
+                             Unit unit);
   void use(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
            std::uint64_t number);
-  void free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
-            std::uint64_t number, std::uint64_t version);
+  Status free(Transaction& transaction, const PinnedAllocGroup& alloc_group, Unit unit,
+              std::uint64_t number, std::uint64_t version);
   // To be called after the transaction that freed a block of a directory or of extended attributes.
   void block_freed(const BlockRef& block);
   std::uint64_t take_segment(Transaction& transaction, const PinnedAllocGroup& alloc_group);
@@ -142,6 +142,7 @@ class Allocator {
   void passed_over(std::uint64_t number, const Needs& needs,
                    const format::AllocGroupView* alloc_group);
   Task<Result<std::vector<LockName>>> placed_free_inodes(const PinnedAllocGroup* alloc_group);
+  Error give_up(std::uint64_t alloc_group, const std::string& damage);
   void make_current(std::uint64_t alloc_group);
   void leave(std::uint64_t alloc_group);
   Task<Result<bool>> was_touched(std::uint64_t alloc_group);
@@ -182,7 +183,7 @@ class Allocator {
   std::uint64_t batches_refused_ = 0;  // in a row, of refill()
   // Allocation groups that were written, so that a block of zeros in their place is damage.
   absl::flat_hash_set<std::uint64_t> written_;
-  absl::flat_hash_set<std::uint64_t> unusable_;  // allocation groups that are damaged
+  absl::flat_hash_map<std::uint64_t, Error> unusable_;  // allocation groups that are damaged
   // Small blocks that are free in their allocation group but must not be taken yet: they are
   // reserved, or were freed by a record that may not be durable.
   struct BusyBlocks {

@@ -324,7 +324,7 @@ Result<LogPosition> log_shrink(Core& core, FileState& file, const BlockRef& bloc
   MutableByteView bytes = transaction.edit(block);
   const InodeView view(bytes);
   InodeEditor editor(bytes);
-  free_pages(core, transaction, editor, freed, alloc_groups);
+  TRY_STATUS(free_pages(core, transaction, editor, freed, alloc_groups));
   if (size == 0) {
     for (std::uint64_t segment : {view.data_segment(), file.segment}) {
       if (segment != 0) core.orphans->let_go(transaction, segment);

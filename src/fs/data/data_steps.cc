@@ -123,15 +123,17 @@ FreedPages plan_freed_pages(const InodeView& view, std::uint64_t first, std::uin
   return freed;
 }
 
-void free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
-                const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups) {
+Status free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
+                  const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups) {
   for (std::size_t i = 0; i < freed.pages.size(); ++i) {
     const auto alloc_group =
         std::find_if(alloc_groups.begin(), alloc_groups.end(),
                      [&](const PinnedAllocGroup& p) { return p.number == freed.alloc_groups[i]; });
-    core.allocator->free(transaction, *alloc_group, Unit::small_block, freed.numbers[i], 0);
+    TRY_STATUS(
+        core.allocator->free(transaction, *alloc_group, Unit::small_block, freed.numbers[i], 0));
     editor.small(freed.pages[i], 0);
   }
+  return {};
 }
 
 }  // namespace plumeria::fs

@@ -91,7 +91,7 @@ struct FreedPages {
 // Plans to free the pages [first, last), as far as they are among the first small_count.
 FreedPages plan_freed_pages(const format::InodeView& view, std::uint64_t first, std::uint64_t last);
 // In a transaction that edits the inode. After its commit: Allocator::small_blocks_freed().
-void free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
-                const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups);
+Status free_pages(Core& core, Transaction& transaction, format::InodeEditor editor,
+                  const FreedPages& freed, const std::vector<PinnedAllocGroup>& alloc_groups);
 
 }  // namespace plumeria::fs

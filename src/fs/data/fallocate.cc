@@ -28,7 +28,8 @@ Task<Status> free_small(Core& core, FileState& file, BlockRef block, std::uint64
   CO_TRY(const std::vector<PinnedAllocGroup> alloc_groups,
          co_await core.allocator->pin_numbers(plan.alloc_groups));
   Transaction transaction(core.cache);
-  free_pages(core, transaction, InodeEditor(transaction.edit(block)), plan, alloc_groups);
+  CO_TRY_STATUS(
+      free_pages(core, transaction, InodeEditor(transaction.edit(block)), plan, alloc_groups));
   CO_TRY(file.last, transaction.commit(reservation));
   core.allocator->small_blocks_freed(plan.numbers, file.last);
   rarely<"fs: a hole is made of small blocks">();

@@ -36,6 +36,7 @@ Task<void> Flusher::background() {
     if (core_.dirty_bytes <= write_back_.dirty_data_max()) write_back_.notify_clean();
     tasks_.spawn(discarder_.discard_if_due());
     tasks_.spawn(inode_count_.publish());
+    tasks_.spawn(core_.cache.record_versions());
     allocator_.release_idle_locks();
     const TimePoint next = core_.world.clock.now() + write_back_interval_ / 2;
     const TimerId timer = core_.world.executor.at(next, [this] { write_back_.wake_flusher(); });

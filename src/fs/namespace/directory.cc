@@ -71,7 +71,7 @@ class Inserter {
       if (path_.blocks.empty()) TRY_STATUS(leave_inline());
       if (!format::insert_entry(edit_area(transaction_, path_), entry)) {
         TRY_STATUS(split_leaf(*cookie));
-        CHECK(format::insert_entry(edit_area(transaction_, path_), entry));
+        if (!format::insert_entry(edit_area(transaction_, path_), entry)) return repeats_cookies();
       }
     }
     count_entries(transaction_, path_, 1);
@@ -81,13 +81,18 @@ class Inserter {
  private:
   std::uint64_t directory() const { return format::owner_of(path_.inode.bytes()); }
 
+  // Only a leaf with more names of one hash than there can be has no useful split.
+  Status repeats_cookies() const {
+    return fail(Errc::corrupt, absl::StrCat("directory ", directory(), " (repeats a cookie)"));
+  }
+
   Result<BlockRef> new_block() {
-    const auto number = core_.allocator->take(transaction_, alloc_group_, Unit::directory_block);
-    if (!number) return fail(Errc::no_space, "no directory block left");
+    TRY(const std::uint64_t number,
+        core_.allocator->take(transaction_, alloc_group_, Unit::directory_block));
     const MutableByteView inode = transaction_.edit(path_.inode);
     const std::uint64_t space = format::InodeView(inode).segment_bytes();
     format::InodeEditor(inode).segment_bytes(space + format::block_size);
-    return transaction_.create(format::directory_block(*number),
+    return transaction_.create(format::directory_block(number),
                                inode_lock(InodeNumber{directory()}));
   }
 
@@ -116,6 +121,7 @@ class Inserter {
     const Bytes old = to_bytes(left.bytes());
     const auto entries = format::sorted_entries(format::leaf_area(ByteView(old)));
     const std::size_t middle = split_point(entries);
+    if (middle == 0) return repeats_cookies();
     const std::uint64_t low = entries[middle].cookie & hash_mask;
     MutableByteView left_area = format::leaf_area(transaction_.edit(left));
     std::fill(left_area.begin(), left_area.end(), std::byte{0});
@@ -132,7 +138,7 @@ class Inserter {
   }
 
   // The first entry of the upper half: near the middle by bytes, and not of the same hash as the
-  // one before.
+  // one before. 0 if there is none.
   static std::size_t split_point(const std::vector<format::EntryView>& entries) {
     const auto size_of = [](const format::EntryView& entry) { return 24 + entry.name.size(); };
     std::size_t total = 0;
@@ -149,7 +155,6 @@ class Inserter {
         best_distance = distance;
       }
     }
-    CHECK(best > 0);
     return best;
   }
 
@@ -303,9 +308,9 @@ std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path) {
   return alloc_groups;
 }
 
-std::vector<BlockRef> free_rightmost(Core& core, Transaction& transaction,
-                                     const DirectoryPath& path,
-                                     const std::vector<PinnedAllocGroup>& alloc_groups) {
+Result<std::vector<BlockRef>> free_rightmost(Core& core, Transaction& transaction,
+                                             const DirectoryPath& path,
+                                             const std::vector<PinnedAllocGroup>& alloc_groups) {
   std::vector<BlockRef> freed;
   for (std::size_t depth = path.blocks.size(); depth-- > 0;) {
     const BlockRef& block = path.blocks[depth];
@@ -315,7 +320,8 @@ std::vector<BlockRef> free_rightmost(Core& core, Transaction& transaction,
         std::find_if(alloc_groups.begin(), alloc_groups.end(),
                      [alloc_group](const PinnedAllocGroup& p) { return p.number == alloc_group; });
     CHECK(owner != alloc_groups.end());
-    core.allocator->free(transaction, *owner, Unit::directory_block, number, block->version() + 1);
+    TRY_STATUS(core.allocator->free(transaction, *owner, Unit::directory_block, number,
+                                    block->version() + 1));
     freed.push_back(block);
     if (depth == 0) {
       format::InodeEditor editor(transaction.edit(path.inode));

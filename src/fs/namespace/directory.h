@@ -67,9 +67,9 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
 Task<Result<DirectoryPath>> rightmost_path(Core& core, BlockRef inode);
 // In a transaction: frees the last block of the path, and those above it that become empty; all
 // must be in one of `alloc_groups`. Returns them, for Allocator::block_freed() after the commit.
-std::vector<BlockRef> free_rightmost(Core& core, Transaction& transaction,
-                                     const DirectoryPath& path,
-                                     const std::vector<PinnedAllocGroup>& alloc_groups);
+Result<std::vector<BlockRef>> free_rightmost(Core& core, Transaction& transaction,
+                                             const DirectoryPath& path,
+                                             const std::vector<PinnedAllocGroup>& alloc_groups);
 // The allocation groups that free_rightmost() may need.
 std::vector<std::uint64_t> alloc_groups_of_path(const DirectoryPath& path);
 

@@ -21,9 +21,9 @@ std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block) {
   return alloc_groups;
 }
 
-FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs,
-                         const std::vector<PinnedAllocGroup>& alloc_groups) {
+Result<FreedInode> free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
+                                 const BlockRef& xattrs,
+                                 const std::vector<PinnedAllocGroup>& alloc_groups) {
   const auto alloc_group_with = [&alloc_groups](std::uint64_t number) -> const PinnedAllocGroup& {
     const auto found =
         std::find_if(alloc_groups.begin(), alloc_groups.end(),
@@ -40,15 +40,15 @@ FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& b
   for (std::size_t page = 0; page < format::small_count; ++page) {
     if (view.small(page) == 0) continue;
     freed.small_blocks.push_back(view.small(page));
-    core.allocator->free(
+    TRY_STATUS(core.allocator->free(
         transaction, alloc_group_with(format::alloc_group_of(Unit::small_block, view.small(page))),
-        Unit::small_block, view.small(page), 0);
+        Unit::small_block, view.small(page), 0));
   }
   if (xattrs) {
-    core.allocator->free(
+    TRY_STATUS(core.allocator->free(
         transaction,
         alloc_group_with(format::alloc_group_of(Unit::directory_block, view.xattr_block())),
-        Unit::directory_block, view.xattr_block(), xattrs->version() + 1);
+        Unit::directory_block, view.xattr_block(), xattrs->version() + 1));
   }
   if (view.data_segment() != 0) freed.segments.push_back(view.data_segment());
   if (const FileState* file = core.find_file(InodeNumber{number});
@@ -57,8 +57,9 @@ FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& b
   }
   format::format_block(bytes, format::BlockType::inode, number, version);
   format::InodeEditor(bytes).generation(generation);
-  core.allocator->free(transaction, alloc_group_with(format::alloc_group_of(Unit::inode, number)),
-                       Unit::inode, number, version);
+  TRY_STATUS(core.allocator->free(transaction,
+                                  alloc_group_with(format::alloc_group_of(Unit::inode, number)),
+                                  Unit::inode, number, version));
   return freed;
 }
 

@@ -23,8 +23,9 @@ std::vector<std::uint64_t> alloc_groups_to_free(ByteView inode_block);
 // orphan list. Also frees `xattrs`, the one remaining block of extended attributes, if it is not
 // empty; pass that to Allocator::block_freed() afterwards. Requires: the inode has no links, no
 // mount holds it, and it has no directory index blocks.
-FreedInode free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
-                         const BlockRef& xattrs, const std::vector<PinnedAllocGroup>& alloc_groups);
+Result<FreedInode> free_inode_in(Core& core, Transaction& transaction, const BlockRef& block,
+                                 const BlockRef& xattrs,
+                                 const std::vector<PinnedAllocGroup>& alloc_groups);
 // To be called after that transaction was committed at `position`.
 void after_free(Core& core, InodeNumber inode, const FreedInode& freed, LogPosition position);
 

@@ -37,16 +37,18 @@ constexpr Duration removals_gathered_for = 4ms;
 constexpr std::size_t adopted_together = 12;
 static_assert(format::record_size_bound(adopted_together + 1) <= operation_log_bytes);
 
-void warn_unless_reclaimed(Orphan orphan, const Status& status) {
+}  // namespace
+
+void Orphans::warn_unless_reclaimed(Orphan orphan, const Status& status) {
   if (status) return;
   const Errc code = status.error().code;
   if (code == Errc::again || code == Errc::lost || code == Errc::shut_down) return;
-  log_warning(absl::StrCat("cannot reclaim ",
-                           orphan.kind == OrphanKind::inode ? "inode " : "segment ", orphan.number,
-                           ": ", status.error().message()));
+  const bool is_damage = code == Errc::corrupt;
+  if (is_damage && !meets_damage_.insert(orphan).second) return;
+  log_warning(absl::StrCat(
+      "cannot reclaim ", orphan.kind == OrphanKind::inode ? "inode " : "segment ", orphan.number,
+      ": ", status.error().message(), is_damage ? "; run `plumeria fsck --repair`" : ""));
 }
-
-}  // namespace
 
 Orphans::Orphans(Core& core, Upcalls& upcalls, HeldInodes& held)
     : core_(core), upcalls_(upcalls), held_(held), wake_(core.world.executor) {}
@@ -59,7 +61,8 @@ Task<Result<std::optional<BlockRef>>> Orphans::load(std::uint32_t slot, std::uin
   if (block.error().code != Errc::corrupt) co_return fail(std::move(block).error());
   if (damaged_.insert(id).second) {
     log_error(absl::StrCat(block.error().message(),
-                           "; what stands in it is not reclaimed, so its space stays in use"));
+                           "; what stands in it is not reclaimed, so its space stays in use until "
+                           "`plumeria fsck --repair`"));
   }
   co_return std::nullopt;
 }
@@ -179,7 +182,8 @@ void Orphans::look_at(Orphan orphan) {
 
 void Orphans::look_at_all() {
   for (const auto& [orphan, place] : places_) {
-    if (orphan.kind != OrphanKind::pending_segment) queue_.push_back({orphan});
+    if (orphan.kind == OrphanKind::pending_segment || meets_damage_.contains(orphan)) continue;
+    queue_.push_back({orphan});
   }
   for (const Orphan orphan : inherited_) queue_.push_back({orphan});
   if (!queue_.empty()) wake_.notify_all();
@@ -448,7 +452,7 @@ Task<Status> Orphans::take_directory_apart(InodeNumber inode) {
     auto alloc_groups = co_await core_.allocator->pin_numbers(alloc_groups_of_path(*path));
     if (!alloc_groups) co_return fail(std::move(alloc_groups).error());
     Transaction transaction(core_.cache);
-    const std::vector<BlockRef> freed = free_rightmost(core_, transaction, *path, *alloc_groups);
+    CO_TRY(const auto freed, free_rightmost(core_, transaction, *path, *alloc_groups));
     auto position = commit_reclaiming(transaction, *reservation);
     if (!position) co_return fail(std::move(position).error());
     for (const BlockRef& part : freed) core_.allocator->block_freed(part);
@@ -506,7 +510,7 @@ Status Orphans::commit_free(const BlockRef& block, const BlockRef& xattrs,
                             wal::Reservation& reservation) {
   const InodeNumber inode{format::InodeView(block.bytes()).number()};
   Transaction transaction(core_.cache);
-  const FreedInode freed = free_inode_in(core_, transaction, block, xattrs, alloc_groups);
+  TRY(const FreedInode freed, free_inode_in(core_, transaction, block, xattrs, alloc_groups));
   for (const std::uint64_t segment : freed.segments) let_go(transaction, segment);
   remove(transaction, Orphan{OrphanKind::inode, raw(inode)});
   TRY(const LogPosition position, commit_reclaiming(transaction, reservation));

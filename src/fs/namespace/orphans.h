@@ -103,6 +103,7 @@ class Orphans {
   Task<Result<bool>> confirm(InodeNumber inode);
   Task<Result<BlockRef>> load_orphan(InodeNumber inode);
   Task<Status> exclude_holders(InodeNumber inode);
+  void warn_unless_reclaimed(Orphan orphan, const Status& status);
   void retry_later(Attempt attempt);
   Task<Status> reclaim_inode(InodeNumber inode);
   Task<Result<BlockRef>> take_xattrs_apart(BlockRef inode_block);
@@ -138,6 +139,7 @@ class Orphans {
   // goes to that block.
   std::map<std::uint32_t, std::uint64_t> empty_at_;
   std::map<Orphan, Place, Less> places_;
+  std::set<Orphan, Less> meets_damage_;  // These are logged once, and not tried again.
   std::vector<Place> free_places_;
   std::deque<Attempt> queue_;
   std::uint64_t attempts_begun_ = 0, attempts_ended_ = 0;  // of all that were ever in the queue

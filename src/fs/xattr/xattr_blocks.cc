@@ -38,10 +38,10 @@ Task<Result<XattrBlocks>> load_chain(Core& core, BlockRef inode_block, const std
 
 Result<BlockRef> add_xattr_block(Core& core, Transaction& transaction, std::uint64_t inode,
                                  const PinnedAllocGroup& alloc_group) {
-  const auto number = core.allocator->take(transaction, alloc_group, Unit::directory_block);
-  if (!number) return fail(Errc::no_space, "no block left for extended attributes");
+  TRY(const std::uint64_t number,
+      core.allocator->take(transaction, alloc_group, Unit::directory_block));
   BlockRef fresh =
-      transaction.create(format::directory_block(*number), inode_lock(InodeNumber{inode}));
+      transaction.create(format::directory_block(number), inode_lock(InodeNumber{inode}));
   format::format_block(transaction.edit(fresh), format::BlockType::xattrs, inode,
                        alloc_group.next_version());
   return fresh;
@@ -135,8 +135,8 @@ Task<Status> free_spare_xattr_blocks(Core& core, BlockRef inode_block, XattrBloc
     format::set_next_xattr_block(transaction.edit(blocks.back()), 0);
     note_chain(transaction, inode_block, blocks);
     put_row(transaction, blocks, all->xattrs);
-    core.allocator->free(transaction, alloc_group, Unit::directory_block, number,
-                         spare->version() + 1);
+    CO_TRY_STATUS(core.allocator->free(transaction, alloc_group, Unit::directory_block, number,
+                                       spare->version() + 1));
     CO_TRY_STATUS(transaction.commit(reservation));
     core.allocator->block_freed(spare);
   }

@@ -13,7 +13,8 @@ namespace {
 
 class Collector final : public DirectoryVisitor {
  public:
-  explicit Collector(std::uint64_t directory) : directory_(directory) {}
+  Collector(const SalvageTable& salvage_table, std::uint64_t directory)
+      : salvage_table_(salvage_table), directory_(directory) {}
 
   bool use_block(std::uint64_t block) override {
     if (!used_.insert(block).second) {
@@ -34,6 +35,8 @@ class Collector final : public DirectoryVisitor {
       }
       list.entries.push_back({entry.cookie, entry.inode, entry.type, std::string(entry.name)});
       if (entry.cookie >= place.low && entry.cookie < place.high) continue;
+      // A leaf that has missed its split must not override what has become of the other half.
+      if (salvage_table_.is_old(format::directory_block(place.block))) list.entries.pop_back();
       fault(absl::StrCat(to_string(place, directory_), " has cookie ", entry.cookie,
                          " outside of its part of the index"));
     }
@@ -44,6 +47,7 @@ class Collector final : public DirectoryVisitor {
   DirectoryContents contents;
 
  private:
+  const SalvageTable& salvage_table_;
   const std::uint64_t directory_;
   std::set<std::uint64_t> used_, listed_;
 };
@@ -68,7 +72,7 @@ std::uint64_t DirectoryContents::entries() const {
 
 Task<Result<DirectoryContents>> read_directory(StoreReader& reader,
                                                const SalvageTable& salvage_table, Node directory) {
-  Collector collector(directory.number);
+  Collector collector(salvage_table, directory.number);
   DirectoryWalk walk(reader, collector);
   const DirectoryPlace place{directory.number, directory.directory_root,
                              directory.directory_levels};

@@ -14,6 +14,7 @@
 #include "lock/server_end.h"
 #include "recovery/replay.h"
 #include "wal/log_reader.h"
+#include "wal/version_table.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -215,6 +216,11 @@ Task<Status> ExclusiveAccess::discard_damaged(const std::vector<std::uint32_t>& 
     const bool told =
         std::find(damaged_logs_.begin(), damaged_logs_.end(), slot) != damaged_logs_.end();
     if (log && !log->other_damaged && !told) continue;
+    // An empty log must not look like a lost write. A full disk refuses only an entry that is new.
+    wal::Versions none;
+    none[{format::log_segment(slot), 0}] = 0;
+    (void)co_await wal::write_versions(world_.executor, disk_, std::move(none), lease_);
+    CO_TRY_STATUS(co_await disk_.flush());
     const disk::Address whole{disk::Segment{format::log_segment(slot)}, 0};
     CO_TRY_STATUS(co_await disk_.discard(whole, ~std::uint64_t{0}, lease_));
   }

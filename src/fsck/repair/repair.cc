@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/number.h"
+#include "disk/keeps_index.h"
 #include "disk/write_and_flush.h"
 #include "format/inode.h"
 #include "fsck/repair/block_writer.h"
@@ -19,6 +20,7 @@
 #include "fsck/scan/flipped_bit.h"
 #include "fsck/scan/store_reader.h"
 #include "fsck/scan/superblocks.h"
+#include "fsck/scan/version_check.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -315,11 +317,50 @@ Task<Status> restore_superblocks(disk::VirtualDisk& disk, const format::Superblo
   co_return Status{};
 }
 
+Task<Result<VersionCheck>> compare_versions(disk::VirtualDisk& disk, StoreReader& reader) {
+  VersionCheck versions;
+  CO_TRY_STATUS(co_await versions.begin(disk));
+  CO_TRY_STATUS(co_await versions.see_all(reader));
+  co_return versions;
+}
+
+// The newer contents of such blocks are gone. The other steps make the old ones fit the rest.
+Task<Status> tell_of_lost_writes(disk::VirtualDisk& disk, RepairParts& parts) {
+  CO_TRY(const VersionCheck versions, co_await compare_versions(disk, parts.reader));
+  for (const auto& [id, what] : versions.lost_writes()) {
+    if (id.segment == format::inode_segment || id.segment == format::directory_segment) {
+      parts.salvage_table.note_old(id);
+      parts.reporter.lost("the last changes of " + what);
+    } else {
+      parts.reporter.repaired(what);
+    }
+  }
+  co_return Status{};
+}
+
+// This comes last, so that mounts refuse old blocks for as long as they could do harm.
+Task<Status> correct_version_table(disk::VirtualDisk& disk, RepairParts& parts,
+                                   lock::LeaseNumber lease) {
+  CO_TRY(const VersionCheck versions, co_await compare_versions(disk, parts.reader));
+  const Status written =
+      co_await wal::write_versions(parts.world.executor, disk, versions.corrections(), lease);
+  if (written) co_return co_await disk.flush();
+  if (written.error().code != Errc::no_space) co_return written;
+  CO_TRY_STATUS(co_await parts.writer.discard(raw(wal::version_table_segment)));
+  co_return co_await parts.writer.sync();
+}
+
 Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Superblock& superblock,
                          const RepairOptions& options, ReportWriter& reporter,
                          ExclusiveAccess& owner, RepairReport& report) {
   Observer* const observer = options.observer;
   CO_TRY_STATUS(co_await owner.claim());
+  // All later steps take what the index lacks for empty.
+  CO_TRY(const auto unindexed, co_await disk::repair_index(disk, owner.lease()));
+  for (const disk::Segment segment : unindexed) {
+    reporter.repaired(
+        absl::StrCat("segment ", absl::Hex(raw(segment)), " is in the pool's index again"));
+  }
   CO_TRY_STATUS(co_await restore_superblocks(disk, superblock, reporter, owner));
   if (observer != nullptr) observer->progress("logs", 0);
   StoreReader reader(world, disk, superblock.geometry, {});
@@ -331,7 +372,9 @@ Task<Status> repair_with(World world, disk::VirtualDisk& disk, const format::Sup
   parts.uid = options.uid;
   parts.gid = options.gid;
   TreeRepair tree(parts);
+  CO_TRY_STATUS(co_await tell_of_lost_writes(disk, parts));
   CO_TRY_STATUS(co_await tree.run(owner, had_small_blocks));
+  CO_TRY_STATUS(co_await correct_version_table(disk, parts, owner.lease()));
   report.replayed_blocks = owner.replayed_blocks();
   report.found = tree.found();
   co_return co_await owner.leave();

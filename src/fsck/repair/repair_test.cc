@@ -321,7 +321,8 @@ TEST_F(RepairTest, AnAllocGroupIsMadeAnewFromWhatIsInUse) {
     }
     lines.clear();
     repair_all();
-    EXPECT_THAT(lines, ElementsAre(HasSubstr("repaired: allocation group 0")));
+    EXPECT_EQ(lines.size(), zeros ? 2u : 1u) << "zeros are also a lost write";
+    EXPECT_THAT(lines, testing::Each(HasSubstr("repaired: allocation group 0")));
     const Bytes after = peek(format::alloc_group_block(0));
     EXPECT_TRUE(std::equal(before.begin() + 40, before.end(), after.begin() + 40));
   }

@@ -15,6 +15,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -74,7 +75,13 @@ class SalvageTable {
   std::vector<Node>& nodes() { return nodes_; }  // ascending
   Node* find(std::uint64_t number);
   bool is_lost(std::uint64_t number) const { return lost_.contains(number); }
-  bool is_any_lost() const { return !lost_.empty(); }
+  // An inode that has lost a write counts too, because that may have given it its data segment.
+  bool is_any_lost() const {
+    return !lost_.empty() || (!old_.empty() && old_.begin()->segment == format::inode_segment);
+  }
+  // Inodes and directory blocks that have lost a write.
+  void note_old(format::BlockId id) { old_.insert(id); }
+  bool is_old(format::BlockId id) const { return old_.contains(id); }
   // Maps each inode whose block is damaged to its claimed_version().
   const std::map<std::uint64_t, std::uint64_t>& damaged_inodes() const { return damaged_inodes_; }
 
@@ -143,6 +150,7 @@ class SalvageTable {
   ReportWriter& reporter_;
   Observer* const observer_;
   std::vector<Node> nodes_;
+  std::set<format::BlockId> old_;
   std::map<std::uint64_t, std::uint64_t> damaged_inodes_, damaged_alloc_groups_;
   absl::flat_hash_set<std::uint64_t> lost_, free_inodes_;
   std::map<std::uint64_t, Bytes> alloc_groups_;

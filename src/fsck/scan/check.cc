@@ -7,15 +7,20 @@
 #include <optional>
 #include <utility>
 
+#include "base/number.h"
+#include "disk/keeps_index.h"
 #include "disk/restore_mark.h"
+#include "disk/snapshot_view.h"
 #include "format/directory.h"
 #include "format/layout.h"
 #include "format/xattrs.h"
 #include "fsck/scan/entry_checker.h"
 #include "fsck/scan/findings.h"
 #include "fsck/scan/inode_scan.h"
+#include "fsck/scan/missing_data.h"
 #include "fsck/scan/store_reader.h"
 #include "fsck/scan/superblocks.h"
+#include "fsck/scan/version_check.h"
 #include "lock/view.h"
 #include "recovery/replay.h"
 #include "wal/log_reader.h"
@@ -29,7 +34,10 @@ class Checker {
  public:
   Checker(World world, disk::VirtualDisk& disk, Options options)
       : world_(world),
-        disk_(disk),
+        store_(disk),
+        snapshot_(options.snapshot),
+        snapshot_view_(disk, snapshot_),
+        disk_(snapshot_ == disk::SnapshotId::none ? disk : snapshot_view_),
         observer_(options.observer),
         findings_(report_, options.findings_max),
         inode_scan_(findings_) {}
@@ -37,11 +45,19 @@ class Checker {
   Task<Result<Report>> run() {
     CO_TRY_STATUS(co_await disk::check_not_half_restored(disk_));
     CO_TRY_STATUS(co_await read_superblocks());
+    const std::string mark(disk::restore_register);  // which the view of a snapshot hides
+    auto reading = snapshot_ == disk::SnapshotId::none
+                       ? store_.read_register(mark)
+                       : store_.read_snapshot_register(snapshot_, mark);
+    CO_TRY(const disk::Register restores, co_await reading);
+    report_.was_restored = restores.version > 0;
+    CO_TRY_STATUS(co_await versions_.begin(disk_));
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());
     CO_TRY_STATUS(co_await read_orphans());
+    for (const auto& [id, what] : versions_.lost_writes()) findings_.problem(what);
     CO_TRY_STATUS(co_await read_xattrs());
-    CO_TRY_STATUS(co_await walk_directories());
+    CO_TRY_STATUS(co_await check_data_and_directories());
     CO_TRY_STATUS(co_await list_data_segments());
     inode_scan_.conclude();
     CO_TRY(const bool has_small_blocks, co_await reader_->has_small_blocks());
@@ -97,6 +113,7 @@ class Checker {
     CO_TRY(auto replayed, co_await recovery::preview(world_, disk_, slots, options));
     report_.replayed_blocks = replayed.size();
     reader_.emplace(world_, disk_, superblock_.geometry, std::move(replayed));
+    missing_.emplace(world_.executor, disk_, *reader_, store_.traits());
     co_return Status{};
   }
 
@@ -128,17 +145,21 @@ class Checker {
   Task<Status> count_blocks() {
     auto add_alloc_group = [this](BlockId id, ByteView block) {
       show_progress("allocation groups", id.number);
+      versions_.see(id, block);
       inode_scan_.add_alloc_group(id, block);
     };
     CO_TRY_STATUS(
         co_await reader_->each_block(format::alloc_group_segment, std::move(add_alloc_group)));
     auto add_inode = [this](BlockId id, ByteView block) {
       show_progress("inodes", id.number);
+      versions_.see(id, block);
+      missing_->see(id, block);
       inode_scan_.add_inode(id, block, superblock_.geometry);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::inode_segment, std::move(add_inode)));
     auto add_other = [this](BlockId id, ByteView block) {
       show_progress("directory blocks", id.number);
+      versions_.see(id, block);
       inode_scan_.add_directory_block(id, block);
     };
     CO_TRY_STATUS(co_await reader_->each_block(format::directory_segment, std::move(add_other)));
@@ -151,6 +172,7 @@ class Checker {
     for (const std::uint64_t segment : segments) {
       const auto slot = static_cast<std::uint32_t>(segment - base);
       auto visit = [this, slot](BlockId id, ByteView block) {
+        versions_.see(id, block);
         inode_scan_.add_orphan_list(id, block, slot);
       };
       CO_TRY_STATUS(co_await reader_->each_block(segment, std::move(visit)));
@@ -206,6 +228,30 @@ class Checker {
     }
   }
 
+  // The data come first, so that the walk can find the paths of the files that lack some.
+  Task<Status> check_data_and_directories() {
+    CO_TRY(const auto unindexed, co_await disk::find_unindexed(store_, snapshot_));
+    CO_TRY(MissingData::Doubts doubts, co_await missing_->find());
+    std::map<disk::Segment, std::uint64_t> owners;
+    for (const auto& [segment, inode] : inode_scan_.segments()) {
+      if (!std::ranges::binary_search(unindexed, disk::Segment{segment})) continue;
+      owners[disk::Segment{segment}] = inode;
+      inode_scan_.want_path(inode);
+      doubts.erase(inode);
+    }
+    for (const auto& [inode, what] : doubts) inode_scan_.want_path(inode);
+    CO_TRY_STATUS(co_await walk_directories());
+    for (const disk::Segment segment : unindexed) {
+      const auto owner = owners.find(segment);
+      findings_.problem(
+          absl::StrCat(owner == owners.end() ? "" : inode_scan_.describe(owner->second) + ": ",
+                       "the pool's index lacks objects of segment ", absl::Hex(raw(segment))));
+    }
+    for (const auto& [inode, what] : doubts)
+      findings_.doubt(inode_scan_.describe(inode) + ": " + what);
+    co_return Status{};
+  }
+
   Task<Status> walk_directories() {
     EntryChecker checker(*reader_, inode_scan_, findings_, superblock_.hash_seed);
     std::uint64_t done = 0;
@@ -226,14 +272,19 @@ class Checker {
   }
 
   World world_;
-  disk::VirtualDisk& disk_;
+  disk::VirtualDisk& store_;
+  const disk::SnapshotId snapshot_;
+  disk::SnapshotView snapshot_view_;
+  disk::VirtualDisk& disk_;  // what is checked: the store or its snapshot
   Observer* const observer_;
   Report report_;
   Findings findings_;
   InodeScan inode_scan_;
+  VersionCheck versions_;
   format::Superblock superblock_;
   std::optional<lock::View> view_;
   std::optional<StoreReader> reader_;
+  std::optional<MissingData> missing_;
 };
 
 }  // namespace

@@ -9,9 +9,11 @@
 //   - that every inode in use is reachable or on an orphan list, and has the right link count;
 //   - that the allocation groups mark exactly what is in use, and that nothing is used twice;
 //   - that versions do not fall when free blocks are reused;
-//   - that every data segment has an owner, and every log with records belongs to a lease.
+//   - that every data segment has an owner, and every log with records belongs to a lease;
+//   - that no block has lost a write, and that a pool's index leads to all objects;
+//   - whether data of files are missing (missing_data.h).
 //
-// Memory      About 100 bytes for each inode, and the metadata of one directory path.
+// Memory      About 200 bytes for each inode, and the metadata of one directory path.
 // Threads     Runs on the executor's thread.
 #pragma once
 
@@ -30,6 +32,7 @@ namespace plumeria::fsck {
 struct Options {
   std::size_t findings_max = 200;  // that are kept; the others are only counted
   Observer* observer = nullptr;    // sees the progress
+  disk::SnapshotId snapshot{};     // to be checked instead of the live disk
 };
 
 struct Report {
@@ -37,7 +40,11 @@ struct Report {
   std::vector<std::string> problems;
   // Space without an owner, which is wasted but harmless. A crash may leave some.
   std::vector<std::string> leaks;
-  std::uint64_t problem_count = 0, leak_count = 0;
+  // Files that seem to lack data. No repair can help, and they may be sound.
+  std::vector<std::string> doubts;
+  std::uint64_t problem_count = 0, leak_count = 0, doubt_count = 0;
+  // A receive or rollback has turned zeros into holes, so doubts are to be expected.
+  bool was_restored = false;
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;

@@ -204,6 +204,9 @@ void InodeScan::use_entry(std::uint64_t directory, const format::EntryView& entr
     return;
   }
   ++inode->references;
+  if (!names_.empty() && (inode->is_directory() || names_.contains(entry.inode))) {
+    names_[entry.inode] = {directory, std::string(entry.name)};
+  }
   if (entry.type != inode->mode >> 12) {
     findings_.problem(absl::StrCat(where(), " gives inode ", entry.inode, " type ", entry.type,
                                    ", the inode has ", inode->mode >> 12));
@@ -232,6 +235,17 @@ void InodeScan::count_entries(std::uint64_t directory, std::uint64_t entries) {
 void InodeScan::see_segment(std::uint64_t segment) { segments_seen_.push_back(segment); }
 
 // ---- Conclusions ----
+
+std::string InodeScan::describe(std::uint64_t inode) const {
+  constexpr std::size_t path_max = 4096;  // Damaged directories may form a cycle.
+  std::string path;
+  std::uint64_t at = inode;
+  for (; at != root_inode && names_.contains(at) && path.size() < path_max;
+       at = names_.at(at).first) {
+    path = absl::StrCat("/", absl::Utf8SafeCEscape(names_.at(at).second), path);
+  }
+  return absl::StrCat("inode ", inode, at == root_inode ? " (" : " (...", path, ")");
+}
 
 void InodeScan::check_double_use(Unit unit, const std::vector<Use>& uses) {
   for (std::size_t i = 1; i < uses.size(); ++i) {

@@ -58,6 +58,13 @@ class InodeScan {
 
   void conclude();
 
+  // Each data segment with its inode.
+  const std::vector<std::pair<std::uint64_t, std::uint64_t>>& segments() const { return segments_; }
+  // Has use_entry() remember what describe() needs for this file.
+  void want_path(std::uint64_t inode) { names_.try_emplace(inode); }
+  // The inode's number, and its path as far as that is known.
+  std::string describe(std::uint64_t inode) const;
+
  private:
   using Use = std::pair<std::uint64_t, std::uint64_t>;  // what, by which inode
 
@@ -81,6 +88,8 @@ class InodeScan {
   std::vector<std::pair<std::uint64_t, std::uint64_t>> edges_;  // directory, directory in it
   absl::flat_hash_set<std::uint64_t> orphan_inodes_, orphan_segments_;
   std::vector<std::uint64_t> segments_seen_;
+  // The directory and the name of each wanted file, and of all directories if there is one.
+  absl::flat_hash_map<std::uint64_t, std::pair<std::uint64_t, std::string>> names_;
   // For the orphan list being read: the block expected next, and the entries seen.
   format::BlockId next_of_list_{};
   std::set<std::pair<format::OrphanKind, std::uint64_t>> listed_;

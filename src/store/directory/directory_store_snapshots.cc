@@ -452,7 +452,14 @@ Task<Result<std::vector<Segment>>> DirectoryStore::list_snapshot_segments(disk::
         overflow.visible({with_files.begin(), with_files.end()}, first, step);
     for (auto it = next.begin(); it != next.end() && found.size() < limit; ++it) {
       CO_TRY(const std::optional<Extent> extent, co_await next_snapshot_extent(id, *it, 0));
-      if (extent) found.push_back(*it);
+      // A file with only preallocated space counts too, or fsck would take it for missing.
+      const SnapshotFiles::Source start = state.snapshots.where(id, *it, 0);
+      bool had_file = start.kind != SnapshotFiles::Source::Kind::zeros || start.end != no_end;
+      if (!extent && start.kind == SnapshotFiles::Source::Kind::present) {
+        CO_TRY(const SegmentFilePointer file, state.find(*it));
+        had_file = file && file->length > 0;
+      }
+      if (extent || had_file) found.push_back(*it);
     }
     if (next.size() < step || raw(next.back()) == no_end) break;
     first = Segment{raw(next.back()) + 1};

@@ -313,6 +313,52 @@ class Damage(harness.Case):
         print(f"{kind}: {done.stdout.splitlines()[-2]}")
         shutil.rmtree(copy)
 
+    def test_lost_write_of_an_allocation_group_harms_no_file(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        groups = store / "segments/regions" / f"{1:016x}"
+        older = groups.read_bytes()
+        mount = self.world.mount(store, "m")
+        self.make_tree(mount)
+        (mount / "doomed").touch()
+        mount.umount()
+        groups.write_bytes(older)
+        mount = self.world.mount(store, "m")
+        (mount / "doomed").unlink()
+        for size in (100, 20_000, 300_000):
+            with open(mount / "new", "wb", buffering=0) as file:
+                file.write(b"n" * size)
+                os.fsync(file.fileno())
+            (mount / "new").unlink()
+        self.assertEqual(self.look_at(mount), 0)
+        mount.umount()
+        self.assertIn("allocation group 0 (a write was lost",
+                      run(PLUMERIA, "fsck", store, check=False).stdout)
+        self.assertEqual(run(PLUMERIA, "fsck", "--repair", store, check=False).returncode, 6)
+
+    def test_missing_host_file_is_named_but_holes_are_not(self):
+        store = self.world.mkfs("store", "--log-size", "1M")
+        mount = self.world.mount(store, "m")
+        self.make_tree(mount)
+        run("fallocate", "-l", "9M", mount / "preallocated")
+        with open(mount / "sparse", "wb") as file:
+            os.pwrite(file.fileno(), b"x", 20 << 20)
+        run(PLUMERIA, "snapshot", "create", mount.path, "night")
+        (mount / "preallocated").write_bytes(b"changed")
+        mount.umount()
+        copy = store.with_name("copy")
+        run("bash", "-ec", '"$0" snapshot send "$1" night | "$0" snapshot receive "$2"; '
+            '"$0" fsck "$2"; "$0" fsck "$2" --snapshot night; '
+            '"$0" snapshot send "$2" night >/dev/null', PLUMERIA, store, copy)
+        commands = (["fsck", store], ["fsck", store, "--snapshot", "night"],
+                    ["snapshot", "send", store, "night"])
+        for code in (0, 8):
+            for words in commands:
+                done = subprocess.run([PLUMERIA, *words], capture_output=True, check=False)
+                self.assertEqual(done.returncode, code, words)
+                if words[0] == "fsck":
+                    self.assertEqual(b"(/large)" in done.stdout, code == 8)
+            (store / "segments/00/8000000000000000").unlink(missing_ok=True)
+
     def test_damaged_files_of_the_store_itself(self):
         rng = random.Random(5)
         store = self.world.mkfs("store", "--log-size", "1M")

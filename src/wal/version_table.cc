@@ -1,0 +1,148 @@
+#include "wal/version_table.h"
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <utility>
+
+#include "base/checksum.h"
+#include "base/run_all.h"
+#include "format/alloc_group.h"
+
+namespace plumeria::wal {
+namespace {
+
+using format::BlockId;
+
+constexpr std::uint64_t entry_size = format::block_size / versions_per_page;
+constexpr std::uint64_t version_mask = (std::uint64_t{1} << 40) - 1;  // The rest is the checksum.
+
+// The pages of the table belong to five rows in turn. Rows 1 to 3 are those of segments 1 to 3.
+constexpr std::uint64_t log_row = 0, orphan_row = 4, table_rows = 5;
+
+// The offset of the block's entry in the table.
+std::optional<std::uint64_t> entry_of(BlockId id) {
+  const std::uint64_t slot = id.segment % format::slot_limit;
+  std::uint64_t row = id.segment, index = id.number;
+  if (id.segment - slot == format::log_segment_base && id.number == 0) {
+    row = log_row;
+    index = slot;
+  } else if (id.segment - slot == format::orphan_segment_base && id.number < versions_per_page) {
+    row = orphan_row;
+    index = slot * versions_per_page + id.number;
+  } else if (row < format::alloc_group_segment || row > format::directory_segment ||
+             format::alloc_group_of(format::Unit::inode, index) >= format::alloc_group_limit) {
+    return std::nullopt;
+  }
+  const std::uint64_t page = index / versions_per_page * table_rows + row;
+  return page * format::block_size + index % versions_per_page * entry_size;
+}
+
+BlockId block_of_entry(std::uint64_t offset) {
+  const std::uint64_t page = offset / format::block_size, row = page % table_rows;
+  const std::uint64_t within = offset % format::block_size / entry_size;
+  if (row == orphan_row) return {format::orphan_segment_base + page / table_rows, within};
+  const std::uint64_t index = page / table_rows * versions_per_page + within;
+  return row == log_row ? BlockId{format::log_segment_base + index, 0} : BlockId{row, index};
+}
+
+std::uint64_t encode_entry(std::uint64_t offset, std::uint64_t version) {
+  version = std::min(version, version_mask);
+  if (version == 0) return 0;
+  return version | (checksum(std::as_bytes(std::span(&version, 1)), offset) & ~version_mask);
+}
+
+std::uint64_t decode_entry(std::uint64_t offset, const std::byte* stored) {
+  const auto entry = load<std::uint64_t>(stored);
+  return entry == encode_entry(offset, entry & version_mask) ? entry & version_mask : 0;
+}
+
+Task<Status> raise_in_page(Executor& executor, disk::VirtualDisk& disk, Versions versions,
+                           lock::LeaseNumber lease) {
+  const BlockId first = versions.begin()->first;
+  const std::uint64_t count = versions.rbegin()->first.number - first.number + 1;
+  CO_TRY(const auto recorded, co_await read_versions(disk, first, count));
+  absl::erase_if(versions, [&](const auto& one) {
+    return one.second <= recorded[one.first.number - first.number];
+  });
+  co_return co_await write_versions(executor, disk, std::move(versions), lease);
+}
+
+}  // namespace
+
+Task<Result<std::vector<std::uint64_t>>> read_versions(disk::VirtualDisk& disk, BlockId first,
+                                                       std::uint64_t count) {
+  std::vector<std::uint64_t> versions(count);
+  for (std::uint64_t done = 0; done < count;) {
+    const std::uint64_t number = first.number + done;
+    const std::optional<std::uint64_t> offset = entry_of({first.segment, number});
+    if (!offset) break;
+    const std::uint64_t some =
+        std::min(count - done, versions_per_page - number % versions_per_page);
+    const disk::Address from{version_table_segment, *offset};
+    CO_TRY(const Bytes entries, co_await disk.read(from, some * entry_size));
+    for (std::uint64_t at = 0; at < entries.size(); at += entry_size) {
+      versions[done++] = decode_entry(from.offset + at, &entries[at]);
+    }
+  }
+  co_return versions;
+}
+
+Task<Result<Versions>> read_all_versions(disk::VirtualDisk& disk) {
+  constexpr std::uint64_t step = 16 * table_rows * format::block_size;
+  Versions versions;
+  for (disk::Address from{version_table_segment, 0};; from.offset += step) {
+    CO_TRY(const auto extent, co_await disk.next_extent(from.segment, from.offset));
+    if (!extent) co_return versions;
+    from.offset = extent->offset / entry_size * entry_size;
+    CO_TRY(const Bytes entries, co_await disk.read(from, step));
+    for (std::uint64_t at = 0; at < step; at += entry_size) {
+      const std::uint64_t version = decode_entry(from.offset + at, &entries[at]);
+      if (version != 0) versions.emplace(block_of_entry(from.offset + at), version);
+    }
+  }
+}
+
+// Only the given entries are written, because those between them belong to other mounts.
+Task<Status> write_versions(Executor& executor, disk::VirtualDisk& disk, Versions versions,
+                            lock::LeaseNumber lease) {
+  std::vector<std::pair<std::uint64_t, Writer>> runs;
+  for (const auto& [id, version] : versions) {
+    const std::optional<std::uint64_t> offset = entry_of(id);
+    if (!offset) continue;
+    if (runs.empty() || runs.back().first + runs.back().second.size() != *offset) {
+      runs.emplace_back(*offset, Writer());
+    }
+    runs.back().second.put(encode_entry(*offset, version));
+  }
+  std::vector<Task<Status>> writes;
+  for (auto& [offset, entries] : runs) {
+    writes.push_back(disk.write({version_table_segment, offset}, SharedBytes(entries.take()), lease,
+                                disk::Durability::logged));
+  }
+  return run_all(executor, std::move(writes));
+}
+
+Task<Status> raise_versions(Executor& executor, disk::VirtualDisk& disk, Versions versions,
+                            lock::LeaseNumber lease) {
+  std::map<BlockId, Versions> pages;
+  for (const auto& [id, version] : versions) {
+    pages[{id.segment, id.number / versions_per_page}].emplace(id, version);
+  }
+  std::vector<Task<Status>> raises;
+  for (auto& [page, some] : pages) {
+    raises.push_back(raise_in_page(executor, disk, std::move(some), lease));
+  }
+  return run_all(executor, std::move(raises));
+}
+
+Status check_version(BlockId id, std::uint64_t found, std::uint64_t recorded) {
+  // Free blocks of these kinds are discarded. Whoever expects one to be in use notices the zeros.
+  const bool may_be_empty =
+      id.segment == format::inode_segment || id.segment == format::directory_segment;
+  if (found >= recorded || (found == 0 && may_be_empty)) return {};
+  return fail(Errc::corrupt, absl::StrCat(to_string(id), " (a write was lost; it has version ",
+                                          found, ", but had reached ", recorded, ")"));
+}
+
+}  // namespace plumeria::wal
