@@ -1,13 +1,15 @@
 # The simulated world alone (time, disk, network): what the unit tests of the layers run on.
 add_layer(sim
-  SOURCES checkers/history.cc checkers/shared_state.cc checkers/tree_history.cc
+  SOURCES checkers/history.cc checkers/shared_state.cc checkers/size_history.cc
+    checkers/tree_history.cc
     checkers/whole_history.cc world/disk.cc world/disk_handle.cc world/disk_image.cc
     world/hardware.cc world/network.cc world/objects.cc world/objects_instance.cc
     world/stored_object.cc world/which_run.cc world/world.cc
   LINKS base disk format lock net absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_commit(sim)
 add_unit_tests(sim
-  SOURCES checkers/history_test.cc checkers/tree_history_test.cc checkers/whole_history_test.cc
+  SOURCES checkers/history_test.cc checkers/size_history_test.cc
+    checkers/tree_history_test.cc checkers/whole_history_test.cc
     world/contract_test.cc world/disk_test.cc world/hardware_test.cc world/network_test.cc
     world/tell_run.cc world/world_test.cc)
 
@@ -27,6 +29,7 @@ endif()
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
   SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
+    cluster/damage_run.cc
     cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_dentries.cc
     cluster/kernel_files.cc cluster/kernel_gate.cc cluster/kernel_model.cc cluster/kernel_names.cc
     cluster/kernel_revokes.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
@@ -38,7 +41,8 @@ add_layer(sim_cluster
 
 # Send, receive and rollback (src/backup), between simulated stores of both kinds.
 add_unit_tests(backup
-  SOURCES ../src/backup/stream_test.cc backup/receive_test.cc backup/rollback_test.cc
+  SOURCES ../src/backup/stream_test.cc backup/missing_data_test.cc
+    backup/receive_test.cc backup/rollback_test.cc
     world/tell_run.cc
   LINKS sim_cluster)
 
@@ -147,6 +151,16 @@ add_program_test(NAME sim.disk_errors_files
 # An older copy of the store is served while mounts and lock servers wait.
 add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
   LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
+# Lost writes, forged blocks and garbled messages.
+foreach(store disk pool)
+  foreach(fault lost_write forged_block garbled_message)
+    set(damage plumeria-sim --quiet --store ${store} --fault ${fault})
+    add_program_test(NAME sim.${fault}_${store} COMMAND ${damage} --seeds 1-15
+      LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
+    add_program_test(NAME sim.${fault}_${store}_long COMMAND ${damage} --seeds 16-1000
+      TIER long LABELS sim TIMEOUT 3000 COST 100 BUILDS plumeria-sim)
+  endforeach()
+endforeach()
 # Generated sequences of operations with power cuts: all of one operation; then some of each pair and
 # a sample of three; then all of two.
 add_program_test(NAME sim.ace_of_one COMMAND plumeria-ace --length 1 --length 1 --mount served
@@ -162,7 +176,8 @@ add_program_test(NAME sim.ace_long
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
-foreach(fault no_fence release_before_flush trim_before_flush replay_without_version_check
+foreach(fault lost_write_ignored
+    no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order
     clean_data_survive_revoke live_logs_replayed neighbour_expired_at_once snapshot_without_freeze

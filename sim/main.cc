@@ -32,6 +32,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/rare.h"
+#include "sim/cluster/damage_run.h"
 #include "sim/cluster/run.h"
 #include "sim/mixed/mixed_run.h"
 #include "sim/world/which_run.h"
@@ -95,6 +96,7 @@ RunOptions options_for(std::uint64_t seed, const Arguments& arguments) {
   if (options.workload == "mixed") {
     options.features = arguments.features.value_or(mixed::draw_features(seed));
   }
+  if (is_damage(options.trouble)) return options;  // Those have a workload of their own.
   // Comparing call by call makes no sense where calls may be lost.
   if (options.workload == "tree" && !costs_no_lease(options.trouble)) {
     options.trouble = Trouble::calm;
@@ -184,13 +186,14 @@ bool run_seed(std::uint64_t seed, const Arguments& arguments, Totals& totals) {
   return false;
 }
 
-// All marks, or those never reached. False: too much was not judged, and may hide anything.
+// All marks, or those never reached. False if too many runs were made smaller: a wrong history also
+// makes a search long, so that may hide a fault.
 bool print_marks(Totals totals, bool quiet) {
-  constexpr std::uint64_t runs_for_one_unjudged = 10;
-  std::uint64_t unjudged = 0;
+  constexpr std::uint64_t runs_for_one_smaller = 10;
+  std::uint64_t smaller = 0;
   for (const RareMark* mark = rare_marks(); mark != nullptr; mark = mark->next()) {
     totals.marks[std::string(mark->text())] += mark->times();
-    if (mark->text().starts_with("judge: ")) unjudged += mark->times();
+    if (mark->text().starts_with("judge: ")) smaller += mark->times();
   }
   std::printf("%llu runs, %llu calls, %llu events\n", static_cast<unsigned long long>(totals.runs),
               static_cast<unsigned long long>(totals.calls),
@@ -200,10 +203,10 @@ bool print_marks(Totals totals, bool quiet) {
     std::printf("  %10llu  %s%s\n", static_cast<unsigned long long>(times), mark.c_str(),
                 times == 0 ? "  <- never reached" : "");
   }
-  if (unjudged == 0) return true;
-  std::printf("%llu histories had too many orders to be judged\n",
-              static_cast<unsigned long long>(unjudged));
-  return unjudged * runs_for_one_unjudged <= std::max(totals.runs, runs_for_one_unjudged);
+  if (smaller == 0) return true;
+  std::printf("%llu runs were judged only with fewer calls\n",
+              static_cast<unsigned long long>(smaller));
+  return smaller * runs_for_one_smaller <= std::max(totals.runs, runs_for_one_smaller);
 }
 
 int complain(const std::string& what) {

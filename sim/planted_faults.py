@@ -17,6 +17,7 @@ POOL = ["--store", "pool", "--workload", "operations"]
 PARTS = ["--workload", "parts", "--fault", "none"]
 # fault: (what is run, seeds, how many must find it at least)
 PLANTED = {
+    "lost_write_ignored": (["--fault", "lost_write"], 60, 3),
     "no_fence": (["--workload", "files", "--fault", "pause"], 12, 3),
     "release_before_flush": (["--workload", "files", "--fault", "crash"], 8, 3),
     "trim_before_flush": (["--workload", "names", "--fault", "power"], 12, 3),

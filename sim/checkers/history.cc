@@ -127,11 +127,7 @@ struct KeyModel {
     for (const std::uint32_t mount : state.keepers) key.put(mount);
     for (const std::uint32_t mount : state.dead) key.put(mount);
   }
-  static std::string describe(const Operation& operation) {
-    return absl::StrCat("mount ", operation.mount, " ", action_name(operation.action), " ",
-                        absl::Hex(operation.argument), " ",
-                        time_span(operation.called, operation.returned));
-  }
+  static std::string describe(const Operation& operation) { return to_string(operation); }
 };
 
 }  // namespace
@@ -164,6 +160,12 @@ const char* action_name(Action action) {
       return "death";
   }
   return "?";
+}
+
+std::string to_string(const Operation& operation) {
+  return absl::StrCat("mount ", operation.mount, " ", action_name(operation.action), " ",
+                      absl::Hex(operation.argument), " ",
+                      time_span(operation.called, operation.returned));
 }
 
 std::string time_span(Duration called, std::optional<Duration> returned) {

@@ -56,6 +56,7 @@ struct Operation {
   std::optional<Duration> returned;  // nothing: unknown
   std::optional<Duration> failed;    // its outcome is unknown, but it was over then
 };
+std::string to_string(const Operation& operation);
 
 // The state of one key, as far as an order of operations determines it.
 struct KeyState {

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "base/rare.h"
+#include "sim/cluster/damage_run.h"
 #include "sim/cluster/rollback_run.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/workloads/tree_run.h"
@@ -51,6 +52,9 @@ ClusterOptions cluster_options(const RunOptions& options) {
   if (options.workload == "parts" && cluster.store == StoreKind::pool) {
     cluster.simulation.wall_offset_max = lock::clock_difference_max / 3;
   }
+  // A permanent coordinator would keep the repair out.
+  if (is_damage(options.trouble) && options.store == StoreKind::pool) cluster.lock_servers = 0;
+  cluster.checks_locks = options.trouble != Trouble::garbled_message;
   return cluster;
 }
 
@@ -240,16 +244,24 @@ const std::vector<std::string>& workload_names() {
   return names;
 }
 
-RunReport run(const RunOptions& options) {
+namespace {
+
+RunReport run_at_pace(const RunOptions& options, int slowness) {
   Cluster cluster(cluster_options(options));
   Simulation& simulation = cluster.simulation();
   if (options.trace) simulation.trace_to(options.trace);
   RunReport report;
   cluster.start();
+  if (is_damage(options.trouble)) {
+    report.failure = run_damage(cluster, options.trouble);
+    report.trace_hash = simulation.trace_hash();
+    return report;
+  }
   const ImaginedCuts imagined(cluster);
   std::unique_ptr<Workload> workload;
   if (options.workload != "tree") {
     workload = make_workload(options.workload, cluster);
+    workload->slow_down(slowness);
     workload->prepare();
   }
   const std::unique_ptr<Nemesis> nemesis = make_nemesis(cluster, workload.get(), options.trouble);
@@ -268,6 +280,17 @@ RunReport run(const RunOptions& options) {
   report.events = simulation.events();
   report.virtual_time = simulation.now();
   return report;
+}
+
+}  // namespace
+
+RunReport run(const RunOptions& options) {
+  constexpr int slowness_max = 256;
+  for (int slowness = 1;; slowness *= 4) {
+    RunReport report = run_at_pace(options, slowness);
+    if (!report.failure.starts_with(too_tangled) || slowness == slowness_max) return report;
+    if (slowness == 1) rarely<"judge: a run is made smaller">();
+  }
 }
 
 }  // namespace plumeria::sim

@@ -15,6 +15,9 @@
 //   - after a power cut at any of many moments, fsck would have found nothing after the replay;
 //   - once the faults are healed, all clients finish in bounded time;
 //   - every mount stops cleanly, and fsck finds nothing.
+//
+// If a history has too many possible orders for its checker, the run is repeated with fewer calls
+// until it can be judged. It fails if that does not help.
 #pragma once
 
 #include <cstdint>

@@ -19,6 +19,11 @@ enum class Trouble {
   calm,         // a mixture of faults that must cause no loss
   all,
 
+  // Damage (sim/cluster/damage_run.h).
+  lost_write,       // A metadata block goes back to an earlier version.
+  forged_block,     // It has wrong contents, with a good checksum.
+  garbled_message,  // Peers send wrong values.
+
   // Only on a disk.
   restart,   // kill -9 of the server
   power,     // power cut of the server's machine

@@ -50,7 +50,6 @@ class NameWorkload final : public Workload {
 
  private:
   std::string check_whole() const {
-    if (disk_has_failed_) return "";  // It takes what it likes.
     return verdict(check_names(recorder_.with_losses(history_, "dir")), "all names");
   }
   static std::uint64_t number_of(const std::string& path) {

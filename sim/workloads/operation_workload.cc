@@ -69,7 +69,6 @@ class OperationWorkload final : public Workload {
     for (const auto& [who, what] : errors_) {
       if (!losers_.contains(who) && !disk_has_failed_) return what;
     }
-    if (disk_has_failed_) return "";  // It takes what it likes.
     return verdict(check_tree(recorder_.with_losses(history_, "tree")), "the tree");
   }
 

@@ -44,11 +44,10 @@ class PartWorkload final : public Workload {
       if (!cluster_.run(mount, look_at_all(this, mount))) violate("at the end a call fails");
     }
     if (!violation().empty()) return violation();
-    const std::string wrong = recorder_.check(/*of_files=*/true);
-    // A writer does not see the size and times that another has yet to commit. So the checker
-    // cannot tell which of those a loss may take.
-    if (!wrong.empty() || !losers_.empty() || disk_has_failed_) return wrong;
-    return !wrong_time_.empty() ? wrong_time_ : sizes_.check();
+    std::string wrong = recorder_.check(/*of_files=*/true);
+    if (wrong.empty()) wrong = recorder_.check_size_of(path, sizes_);
+    if (!wrong.empty() || !losers_.empty()) return wrong;  // A loss may take time stamps back.
+    return wrong_time_;
   }
 
  private:
@@ -206,8 +205,10 @@ class PartWorkload final : public Workload {
     end_page_ = std::max(end_page_, pages.end());
     const WallTime seen_before = newest_seen_;
     Bytes bytes = bytes_of(number, pages.count * page_bytes);
-    CO_TRY_STATUS(
-        co_await cluster_.kernel(mount).pwrite(file, pages.first * page_bytes, std::move(bytes)));
+    const auto written =
+        co_await cluster_.kernel(mount).pwrite(file, pages.first * page_bytes, std::move(bytes));
+    if (!written && size) sizes_.failed(*size);
+    CO_TRY_STATUS(written);
     for (const Recorder::Ticket& ticket : tickets) recorder_.returned(ticket);
     if (size) sizes_.returned(*size);
     outdated_ = std::max(outdated_, seen_before);
@@ -229,8 +230,10 @@ class PartWorkload final : public Workload {
     const std::vector<Recorder::Ticket> tickets = changing(mount, cut, 0);
     const auto size = sizes_.called(size_key, identity(mount), Action::write, last);
     end_page_ = last;
-    CO_TRY_STATUS(
-        co_await cluster_.kernel(mount).ftruncate(file, last * page_bytes + sector_bytes));
+    const Status done =
+        co_await cluster_.kernel(mount).ftruncate(file, last * page_bytes + sector_bytes);
+    if (!done) sizes_.failed(size);
+    CO_TRY_STATUS(done);
     for (const Recorder::Ticket& ticket : tickets) recorder_.returned(ticket);
     sizes_.returned(size);
     co_return Status();

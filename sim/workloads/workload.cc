@@ -5,9 +5,15 @@
 #include <algorithm>
 
 #include "base/checksum.h"
-#include "base/rare.h"
+#include "sim/checkers/size_history.h"
 
 namespace plumeria::sim {
+
+std::string verdict(const CheckResult& result, const std::string& what) {
+  if (result.linearizable) return "";
+  return absl::StrCat(result.gave_up ? too_tangled : "no order explains what was seen of ", what,
+                      ": ", result.explanation);
+}
 
 // --- Recorder ------------------------------------------------------------------------------------
 
@@ -76,7 +82,7 @@ void Recorder::synced(const std::string& prefix, std::uint32_t mount, Duration b
 }
 
 std::string Recorder::check(bool of_files) const {
-  bool has_given_up = false;
+  std::string wrong;
   for (const auto& [key, calls] : calls_) {
     std::vector<Operation> operations;
     std::vector<std::uint32_t> writers;
@@ -98,22 +104,20 @@ std::string Recorder::check(bool of_files) const {
     }
     const CheckResult result =
         of_files ? check_file_key(std::move(operations)) : check_key(std::move(operations));
-    // Each failed call may or may not have taken effect. sim/main.cc bounds how often this happens.
-    const auto has_failed = [](const Call& call) { return call.operation.failed.has_value(); };
-    if (result.gave_up && std::ranges::any_of(calls, has_failed)) {
-      if (!std::exchange(has_given_up, true)) {
-        rarely<"judge: a history with failed calls has too many orders">();
-      }
-      continue;
-    }
-    if (result.gave_up) {
-      return absl::StrCat("too tangled to be judged: ", key, ": ", result.explanation);
-    }
-    if (!result.linearizable) {
-      return absl::StrCat("no order explains what was seen of ", key, ": ", result.explanation);
-    }
+    if (result.linearizable) continue;
+    wrong = verdict(result, key);
+    if (!result.gave_up) break;  // Otherwise another key may yet prove the run wrong.
   }
-  return "";
+  return wrong;
+}
+
+std::string Recorder::check_size_of(const std::string& path, const Recorder& sizes) const {
+  std::vector<Operation> operations = crashes_;
+  for (const Call& call : sizes.calls_.begin()->second) operations.push_back(call.operation);
+  for (const Sync& sync : syncs_) {
+    if (sync.prefix == path) operations.push_back(sync.operation);
+  }
+  return verdict(check_size(std::move(operations)), "the size of " + path);
 }
 
 // --- Workload ------------------------------------------------------------------------------------
@@ -166,23 +170,13 @@ void Workload::spawn_client(std::size_t mount, Task<void> (*body)(Workload*, Cli
 Task<void> Workload::pause_between_calls(const Client& client) {
   World world = cluster_.node(client.mount).world();
   const Duration pause_max = disk_fails_ ? Duration(400ms) : Duration(4ms);
-  co_await sleep_for(world, random_.between(Duration{0}, pause_max));
+  co_await sleep_for(world, random_.between(Duration{0}, slowness_ * pause_max));
   // The kernel of a process that was stopped goes on serving what it has cached; applications that
   // were stopped with it are not to see that (docs/protocol.md, "Suspension").
   while (cluster_.simulation().now() < cluster_.resumed_at(client.mount) + 100ms &&
          cluster_.resumed_at(client.mount) > Duration{0}) {
     co_await sleep_for(world, 20ms);
   }
-}
-
-std::string Workload::verdict(const CheckResult& result, const std::string& what) const {
-  if (result.linearizable) return "";
-  if (!result.gave_up) {
-    return absl::StrCat("no order explains what was seen of ", what, ": ", result.explanation);
-  }
-  if (losers_.empty()) return absl::StrCat("too tangled to be judged: ", what);
-  rarely<"judge: a history with losses has too many orders">();
-  return "";
 }
 
 void Workload::violate(std::string what) {

@@ -21,6 +21,13 @@
 
 namespace plumeria::sim {
 
+// The start of a verdict that proves nothing. sim::run() then makes the run smaller.
+constexpr const char* too_tangled = "too tangled to be judged: ";
+
+// Turns the result of a search for an order of the calls on `what` into a message. Empty if there
+// is an order.
+std::string verdict(const CheckResult& result, const std::string& what);
+
 // The calls on many keys, by key.
 class Recorder {
  public:
@@ -52,6 +59,9 @@ class Recorder {
   // The first key whose calls no order explains; empty if there is none. `of_files`: the keys are
   // parts of files, whose changes may travel in deltas.
   std::string check(bool of_files = false) const;
+  // Checks the calls that `sizes` has recorded on the size of the file `path`, with the losses
+  // and syncs that are recorded here (sim/checkers/size_history.h).
+  std::string check_size_of(const std::string& path, const Recorder& sizes) const;
   // `history`, of sim/checkers/whole_history.h and about `key`, with what its mounts lost and made
   // durable.
   template <class Operation>
@@ -122,6 +132,8 @@ class Workload {
   // Records that the dead mount `who` has been recovered: none of its changes can still take
   // effect.
   void recovered(std::uint32_t who) { recorder_.recovered(who); }
+  // Makes the pauses between calls so many times as long. Fewer calls then overlap a fault.
+  void slow_down(int factor) { slowness_ = factor; }
   void stop() { stopping_ = true; }
   // Makes calls rare while the disk fails them at once. Each failed call may have taken effect,
   // which multiplies the orders that the checker must try.
@@ -155,14 +167,12 @@ class Workload {
   // Between two calls; a client of a mount that was stopped lets its daemon go first.
   Task<void> pause_between_calls(const Client& client);
   void violate(std::string what);
-  // Turns the result of a search for an order of the calls on `what` into a message. Empty if there
-  // is an order, or if the search was inconclusive after a loss, which allows far more orders.
-  std::string verdict(const CheckResult& result, const std::string& what) const;
 
   Cluster& cluster_;
   RandomStream random_;
   Recorder recorder_;
   std::uint64_t calls_ = 0;
+  int slowness_ = 1;
   bool stopping_ = false, disk_fails_ = false, disk_has_failed_ = false;
   std::set<std::uint32_t> losers_;  // identities of those that may have
   std::vector<std::unique_ptr<Client>> clients_;

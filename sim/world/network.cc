@@ -149,6 +149,19 @@ void SimNetwork::arrive(std::uint64_t number, End to, Message message) {
   });
 }
 
+void garble(MutableByteView bytes, RandomStream& random) {
+  if (bytes.empty()) return;
+  std::size_t at = random.below(bytes.size());
+  for (int tries = 0; tries < 2 && bytes[at] == std::byte{0}; ++tries)
+    at = random.below(bytes.size());
+  if (const std::uint64_t way = random.below(8); way < 2) {
+    const std::size_t count = std::min<std::size_t>(8, bytes.size() - at);
+    std::ranges::fill(bytes.subspan(at, count), way == 0 ? std::byte{0} : std::byte{0xff});
+  } else {
+    bytes[at] ^= static_cast<std::byte>(random.between(1, way < 6 ? 3 : 255));
+  }
+}
+
 void SimNetwork::hand_over(std::uint64_t number, End to, Message message) {
   const auto found = connections_.find(number);
   if (found == connections_.end() || !found->second.at(to).up) return;
@@ -157,6 +170,11 @@ void SimNetwork::hand_over(std::uint64_t number, End to, Message message) {
   if (transport == nullptr) return;
   if (options_.hardware != nullptr) {
     options_.hardware->receive(*side.node, message.channel, message.bytes.view());
+  }
+  if (options_.garbled > 0 && random_.with_probability(options_.garbled, 1'000'000)) {
+    Bytes bytes = to_bytes(message.bytes.view());
+    garble(MutableByteView(bytes).first(std::min<std::size_t>(bytes.size(), 200)), random_);
+    message.bytes = SharedBytes(std::move(bytes));
   }
   transport->handle(side.peer, message.channel, message.bytes.view());
 }

@@ -35,6 +35,7 @@ struct NetworkOptions {
   Duration keep_alive = 5s;          // until an end notices that nothing comes through any more
   // In a million messages:
   std::uint32_t lost = 0, doubled = 0, reordered = 0, delayed_long = 0;
+  std::uint32_t garbled = 0;            // as by a faulty peer, so no checksum notices it
   std::uint32_t connection_broken = 0;  // by the message that would have been sent
   Duration long_delay_max = 3s;
   Hardware* hardware = nullptr;  // If set, it decides how long messages take.
@@ -44,6 +45,9 @@ struct NetworkCount {
   std::uint64_t sent = 0, delivered = 0, lost = 0, doubled = 0, reordered = 0, breaks = 0;
   std::uint64_t bytes = 0;
 };
+
+// Gives one field a wrong value: mostly one that is near the right one, or else an extreme.
+void garble(MutableByteView bytes, RandomStream& random);
 
 class SimTransport;
 

@@ -1,0 +1,150 @@
+// A store loses an object or a whole segment: fsck names the file, and no send passes for good.
+#include <absl/strings/str_join.h>
+
+#include "disk/object/object_id.h"
+#include "format/alloc_group.h"
+#include "format/inode.h"
+#include "fsck/repair/repair.h"
+#include "sim/backup/test_stores.h"
+#include "sim/cluster/pool_backend.h"
+
+namespace plumeria::sim::backup_test {
+namespace {
+
+using disk::object::object_size;
+using disk::object::ObjectId;
+
+constexpr disk::Segment first_data_segment{format::make_data_segment(0, 0)};
+
+// The snapshot "empty" is older than the files. /d/large is sparse, and has the first segment.
+class LossyStore {
+ public:
+  explicit LossyStore(StoreKind kind) : cluster({.store = kind, .mounts = 1}) {
+    snapshot("empty");
+    cluster.start();
+    EXPECT_EQ(complaint(cluster.run(0, fill(&cluster.kernel(0)))), "");
+    // The simulated disk does not list a segment that has nothing but preallocated space.
+    if (kind == StoreKind::disk) CHECK(cluster.run(0, cluster.kernel(0).unlink("d/preallocated")));
+    stop();
+    EXPECT_EQ(findings(), "");
+  }
+
+  void snapshot(const std::string& name) {
+    cluster.start();
+    EXPECT_EQ(complaint(cluster.run(0, cluster.mount(0).create_snapshot(name))), "");
+    stop();
+  }
+  Result<Bytes> send(std::string name, std::string since = "") {
+    MemorySink sink;
+    std::string doubt;
+    backup::SendOptions options{.name = std::move(name), .since = std::move(since)};
+    options.on_doubt = [&doubt](const std::string& text) { doubt = text; };
+    TRY_STATUS(run(backup::send(world(), cluster.inspection(), sink, options)));
+    if (!doubt.empty()) return fail(Errc::corrupt, doubt);
+    return sink.writer.take();
+  }
+  std::string findings() {
+    const fsck::Report report = run(fsck::run(world(), cluster.inspection(), {})).value();
+    std::string text;
+    for (const std::string& one : report.problems) text += "damaged: " + one + "\n";
+    for (const std::string& one : report.doubts) text += "doubtful: " + one + "\n";
+    return text;
+  }
+  void expect_sends_to_fail(const std::string& why) {
+    snapshot("damaged");
+    EXPECT_THAT(complaint(send("damaged")), HasSubstr(why));
+    EXPECT_THAT(complaint(send("damaged", "empty")), HasSubstr(why));
+  }
+  void lose(ObjectId object) { *cluster.pool_backend().pool().peek(object.name()) = {}; }
+
+  World world() { return cluster.inspector().world(); }
+  template <class T>
+  T run(Task<T> task) {
+    return cluster.simulation().run(cluster.inspector(), std::move(task));
+  }
+
+  Cluster cluster;
+
+ private:
+  void stop() {
+    EXPECT_EQ(complaint(cluster.stop_mount(0)), "");
+    cluster.simulation().run_for(30s);
+  }
+  static Task<Status> fill(Kernel* kernel) {
+    CO_TRY_STATUS(co_await kernel->mkdir("d", 0755));
+    for (std::uint64_t i = 0; i < 3; ++i) {
+      CO_TRY_STATUS(co_await write_file(kernel, "d/large", filled(70'000, 1), 2 * i * object_size));
+    }
+    CO_TRY_STATUS(co_await kernel->sync());
+    OpenFlags flags;
+    flags.writable = flags.create = true;
+    CO_TRY(const Descriptor file, co_await kernel->open("d/preallocated", flags, 0644));
+    CO_TRY_STATUS(co_await kernel->fallocate(file, 0, 2 * object_size, 0));
+    CO_TRY_STATUS(co_await kernel->close(file));
+    co_return co_await write_file(kernel, "d/small", filled(9000, 2));
+  }
+};
+
+TEST(MissingData, LostIndexObjectStopsSendsUntilItIsRepaired) {
+  for (const ObjectId index :
+       {ObjectId::span(first_data_segment, 0), ObjectId::group_of(first_data_segment),
+        ObjectId::root(), ObjectId::group(0)}) {
+    SCOPED_TRACE(index.name());
+    LossyStore store(StoreKind::pool);
+    store.lose(index);
+    EXPECT_THAT(store.findings(),
+                HasSubstr(index == ObjectId::group(0) ? "index lacks objects of segment 2"
+                                                      : "damaged: inode 3 (/d/large)"));
+    store.expect_sends_to_fail("index lacks");
+    const auto repaired =
+        store.run(fsck::repair(store.world(), store.cluster.inspection(), {.is_shared = true}));
+    EXPECT_EQ(repaired.value().losses, 0u);
+    EXPECT_EQ(store.findings(), "");
+    store.snapshot("repaired");
+    EXPECT_GE(std::ranges::count(store.send("repaired").value(), std::byte{1}), 3 * 70'000);
+  }
+}
+
+TEST(MissingData, LostDataObjectIsADoubt) {
+  for (const std::uint64_t number : {0, 2, 4}) {
+    LossyStore store(StoreKind::pool);
+    store.lose(ObjectId::data(first_data_segment, number));
+    EXPECT_THAT(store.findings(), testing::StartsWith("doubtful: inode 3 (/d/large)"));
+    store.expect_sends_to_fail("inode 3");
+  }
+  LossyStore store(StoreKind::pool);
+  store.lose(ObjectId::data(disk::Segment{format::small_segment}, 0));
+  EXPECT_THAT(store.findings(), HasSubstr("doubtful: inode 5 (/d/small)"));
+  store.expect_sends_to_fail("inode 5");
+}
+
+TEST(MissingData, SendReportsALostObjectOfInodes) {
+  LossyStore store(StoreKind::pool);
+  store.snapshot("night");
+  store.lose(ObjectId::data(disk::Segment{format::inode_segment}, 0));
+  EXPECT_THAT(complaint(store.send("night")), HasSubstr("inode 1 is missing"));
+}
+
+TEST(MissingData, LostSegmentIsADoubt) {
+  LossyStore store(StoreKind::disk);
+  disk::VirtualDisk& disk = store.cluster.inspection();
+  const LeaseNumber lease{1000};
+  ASSERT_TRUE(store.run(disk.admit(lease)));
+  ASSERT_TRUE(store.run(disk.discard({first_data_segment, 0}, ~std::uint64_t{0}, lease)));
+  EXPECT_THAT(store.findings(), testing::StartsWith("doubtful: inode 3 (/d/large)"));
+  store.expect_sends_to_fail("inode 3");
+}
+
+TEST(MissingData, SendReportsALostWrite) {
+  LossyStore store(StoreKind::disk);
+  const disk::Address inode{disk::Segment{format::inode_segment}, format::inode_block(3).offset()};
+  const Bytes older = store.cluster.disk().peek(inode, format::block_size);
+  store.cluster.start();
+  ASSERT_TRUE(store.cluster.run(0, store.cluster.kernel(0).chmod("d/large", 0600)));
+  store.snapshot("sound");
+  store.cluster.disk().poke(inode, older);
+  store.expect_sends_to_fail("inode 3 (a write was lost");
+}
+
+}  // namespace
+}  // namespace plumeria::sim::backup_test
