@@ -308,7 +308,7 @@ class Document(RollbackCase):
         mount = self.world.mount(store, "mnt")
         write_durably(mount / "old", b"old")
         mount.umount()
-        (back_up,) = self.commands("With other tools")
+        _, back_up = self.commands("With other tools")
         self.type(back_up)
 
         server = self.world.serve(store, port=port,
