@@ -178,7 +178,7 @@ class Replayer {
     CO_TRY(const auto recorded, co_await wal::read_versions(disk_, id, 1));
     CO_TRY(const wal::LogState log, co_await wal::read_log_header(disk_, slot));
     if (log.other_damaged) co_return Status{};
-    co_return wal::check_version(id, log.header.generation, recorded.front());
+    co_return wal::check_version(id, wal::log_version(log.header), recorded.front());
   }
 
   void note_doubtful_data(std::ptrdiff_t first) {
@@ -375,7 +375,8 @@ class Replayer {
       CO_TRY_STATUS(co_await wal::mark_empty(disk_, log->second, options_.lease));
       const format::LogHeader& before = log->second.header;
       if (before.state == format::LogState::empty) continue;
-      generations[{format::log_segment(slot), 0}] = before.generation + 1;
+      generations[{format::log_segment(slot), 0}] =
+          wal::log_version({.generation = before.generation + 1, .state = format::LogState::empty});
     }
     CO_TRY_STATUS(co_await disk_.flush());
     (void)co_await wal::write_versions(world_.executor, disk_, std::move(generations),

@@ -94,7 +94,7 @@ struct Log::State : std::enable_shared_from_this<State> {
   void seal(Error error);
 
   Task<Status> take_over();
-  Task<Status> record_generation(std::uint64_t generation);
+  Task<Status> record_version(std::uint64_t version);
   void trim(LogPosition last);
 
   World world;
@@ -370,7 +370,7 @@ Task<Status> Log::State::take_over() {
   LogContents found{.header = state.header, .end = state.header.start};
   const format::BlockId id{format::log_segment(slot), 0};
   CO_TRY(const auto recorded, co_await read_versions(disk, id, 1));
-  const Status is_newest = check_version(id, state.header.generation, recorded.front());
+  const Status is_newest = check_version(id, log_version(state.header), recorded.front());
   if (state.other_damaged || !is_newest) {
     log_warning((state.other_damaged ? state.damage : is_newest.error().what) + ": written again");
   } else {
@@ -393,7 +393,7 @@ Task<Status> Log::State::take_over() {
       co_return fail(std::move(error));
     }
   }
-  if (!is_newest) CO_TRY_STATUS(co_await record_generation(0));
+  if (!is_newest) CO_TRY_STATUS(co_await record_version(0));
   // One header must be durable before the other one is overwritten.
   CO_TRY_STATUS(co_await disk.flush());
   header.generation = found.header.generation + 1;
@@ -409,17 +409,17 @@ Task<Status> Log::State::take_over() {
   SharedBytes block(format::encode_log_header(header));
   CO_TRY_STATUS(co_await disk.write(to, std::move(block), lease, disk::Durability::retain));
   CO_TRY_STATUS(co_await disk.flush());
-  (void)co_await record_generation(header.generation);
+  (void)co_await record_version(log_version(header));
   next_header = header;
   closed_end = durable_end = marked_durable = header.start;
   last_checksum = header.predecessor;
   co_return Status{};
 }
 
-// Requires: a header of that generation is durable.
-Task<Status> Log::State::record_generation(std::uint64_t generation) {
+// Requires: a header of that version is durable.
+Task<Status> Log::State::record_version(std::uint64_t version) {
   Versions versions;
-  versions[{format::log_segment(slot), 0}] = generation;
+  versions[{format::log_segment(slot), 0}] = version;
   return write_versions(world.executor, disk, std::move(versions), lease);
 }
 
@@ -543,7 +543,7 @@ Task<Status> Log::finish() {
   state.finishing = true;
   state.next_header.state = format::LogState::empty;
   CO_TRY_STATUS(co_await state.join(state.end, /*next_round=*/true));
-  (void)co_await state.record_generation(state.header.generation);
+  (void)co_await state.record_version(log_version(state.header));
   state.seal(Error{Errc::shut_down, absl::StrCat("log of slot ", state.slot)});
   co_return Status{};
 }

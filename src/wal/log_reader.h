@@ -76,4 +76,11 @@ Task<Result<std::optional<format::LogHeader>>> lost_first_header(disk::VirtualDi
 // read: somebody else has emptied it, and it may have a new owner.
 Task<Status> mark_empty(disk::VirtualDisk& disk, LogContents read, lock::LeaseNumber lease);
 
+// What the version table records for a log. The generation alone would not do, because the header
+// that empties a log may replace a durable-LSN marker of the same generation.
+constexpr std::uint64_t log_version(const format::LogHeader& header) {
+  const bool is_emptied = header.generation > 0 && header.state == format::LogState::empty;
+  return 2 * header.generation + (is_emptied ? 1 : 0);
+}
+
 }  // namespace plumeria::wal

@@ -1,7 +1,7 @@
 // The version table, which exposes lost writes (docs/format.md, "Version table").
 //
 // A disk that drops a write leaves an older block with a good checksum. So the version of each
-// metadata block is recorded a second time, in another segment. For a log, the generation of its
+// metadata block is recorded a second time, in another segment. For a log, log_version() of its
 // header is recorded as the version of its block 0.
 //
 // Invariant  An entry is a lower bound: a version is recorded only when no crash can take it back.

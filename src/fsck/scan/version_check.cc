@@ -14,7 +14,7 @@ Task<Status> VersionCheck::begin(disk::VirtualDisk& disk) {
   for (const auto& entry : logs) {
     const auto slot = static_cast<std::uint32_t>(entry.first.segment - format::log_segment_base);
     const Result<wal::LogState> log = co_await wal::read_log_header(disk, slot);
-    compare(entry.first, log && !log->other_damaged ? log->header.generation : entry.second);
+    compare(entry.first, log && !log->other_damaged ? wal::log_version(log->header) : entry.second);
   }
   co_return Status();
 }
