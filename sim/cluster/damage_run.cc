@@ -70,6 +70,7 @@ class KnownFiles {
 
   void failed(const std::string& path, const Error& error) {
     unknown_.insert(path);
+    if (error.code == Errc::stale) return;  // Linux would look the path up again, and get EIO.
     if (error.code == Errc::corrupt || error.code == Errc::io || !wrong.empty()) return;
     wrong = absl::StrCat(path, ": ", error.message());
   }
@@ -80,7 +81,8 @@ class KnownFiles {
 
   Task<Status> change_one(Kernel* kernel, std::string path, std::string other) {
     File& file = files_[path];
-    switch (file.exists ? random_.below(6) : 5) {
+    const std::uint64_t kind = file.exists ? random_.below(6) : 5;
+    switch (kind) {
       case 0:
         file = {};
         return kernel->unlink(path);

@@ -202,8 +202,11 @@ Task<Result<std::optional<Extent>>> RemoteDisk::State::next_extent(Request reque
   if (answer.reply.error) co_return error_of<std::optional<Extent>>(answer);
   std::optional<Extent> extent;
   if (answer.reply.second > 0) extent = Extent{answer.reply.first, answer.reply.second};
-  // Callers go on from the extent's end, and would never finish.
-  if (extent && extent->offset + extent->length <= from) co_return fail(unreadable());
+  // Callers go on from the extent's end, which must lie ahead and within the segment.
+  if (extent &&
+      (extent->offset > segment_limit || extent->length > segment_limit + 1 - extent->offset ||
+       extent->offset + extent->length <= from))
+    co_return fail(unreadable());
   co_return extent;
 }
 

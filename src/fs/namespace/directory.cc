@@ -274,12 +274,19 @@ Task<Result<std::vector<ListedName>>> list_names(Core& core, BlockRef inode, std
                                                  std::size_t max) {
   std::vector<ListedName> names;
   std::uint64_t from = after;
+  // A listing that went back would never end.
+  const auto out_of_order = [&inode] {
+    return fail(Errc::corrupt, absl::StrCat("directory ", format::owner_of(inode.bytes()),
+                                            " (cookies out of order)"));
+  };
   for (;;) {
     auto path = co_await directory_path(core, inode, from, /*walks=*/true);
     if (!path) co_return fail(std::move(path).error());
     for (const format::EntryView& entry : format::sorted_entries(path->area())) {
       if (entry.cookie <= after) continue;
       if (names.size() == max) co_return names;
+      const bool ascends = names.empty() || entry.cookie > names.back().found.cookie;
+      if (!ascends || entry.cookie >> 63 != 0) co_return out_of_order();
       const FoundName found{InodeNumber{entry.inode}, entry.type, entry.cookie};
       names.push_back({std::string(entry.name), found});
     }
