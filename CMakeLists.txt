@@ -30,8 +30,13 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 
 add_library(plumeria_options INTERFACE)
-target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Werror -Wshadow -Wnon-virtual-dtor
+target_compile_options(plumeria_options INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor
   -Woverloaded-virtual -Wno-missing-field-initializers -fcoroutines -fno-omit-frame-pointer)
+# A newer compiler has new warnings, which must not stop a user's build. ./test turns this on.
+option(PLUMERIA_WERROR "Treat warnings as errors" OFF)
+if(PLUMERIA_WERROR)
+  target_compile_options(plumeria_options INTERFACE -Werror)
+endif()
 # Messages name files from the root of the tree, so that a ccache knows them in another clone.
 target_compile_options(plumeria_options INTERFACE -ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
 if(CMAKE_UNITY_BUILD)

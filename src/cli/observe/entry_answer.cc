@@ -45,7 +45,7 @@ Task<void> look_entry_up(mount::Mount& mount, fs::InodeNumber directory, std::st
     lookup->answer = blocked_at((*found)->inode);
     lookup->answer.update(answer);
     const Result<std::string> target = co_await mount.operations().readlink((*found)->inode);
-    if (target) answer["link"] = absl::BytesToHexString(*target);
+    if (target) answer["link"] = absl::CEscape(*target);
     if (!target) answer = entry_error(target.error());
   }
   lookup->answer = std::move(answer);
@@ -58,7 +58,8 @@ Task<nlohmann::json> answer_entry(World world, mount::Mount& mount, fs::InodeNum
                                   TaskScope& tasks, nlohmann::json question) {
   const auto number = codec::member<std::uint64_t>(question, "directory");
   const fs::InodeNumber directory = number == 0 ? root : fs::InodeNumber{number};
-  const std::string name = absl::HexStringToBytes(codec::member<std::string>(question, "name"));
+  std::string name;
+  if (!absl::CUnescape(codec::member<std::string>(question, "name"), &name)) name.clear();
   const auto lookup = std::make_shared<EntryLookup>(world.executor);
   const TimerId timer =
       world.executor.at(world.clock.now() + entry_timeout, [lookup] { lookup->end(); });

@@ -2,8 +2,8 @@
 // logged, and answers the questions of `top` and `who` at its admin socket:
 //
 //   {"ask": "cluster", "refresh": true}    the coordinator's view, or else this mount alone
-//   {"ask": "entry", "directory": 1, "name": HEX}
-//       what a name leads to, without that inode's lock: {"inode": 17}, with "link": HEX for a
+//   {"ask": "entry", "directory": 1, "name": ESCAPED}
+//       what a name leads to, without that inode's lock: {"inode": 17}, with "link": ESCAPED for a
 //       symbolic link; {} if nothing; {"blocked": 1} if the directory's lock was not to be had in
 //       time, or that of the link, which is "inode" then
 //   {"ask": "chain", "inode": 17}          its stats::WaitChain, with this mount as "own",

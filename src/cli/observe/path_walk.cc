@@ -85,7 +85,7 @@ class PathWalk {
       return fail(no_answer_of_mount(parent.mount->directory));
     }
     const nlohmann::json question{
-        {"ask", "entry"}, {"directory", parent.inode}, {"name", absl::BytesToHexString(name)}};
+        {"ask", "entry"}, {"directory", parent.inode}, {"name", absl::CEscape(name)}};
     const Result<nlohmann::json> answer = ask(address, question, entry_answer_timeout);
     if (!answer) return fail(silence_of_mount(parent.mount->directory));
     if (answer->contains("error")) {
@@ -95,7 +95,9 @@ class PathWalk {
       is_blocked_ = true;
       if (answer->contains("inode")) places_.push_back({path, parent.mount, blocked});
     } else if (answer->contains("link")) {
-      follow(absl::HexStringToBytes(codec::member<std::string>(*answer, "link")));
+      std::string target;
+      if (!absl::CUnescape(codec::member<std::string>(*answer, "link"), &target)) return false;
+      follow(target);
     } else {
       places_.push_back({path, parent.mount, codec::member<std::uint64_t>(*answer, "inode")});
       if (places_.back().inode != 0) return true;
