@@ -265,8 +265,8 @@ class Checker {
   }
 
   Task<Status> list_data_segments() {
-    CO_TRY(const auto segments,
-           co_await reader_->segments(format::data_segment_bit, ~std::uint64_t{0}));
+    CO_TRY(auto segments, co_await reader_->segments(format::data_segment_bit, ~std::uint64_t{0}));
+    std::erase(segments, raw(disk::restore_reserve_segment));  // A received snapshot has it.
     for (const std::uint64_t segment : segments) inode_scan_.see_segment(segment);
     co_return Status{};
   }

@@ -340,9 +340,15 @@ class Damage(harness.Case):
         mount = self.world.mount(store, "m")
         self.make_tree(mount)
         run("fallocate", "-l", "9M", mount / "preallocated")
+        for name in ("filled", "removed"):
+            run("fallocate", "-l", "200K", mount / name)
         with open(mount / "sparse", "wb") as file:
             os.pwrite(file.fileno(), b"x", 20 << 20)
         run(PLUMERIA, "snapshot", "create", mount.path, "night")
+        for name in ("filled", "removed"):
+            run("dd", "if=/dev/urandom", f"of={mount / name}", "bs=200K", "count=1",
+                "conv=notrunc,fsync")
+        (mount / "removed").unlink()
         (mount / "preallocated").write_bytes(b"changed")
         mount.umount()
         copy = store.with_name("copy")

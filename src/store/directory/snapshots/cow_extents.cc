@@ -37,7 +37,7 @@ void CowExtents::insert(Range range, std::uint64_t place) {
   const auto follows = [](std::uint64_t before, std::uint64_t length, std::uint64_t after) {
     return before == zeros || after == zeros ? before == after : before + length == after;
   };
-  if (next != ranges_.end() && next->first == range.end &&
+  if (next != ranges_.end() && next->first == range.end && next->second.end != no_end &&
       follows(place, range.end - range.from, next->second.place)) {
     range.end = next->second.end;
     next = ranges_.erase(next);
@@ -46,7 +46,7 @@ void CowExtents::insert(Range range, std::uint64_t place) {
     auto before = next;
     --before;
     CHECK(before->second.end <= range.from);
-    if (before->second.end == range.from &&
+    if (before->second.end == range.from && range.end != no_end &&
         follows(before->second.place, range.from - before->first, place)) {
       before->second.end = range.end;
       return;
@@ -61,9 +61,8 @@ std::vector<std::pair<Range, std::uint64_t>> CowExtents::all() const {
   return found;
 }
 
-bool CowExtents::has_bytes() const {
-  return std::any_of(ranges_.begin(), ranges_.end(),
-                     [](const auto& entry) { return entry.second.place != zeros; });
+bool CowExtents::had_file() const {
+  return !ranges_.empty() && ranges_.begin()->second.end != no_end;
 }
 
 }  // namespace plumeria::stores

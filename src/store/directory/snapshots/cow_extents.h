@@ -2,7 +2,7 @@
 // ("keeps"), and at which offset ("place") in its data file. Does no I/O.
 //
 // Invariant   Extents do not overlap. Extents that are adjacent both in the segment and in the data
-//             file are merged.
+//             file are merged, except for the one that lies beyond the end of the segment's file.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -38,7 +38,8 @@ class CowExtents {
   void insert(Range range, std::uint64_t place);
   // Returns every extent with its place.
   std::vector<std::pair<Range, std::uint64_t>> all() const;
-  bool has_bytes() const;
+  // Whether an extent lies within a file, even one with nothing but preallocated space.
+  bool had_file() const;
   std::size_t size() const { return ranges_.size(); }
 
  private:

@@ -43,10 +43,11 @@ TEST(CowExtentsTest, WhatFollowsInBothPlacesIsOneRange) {
   kept.insert({40, 50}, 2000);
   EXPECT_EQ(kept.size(), 2u);
   kept.insert({60, 70}, CowExtents::zeros);
-  kept.insert({70, no_end}, CowExtents::zeros);
+  kept.insert({70, 80}, CowExtents::zeros);
   EXPECT_EQ(kept.size(), 3u);
+  kept.insert({80, no_end}, CowExtents::zeros);  // It shows where the file ended.
   EXPECT_EQ(kept.find(1u << 30).place, CowExtents::zeros);
-  EXPECT_EQ(kept.all().size(), 3u);
+  EXPECT_EQ(kept.all().size(), 4u);
 }
 
 }  // namespace

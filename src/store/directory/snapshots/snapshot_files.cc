@@ -262,7 +262,7 @@ absl::btree_set<Segment> SnapshotFiles::segments_since(SnapshotId id) const {
   for (const StoredSnapshotPointer& snapshot : chain_) {
     if (snapshot->id < id) continue;
     for (const auto& [segment, ranges] : snapshot->kept) {
-      if (ranges.has_bytes()) found.insert(segment);
+      if (ranges.had_file()) found.insert(segment);
     }
     found.insert(snapshot->whole.begin(), snapshot->whole.end());
   }
