@@ -25,7 +25,7 @@ _plumeria_options() {
     "cert list") echo "--json" ;;
     "cert revoke") echo "--tls --json $ceph" ;;
     "snapshot create") echo "--tls --keep --json $ceph" ;;
-    "snapshot send") echo "--tls --since $ceph" ;;
+    "snapshot send") echo "--tls --since --force $ceph" ;;
     "snapshot list" | "snapshot receive" | "snapshot rollback") echo "--tls --json $ceph" ;;
     "snapshot delete") echo "--tls $ceph" ;;
     "snapshot mount") echo "--tls -o --cache-size $ceph $daemon" ;;

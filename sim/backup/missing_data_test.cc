@@ -36,11 +36,8 @@ class LossyStore {
   }
   Result<Bytes> send(std::string name, std::string since = "") {
     MemorySink sink;
-    std::string doubt;
     backup::SendOptions options{.name = std::move(name), .since = std::move(since)};
-    options.on_doubt = [&doubt](const std::string& text) { doubt = text; };
     TRY_STATUS(run(backup::send(world(), cluster.inspection(), sink, options)));
-    if (!doubt.empty()) return fail(Errc::corrupt, doubt);
     return sink.writer.take();
   }
   std::string findings() {

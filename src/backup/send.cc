@@ -29,8 +29,7 @@ class Sender {
     }
     CO_TRY_STATUS(co_await begin(header));
     ChangeConsumer encode = [this](std::vector<Change> changes) { return add(std::move(changes)); };
-    CO_TRY_STATUS(co_await compare(executor_, nullptr, image, std::move(encode)));
-    co_return co_await end();
+    co_return co_await compare(executor_, nullptr, image, std::move(encode));
   }
 
   Task<Status> send_differences(StreamHeader header, Image& base, Image& image) {
@@ -44,8 +43,12 @@ class Sender {
     for (auto one = all.begin(); status && one != all.end(); ++one) {
       status = co_await reads.push(read_change(image, *one));
     }
-    CO_TRY_STATUS(co_await reads.finish(status));
-    co_return co_await end();
+    co_return co_await reads.finish(status);
+  }
+
+  Task<Status> end() {
+    encoder_.end();
+    return write_encoded();
   }
 
  private:
@@ -57,10 +60,6 @@ class Sender {
 
   Task<Status> begin(const StreamHeader& header) {
     encoder_.begin(header);
-    return write_encoded();
-  }
-  Task<Status> end() {
-    encoder_.end();
     return write_encoded();
   }
   Task<Status> write_encoded() {
@@ -103,8 +102,10 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   Task<Status> sending =
       base ? sender.send_differences(header, *base, image) : sender.send_all(header, image);
   CO_TRY_STATUS(co_await sending);
+  if (options.is_forced) CO_TRY_STATUS(co_await sender.end());
   CO_TRY(const std::string doubt, co_await check.conclude());
-  if (!doubt.empty() && options.on_doubt) options.on_doubt(doubt);
+  if (!doubt.empty()) CO_TRY_STATUS(options.on_doubt(doubt));
+  if (!options.is_forced) CO_TRY_STATUS(co_await sender.end());
   co_return Status();
 }
 

@@ -4,8 +4,8 @@
 //
 // Ownership   Borrows the disk and the sink until the call returns.
 // Threads     The executor's.
-// Errors      After an error the stream lacks its end, so no receiver accepts it. The exception
-//             is lost metadata (source_check.h), so that a damaged store can still be saved.
+// Errors      After an error the stream lacks its end, so no receiver accepts it. That includes
+//             the damage that source_check.h finds.
 #pragma once
 
 #include <cstdint>
@@ -20,8 +20,13 @@ struct SendOptions {
   std::string name;
   std::string since;  // empty: a full stream
   Progress progress;  // counts the bytes of the stream
-  // Gets a message if the stream may have zeros in place of data that the store has lost.
-  std::function<void(const std::string&)> on_doubt;
+  // Gets a message if the stream may have zeros in place of data that the store has lost. Its
+  // result is that of the send.
+  std::function<Status(const std::string&)> on_doubt = [](const std::string& text) -> Status {
+    return fail_because(Errc::corrupt, text);
+  };
+  // Damage is still an error, but the stream gets its end, so that the rest can be saved.
+  bool is_forced = false;
 };
 
 // Errc::no_entry: one of the snapshots does not exist. Errc::invalid: `since` is not the older one.

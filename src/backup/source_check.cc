@@ -59,8 +59,9 @@ Task<Status> SourceCheck::check_present(format::AllocGroupView group, format::Un
 
 Task<Result<std::string>> SourceCheck::conclude() {
   const auto message = [](const std::string& finding) {
-    return absl::StrCat("the stream is complete, but the snapshot seems damaged: ", finding,
-                        "; see `plumeria fsck --snapshot`");
+    return absl::StrCat(
+        "the snapshot seems damaged: ", finding,
+        "; see `plumeria fsck --snapshot`; only with --force is such a stream complete");
   };
   if (!metadata_) co_return fail_because(Errc::corrupt, message(metadata_.error().what));
   CO_TRY(const fsck::MissingData::Doubts doubts, co_await missing_.find());

@@ -20,6 +20,7 @@ namespace {
 struct SendArguments {
   std::string store, name, since;
   double timeout_seconds = 60;
+  bool force = false;
 };
 
 // Writes in the thread pool, so that the next reads go on while the pipe is full.
@@ -50,15 +51,19 @@ Result<Exit> send_snapshot(const SendArguments& arguments) {
   ByteMeter meter(runtime.executor, "sending " + arguments.name);
   backup::SendOptions options{.name = arguments.name, .since = arguments.since};
   options.progress = [&meter](std::uint64_t bytes) { meter.show(bytes); };
+  options.is_forced = arguments.force;
   std::string doubt;
-  options.on_doubt = [&doubt](const std::string& text) { doubt = text; };
+  options.on_doubt = [&doubt](const std::string& text) -> Status {
+    doubt = text;
+    return fail_because(Errc::corrupt, text);
+  };
   OutputSink sink(runtime.pool);
   const Status sent = runtime.executor.run_until_done(
       backup::send(runtime.world(), store->disk(), sink, std::move(options)));
   meter.finish();
   runtime.executor.run_until_done(store->close());
-  TRY_STATUS(sent);
-  if (doubt.empty()) return Exit::ok;
+  if (sent) return Exit::ok;
+  if (doubt.empty()) return fail(sent.error());
   complain(doubt);
   return Exit::doubtful;
 }
@@ -90,6 +95,8 @@ void add_snapshot_send(CLI::App& group, Exit& exit) {
                    "send only what has changed since this snapshot, which the receiver has")
       ->check(not_empty())
       ->type_name("OLDER");
+  command->add_flag("--force", arguments->force,
+                    "complete the stream even if the snapshot seems to lack data");
   command
       ->add_option("--timeout", arguments->timeout_seconds,
                    "how long to wait until a server or Ceph can be reached")

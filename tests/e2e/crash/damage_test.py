@@ -364,6 +364,11 @@ class Damage(harness.Case):
                 if words[0] == "fsck":
                     self.assertEqual(b"(/large)" in done.stdout, code == 8)
             (store / "segments/00/8000000000000000").unlink(missing_ok=True)
+        for flag in ("", "--force"):
+            done = run("bash", "-c",
+                       '"$0" snapshot send "$1" night $3 | "$0" snapshot receive "$2"',
+                       PLUMERIA, store, store.with_name("rest"), flag, check=False)
+            self.assertEqual(done.returncode == 0, flag == "--force")
 
     def test_damaged_files_of_the_store_itself(self):
         rng = random.Random(5)
