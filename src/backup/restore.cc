@@ -7,9 +7,11 @@
 #include <utility>
 
 #include "backup/compare.h"
+#include "backup/exemptions.h"
 #include "base/checksum.h"
 #include "base/log.h"
 #include "disk/keeps_index.h"
+#include "fsck/scan/missing_data.h"
 #include "fsck/scan/superblocks.h"
 #include "lockd/term.h"
 
@@ -81,7 +83,8 @@ Task<Status> Restore::begin(disk::RestoreMark mark) {
   }
   // A server looks for a forgotten reserve only if the register exists.
   CO_TRY(const disk::Register before, co_await disk_.read_register(disk::restore_register));
-  if (before.version == 0) {
+  is_first_ = before.version == 0;
+  if (is_first_) {
     CO_TRY_STATUS(co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease()));
   }
   reserve_.emplace(disk_, claim_.lease());
@@ -219,12 +222,28 @@ Task<Status> Restore::finish() {
   }
   CO_TRY_STATUS(co_await make_holes(std::vector(1, hole_list)));
   CO_TRY_STATUS(co_await ensure_small_region());
+  CO_TRY_STATUS(co_await write_exemptions());
   CO_TRY_STATUS(co_await disk_.flush());
   if (mark_.arrival) {
     Attempt create = [this] { return create_snapshot(); };
     CO_TRY_STATUS(co_await with_reserve(change_data_max, std::move(create)));
   }
   co_return co_await disk::write_restore_mark(disk_, std::nullopt, claim_.lease());
+}
+
+// A false doubt is better than a store that stays half restored.
+Task<Status> Restore::write_exemptions() {
+  const Result<std::vector<Change>> entries =
+      co_await find_exemptions(world_, disk_, goal_.snapshot, is_first_);
+  if (!entries) {
+    log_warning("fsck may doubt files that consist of zeros: " + entries.error().message());
+    co_return Status();
+  }
+  for (const Change& entry : *entries) {
+    const Status written = co_await write_reserved(entry);
+    if (!written) co_return written.error().code == Errc::no_space ? Status() : written;
+  }
+  co_return Status();
 }
 
 Task<Status> Restore::create_snapshot() {
@@ -286,7 +305,7 @@ Task<Status> Restore::write(Change change, disk::Durability durability) {
                              ? disk_.discard(range.start(), length, claim_.lease())
                              : disk_.write(range.start(), change.data, claim_.lease(), durability);
   CO_TRY_STATUS(co_await writing);
-  bytes_written_ += change.data.size();
+  if (range.segment != fsck::exemption_of(0).segment) bytes_written_ += change.data.size();
   if (options_.progress) options_.progress(bytes_written_);
   co_return Status();
 }

@@ -1,7 +1,6 @@
 #include "backup/source_check.h"
 
 #include "base/log.h"
-#include "disk/restore_mark.h"
 #include "wal/version_table.h"
 
 namespace plumeria::backup {
@@ -67,12 +66,10 @@ Task<Result<std::string>> SourceCheck::conclude() {
   CO_TRY(const fsck::MissingData::Doubts doubts, co_await missing_.find());
   if (doubts.empty()) co_return "";
   const std::string text =
-      message(absl::StrCat("inode ", doubts.begin()->first, ": ", doubts.begin()->second));
-  // A restore turns zeros into holes, so doubts are to be expected after one.
-  const std::string mark(disk::restore_register);
-  CO_TRY(const auto restores, co_await image_.disk().read_snapshot_register(image_.id(), mark));
-  if (restores.version == 0) co_return text;
-  log_warning(text);
+      absl::StrCat("inode ", doubts.begin()->first, ": ", doubts.begin()->second);
+  CO_TRY(const bool is_expected, co_await fsck::lacks_exemptions(image_.disk(), image_.id()));
+  if (!is_expected) co_return message(text);
+  log_warning(text + "; an earlier restore may have turned its zeros into holes");
   co_return "";
 }
 

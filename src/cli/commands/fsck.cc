@@ -96,7 +96,7 @@ Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& argu
 }
 
 bool is_doubtful(const fsck::Report& report) {
-  return report.is_clean() && report.doubt_count > 0 && !report.was_restored;
+  return report.is_clean() && report.doubt_count > 0 && !report.lacks_exemptions;
 }
 
 std::string verdict(const fsck::Report& report) {

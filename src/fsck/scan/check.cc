@@ -45,12 +45,7 @@ class Checker {
   Task<Result<Report>> run() {
     CO_TRY_STATUS(co_await disk::check_not_half_restored(disk_));
     CO_TRY_STATUS(co_await read_superblocks());
-    const std::string mark(disk::restore_register);  // which the view of a snapshot hides
-    auto reading = snapshot_ == disk::SnapshotId::none
-                       ? store_.read_register(mark)
-                       : store_.read_snapshot_register(snapshot_, mark);
-    CO_TRY(const disk::Register restores, co_await reading);
-    report_.was_restored = restores.version > 0;
+    CO_TRY(report_.lacks_exemptions, co_await lacks_exemptions(store_, snapshot_));
     CO_TRY_STATUS(co_await versions_.begin(disk_));
     CO_TRY_STATUS(co_await read_logs());
     CO_TRY_STATUS(co_await count_blocks());

@@ -43,8 +43,8 @@ struct Report {
   // Files that seem to lack data. No repair can help, and they may be sound.
   std::vector<std::string> doubts;
   std::uint64_t problem_count = 0, leak_count = 0, doubt_count = 0;
-  // A receive or rollback has turned zeros into holes, so doubts are to be expected.
-  bool was_restored = false;
+  // A restore by an earlier version has turned zeros into holes, so doubts are to be expected.
+  bool lacks_exemptions = false;
 
   std::uint64_t inodes = 0, directories = 0, files = 0, symlinks = 0, others = 0;  // in use
   std::uint64_t entries = 0, directory_blocks = 0, small_blocks = 0, data_segments = 0;

@@ -5,6 +5,8 @@
 
 #include "base/run_all.h"
 #include "disk/object/object_id.h"
+#include "disk/restore_mark.h"
+#include "disk/snapshot_view.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -33,6 +35,26 @@ std::uint64_t space_in(const BlockRanges& written, std::uint64_t unit) {
 
 }  // namespace
 
+Task<Result<bool>> lacks_exemptions(disk::VirtualDisk& store, disk::SnapshotId id) {
+  const std::string mark(disk::restore_register);  // which the view of a snapshot hides
+  auto reading = id == disk::SnapshotId::none ? store.read_register(mark)
+                                              : store.read_snapshot_register(id, mark);
+  CO_TRY(const disk::Register restores, co_await reading);
+  if (restores.version == 0) co_return false;
+  disk::SnapshotView view(store, id);
+  disk::VirtualDisk& state = id == disk::SnapshotId::none ? store : view;
+  CO_TRY(const Bytes first, co_await state.read(exemption_of(0), 1));
+  co_return all_zero(first);
+}
+
+Task<Result<Bytes>> MissingData::exemption_for(std::uint64_t inode) {
+  const std::vector<format::BlockId> ids(1, format::inode_block(inode));
+  CO_TRY(const std::vector<Bytes> blocks, co_await reader_.blocks(ids));
+  Writer entry;
+  entry.put(~std::uint64_t{format::InodeView(blocks.front()).generation()});
+  co_return entry.take();
+}
+
 void MissingData::see(format::BlockId id, ByteView block) {
   const format::InodeView inode(block);
   if (!inode.is_regular() || inode.links() == 0 || inode.inline_length() > 0) return;
@@ -55,6 +77,11 @@ Task<Result<MissingData::Doubts>> MissingData::find() {
       checks.push_back(check_large_file(*next));
     }
     CO_TRY_STATUS(co_await run_all(executor_, std::move(checks)));
+  }
+  for (auto doubt = doubts_.begin(); doubt != doubts_.end();) {
+    CO_TRY(const Bytes exemption, co_await exemption_for(doubt->first));
+    CO_TRY(const Bytes entry, co_await disk_.read(exemption_of(doubt->first), exemption.size()));
+    doubt = entry == exemption ? doubts_.erase(doubt) : std::next(doubt);
   }
   co_return std::move(doubts_);
 }

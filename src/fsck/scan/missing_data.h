@@ -20,6 +20,13 @@
 
 namespace plumeria::fsck {
 
+// A restore turns zeros into holes, and exempts the files that would be doubted for that
+// (docs/format.md, "Exemptions"). Returns the place of an inode's entry.
+constexpr disk::Address exemption_of(std::uint64_t inode) { return {disk::Segment{8}, 8 * inode}; }
+// Whether the snapshot, or the live disk, has had a restore that has exempted nothing. Its doubts
+// then mean little.
+Task<Result<bool>> lacks_exemptions(disk::VirtualDisk& store, disk::SnapshotId id);
+
 class MissingData {
  public:
   using Doubts = std::map<std::uint64_t, std::string>;  // by inode: what is missing
@@ -30,7 +37,9 @@ class MissingData {
 
   // Adds a block of the region of inodes to the search, if it is an intact file.
   void see(format::BlockId id, ByteView block);
-  Task<Result<Doubts>> find();
+  Task<Result<Doubts>> find();  // without the files that are exempted
+  // The entry that exempts the file which has this inode now.
+  Task<Result<Bytes>> exemption_for(std::uint64_t inode);
 
  private:
   struct SmallFile {

@@ -355,6 +355,10 @@ class Damage(harness.Case):
         run("bash", "-ec", '"$0" snapshot send "$1" night | "$0" snapshot receive "$2"; '
             '"$0" fsck "$2"; "$0" fsck "$2" --snapshot night; '
             '"$0" snapshot send "$2" night >/dev/null', PLUMERIA, store, copy)
+        for one in (store, copy):
+            self.lose_host_file(one)
+
+    def lose_host_file(self, store):
         commands = (["fsck", store], ["fsck", store, "--snapshot", "night"],
                     ["snapshot", "send", store, "night"])
         for code in (0, 8):
@@ -364,10 +368,11 @@ class Damage(harness.Case):
                 if words[0] == "fsck":
                     self.assertEqual(b"(/large)" in done.stdout, code == 8)
             (store / "segments/00/8000000000000000").unlink(missing_ok=True)
+            run(PLUMERIA, "snapshot", "rollback", store, "night")
         for flag in ("", "--force"):
             done = run("bash", "-c",
                        '"$0" snapshot send "$1" night $3 | "$0" snapshot receive "$2"',
-                       PLUMERIA, store, store.with_name("rest"), flag, check=False)
+                       PLUMERIA, store, f"{store}.rest", flag, check=False)
             self.assertEqual(done.returncode == 0, flag == "--force")
 
     def test_damaged_files_of_the_store_itself(self):
