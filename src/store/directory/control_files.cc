@@ -220,9 +220,12 @@ Result<ControlFiles> ControlFiles::open_for_snapshots(std::string path) {
   store.path_ = std::move(path);
   TRY_STATUS(store.read_identity());
   TRY_STATUS(store.lock(/*read_only=*/true));
-  // Snapshots share the segments that have not changed since.
+  // Snapshots share the segments that have not changed since. fsck and send find out whether a
+  // missing directory had any, as they do for a missing file.
   TRY(const std::vector<std::string> missing, store.missing_directories());
-  if (!missing.empty()) return fail(directory_is_missing(missing.front()));
+  if (!missing.empty())
+    log_warning(missing.front() +
+                " is missing; `plumeria fsck --snapshot` names the files that read as zeros");
   if (!store.read_state(/*read_only=*/true)) store.was_clean_ = false;
   return store;
 }

@@ -233,7 +233,7 @@ struct DirectoryStore::State {
   Event pool_changed{executor};
 
   std::uint64_t segments_version = 0;  // counts files made and removed
-  SegmentIndex index{executor, pool, path};
+  SegmentIndex index{executor, pool, path, /*skips_missing=*/options.snapshots_only};
 };
 
 }  // namespace plumeria::stores

@@ -42,8 +42,10 @@ Task<Status> SegmentIndex::load() {
   for (; directories_read_ < segment_directories; ++directories_read_) {
     Task<Result<std::vector<Segment>>> reading = pool_.run(
         [dir = segment_directory(store_, directories_read_)] { return segments_in(dir); });
-    CO_TRY(const std::vector<Segment> found, co_await reading);
-    segments_.insert(found.begin(), found.end());
+    const Result<std::vector<Segment>> found = co_await reading;
+    if (!found && skips_missing_ && found.error().code == Errc::no_entry) continue;
+    if (!found) co_return fail(found.error());
+    segments_.insert(found->begin(), found->end());
   }
   co_return Status();
 }

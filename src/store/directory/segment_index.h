@@ -19,8 +19,8 @@ namespace plumeria::stores {
 
 class SegmentIndex {
  public:
-  SegmentIndex(Executor& executor, os::ThreadPool& pool, std::string store)
-      : pool_(pool), store_(std::move(store)), loading_(executor) {}
+  SegmentIndex(Executor& executor, os::ThreadPool& pool, std::string store, bool skips_missing)
+      : pool_(pool), store_(std::move(store)), skips_missing_(skips_missing), loading_(executor) {}
 
   void made(disk::Segment segment) { segments_.insert(segment); }
   void removed(disk::Segment segment) { segments_.erase(segment); }
@@ -37,6 +37,7 @@ class SegmentIndex {
  private:
   os::ThreadPool& pool_;
   const std::string store_;
+  const bool skips_missing_;  // directories, which are an error otherwise
   Mutex loading_;
   int directories_read_ = 0;
   absl::btree_set<disk::Segment> segments_;

@@ -369,6 +369,8 @@ class Damage(harness.Case):
                     self.assertEqual(b"(/large)" in done.stdout, code == 8)
             (store / "segments/00/8000000000000000").unlink(missing_ok=True)
             run(PLUMERIA, "snapshot", "rollback", store, "night")
+        shutil.rmtree(store / "segments/00")
+        self.assertIn("night", run(PLUMERIA, "snapshot", "list", store).stdout)
         for flag in ("", "--force"):
             done = run("bash", "-c",
                        '"$0" snapshot send "$1" night $3 | "$0" snapshot receive "$2"',
