@@ -27,6 +27,11 @@ bool CacheParts::must_be_ignored(const fs::Attributes& file) {
   return may_cut_writes || pages.is_settling(file.inode) || attributes.awaits_link_drop(file.inode);
 }
 
+bool CacheParts::must_be_ignored_in_entry(const fs::Attributes& file) {
+  return must_be_ignored(file) ||
+         (kernel.handles.is_open(file.inode) && !sizes.is_exact(file.inode, file.size));
+}
+
 // The root is counted when it is found as a parent, but the kernel keeps it regardless.
 void CacheParts::forget(fs::InodeNumber inode, std::uint64_t count) {
   if (!kernel.inodes.remove(inode, count) || inode == fs::root_inode) return;

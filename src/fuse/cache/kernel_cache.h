@@ -39,6 +39,9 @@ struct CacheParts {
   // Whether the kernel must be kept from taking these attributes from a GETATTR or a LOOKUP. It
   // keeps no writer out while it cuts pages off, and a WRITE may still be invalidating its own.
   bool must_be_ignored(const fs::Attributes& file);
+  // A LOOKUP or READDIRPLUS must not change the size of an open file at all. Its caller would cut
+  // the pages off at a time that the daemon does not learn, perhaps after the next append.
+  bool must_be_ignored_in_entry(const fs::Attributes& file);
   // FORGET, or a reply that named the inode and was not taken.
   void forget(fs::InodeNumber inode, std::uint64_t count);
   // Has the kernel write what mappings have changed.

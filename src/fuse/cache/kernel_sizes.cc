@@ -118,7 +118,7 @@ Task<void> KernelSizes::wait_for_setter(fs::InodeNumber inode) {
 // A write(2) through a cached handle that has copied its bytes into a page which is then cut off
 // would send zeros. A SETATTR keeps such writers out, but one that is in already may be waiting for
 // the request that this is for.
-Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists) {
+Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insists, bool extends) {
   const fs::InodeNumber inode = attributes.inode;
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
@@ -134,7 +134,7 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
       is_reloaded = co_await reload(inode, ReloadBy::setattr);
     }
   }
-  if (may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
+  if (extends && may_be_less(inode, attributes.size)) co_await extend(inode, attributes.size);
   // Either of these makes the kernel ignore the reply that it was done for, with its mode and
   // owner.
   if (!is_reloaded && is_exact(inode, attributes.size) &&

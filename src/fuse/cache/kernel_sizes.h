@@ -47,9 +47,10 @@ class KernelSizes {
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
   // One attempt to make the kernel believe the size of these attributes, and take their mode and
-  // owner. `insists`: pages are cut off although a write(2) may be copying into them. Requires: the
-  // lock stays held, in a mode that allows RequestGates::may_cut_pages().
-  Task<void> try_to_make_exact(fs::Attributes attributes, bool insists);
+  // owner. `insists`: pages are cut off although a write(2) may be copying into them. Without
+  // `extends` a size that is too small is left.
+  // Requires: the lock stays held, in a mode that allows RequestGates::may_cut_pages().
+  Task<void> try_to_make_exact(fs::Attributes attributes, bool insists, bool extends);
   Task<void> make_at_least(fs::InodeNumber inode, std::uint64_t size);
   // See Reloader::reload(). Returns whether the kernel has taken the attributes.
   Task<bool> reload(fs::InodeNumber inode, ReloadBy by);

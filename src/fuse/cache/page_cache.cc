@@ -242,6 +242,17 @@ Task<void> PageCache::after_write(const Turn& turn, Range where_it_went, SharedB
   return invalidate_own(inode, std::move(own));
 }
 
+// The kernel takes a smaller size first, and zeroes the rest of the last page when it gets that
+// page's lock. A READ may have put the bytes of this WRITE there by then.
+Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
+  settling_.insert(inode);
+  const auto is_cut = [this, inode] { return !sizes_.reloader().is_cutting(inode); };
+  const bool has_ended = co_await kernel_.connection.poll(cache_timeout_max, is_cut);
+  if (!has_ended) kernel_.report_expired_wait(inode, "pages beyond the end to be cut off");
+  settling_.erase(settling_.find(inode));
+  changed_.notify_all();
+}
+
 Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, std::uint64_t size) {
   const PageGate::OwnRange tail{pages_touched(Range::of(size, 1)), /*may_wait_for_reply=*/true};
   co_await invalidate_own(inode, std::vector(1, tail));

@@ -48,6 +48,9 @@ class PageCache {
 
   // Between the end of a WRITE and its reply: invalidates the pages that may lack its bytes.
   Task<void> after_write(const Turn& turn, Range where_it_went, SharedBytes bytes);
+  // For a direct WRITE, before after_write(): waits until the kernel has cut its pages to a size
+  // that was reloaded. Nobody is told the new size meanwhile.
+  Task<void> wait_for_cut(fs::InodeNumber inode);
   // Invalidates the page that the file ends in, unless an unanswered READ has it locked.
   Task<void> invalidate_tail(fs::InodeNumber inode, std::uint64_t size);
   Task<void> after_failed_write(const Turn& turn);

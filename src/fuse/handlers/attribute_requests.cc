@@ -23,7 +23,8 @@ Task<AttributeRequests::Found> AttributeRequests::get(Turn& turn, lock::Mode mod
 Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn) {
   const fs::InodeNumber inode = turn.inode();
   KernelSizes& sizes = cache_.sizes;
-  // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages.
+  // A READ cannot wait for a WRITE's invalidation, which may be waiting for the READ's pages. So it
+  // must not raise the size, which would show what those pages have beyond the old end.
   const bool is_read = turn.request().kind == DataKind::read;
   lock::Mode mode = lock::Mode::shared;
   std::optional<TimePoint> first_attempt;
@@ -46,8 +47,9 @@ Task<AttributeRequests::Found> AttributeRequests::get_with_exact_size(Turn& turn
                 kernel_.now() - *first_attempt >= stuck_timeout &&
                 !(sizes.may_be_more(inode, attributes.size) &&
                   sizes.may_be_raised(inode, attributes.size));
-      co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last);
+      co_await sizes.try_to_make_exact(attributes, /*insists=*/is_last, /*extends=*/!is_read);
     }
+    if (is_read && !sizes.may_be_more(inode, attributes.size)) co_return found;
     const bool is_exact = sizes.is_exact(inode, attributes.size);
     const bool is_known = is_exact && !kernel_.inodes.has_other_permissions(attributes);
     if (!is_settling() && (is_known || is_last)) {

@@ -20,7 +20,7 @@ class AttributeRequests : public Handler {
   // The attributes of the turn's file, under a lock of at least `mode`.
   Task<Found> get(Turn& turn, lock::Mode mode);
   // The same, after the kernel was made to believe their size. That can fail for as long as another
-  // caller is changing the file; KernelSizes::is_exact() tells.
+  // caller is changing the file; KernelSizes::is_exact() tells. For a READ it is not raised.
   Task<Found> get_with_exact_size(Turn& turn);
   // Before a file lock is granted: the kernel uses its own size for the position after an append,
   // for RWF_APPEND, mappings and sendfile(2). The caller's next use of the file reports any error.

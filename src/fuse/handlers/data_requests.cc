@@ -115,7 +115,7 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
       co_await sizes.make_at_least(inode, end);
     } else if (rereads_left > 0 && is_too_long) {
       const auto found = co_await attributes_.get_with_exact_size(turn);
-      rereads_left = found && sizes.is_exact(inode, found->value.size) ? rereads_left - 1 : 0;
+      rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
     } else if (is_too_long && in.size > page_size) {
       // This is read-ahead. A caller that wants one of its pages then asks for that page alone.
       co_return replies_.failed(request, EAGAIN);
@@ -223,14 +223,16 @@ Task<void> DataRequests::write_for_caller(Request request, fuse_write_in in, Sha
   const auto written = co_await turn.run(call);
   if (is_killed(request)) co_return replies_.done(request);
   turn.written();
-  if (cache_.sizes.reloader().is_reloading(inode)) co_await cache_.sizes.wait_for_reload(inode);
+  const std::uint64_t revokes = cache_.sizes.revokes();
+  const Reloader& reloader = cache_.sizes.reloader();
+  if (is_direct(in) && reloader.is_cutting(inode)) co_await cache_.pages.wait_for_cut(inode);
+  if (reloader.is_reloading(inode)) co_await cache_.sizes.wait_for_reload(inode);
   if (!written) {
     co_await cache_.pages.after_failed_write(turn);
     if (is_direct(in)) attributes_.direct_write_failed(request, in);
     co_return replies_.failed(request, written.error());
   }
   const Range where = Range::of(written->offset, written->written);
-  const std::uint64_t revokes = cache_.sizes.revokes();
   co_await cache_.pages.after_write(turn, where, bytes);
   cache_.pages.pending_writes().remove(request.unique);
   const bool may_overshoot = written->offset < in.offset || cache_.sizes.revokes() != revokes;

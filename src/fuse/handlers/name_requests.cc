@@ -67,7 +67,7 @@ void NameRequests::reply_entry(const Request& request, std::string_view name,
 
 void NameRequests::reply_found(const Request& request, std::string_view name,
                                const fs::Attributes& attributes, Covered covered) {
-  if (cache_.must_be_ignored(attributes)) {
+  if (cache_.must_be_ignored_in_entry(attributes)) {
     kernel_.invalidate_attributes(attributes.inode);
     covered.attributes = false;
   }
@@ -154,7 +154,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
     }
     fuse_entry_out head{};  // Without an inode, the kernel only passes the name on.
     if (entry.attributes && !is_beyond_root(entry.name, entry.inode) &&
-        !cache_.must_be_ignored(*entry.attributes) &&
+        !cache_.must_be_ignored_in_entry(*entry.attributes) &&
         cache_.dentries.may_give(request, {request.inode, entry.name}, *entry.attributes,
                                  covered.contains(entry.inode))) {
       head = add_entry(request, entry.name, *entry.attributes,

@@ -14,11 +14,12 @@ SECONDS = 60 if harness.LONG else 2 if harness.QUICK else 6
 class Logs(harness.SharedCase):
     seconds = SECONDS + 90
 
-    def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
+    def follow_a_log_beside(self, *others):
+        """`others`: further processes, each as its longest pause and the step that it repeats."""
         log = self.open(self.b / "log", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
         follower, end = self.open(self.b / "log", os.O_RDONLY), time.monotonic() + SECONDS
         steps = ((0.0005, lambda: os.write(log, b"x" * 499 + b"\n")),
-                 (0.1, lambda: os.truncate(self.a / "log", 0)),
+                 *others,
                  (0.001, lambda: self.assertEqual((self.b / "log").read_bytes().count(0), 0)),
                  (0.001, lambda: self.assertEqual(os.pread(follower, 1 << 18, 0).count(0), 0)))
 
@@ -29,6 +30,19 @@ class Logs(harness.SharedCase):
                 time.sleep(random.random() * pause)
 
         harness.together(work, count=len(steps), seconds=self.seconds)
+
+    def test_a_log_that_is_truncated_elsewhere_shows_no_zeros(self):
+        self.follow_a_log_beside((0.1, lambda: os.truncate(self.a / "log", 0)))
+
+    @harness.slow
+    def test_a_log_that_is_cut_within_a_page_elsewhere_shows_no_zeros(self):
+        file = self.open(self.b / "log", os.O_CREAT | os.O_RDONLY)
+        sink = self.open("/dev/null", os.O_WRONLY)
+        # sendfile does not ask for the size, so its READ has the pages locked when they are cut.
+        self.follow_a_log_beside(
+            (0.01, lambda: os.truncate(self.a / "log", os.path.getsize(self.a / "log") // 2)),
+            (0.0005, lambda: os.sendfile(sink, file, 0, 1 << 18)),
+            (0.005, lambda: os.listdir(self.b)))
 
     def in_turns_under_locks(self, flags):
         """Yields a descriptor, on alternating mounts, while it has the lock."""
