@@ -418,15 +418,18 @@ class Snapshots(harness.Case):
             (mount / f"old{ends}").write_bytes(b"x" * 100 * KIB)
             fsync_all(mount.path)
             create(mount.path, "monday")
-            with open(disk / "filler", "wb", buffering=0) as file:
-                for size in (MIB, KIB):
-                    try:
-                        while True:
-                            file.write(bytes(size))
-                    except OSError as error:
-                        self.assertEqual(error.errno, errno.ENOSPC)
             failed = 0
-            for i in range(30):
+            for i in range(3000):
+                if failed == 10:
+                    break
+                # Each time, so that it also takes the space that the store has held back.
+                with open(disk / "filler", "ab", buffering=0) as file:
+                    for size in (MIB, KIB):
+                        try:
+                            while True:
+                                file.write(bytes(size))
+                        except OSError as error:
+                            self.assertEqual(error.errno, errno.ENOSPC)
                 try:
                     (mount / f"{ends}{i}").mkdir()
                     fd = os.open(mount / f"{ends}{i}", os.O_RDONLY)
