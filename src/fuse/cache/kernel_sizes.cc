@@ -60,9 +60,14 @@ void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
 // A thread queues behind the appender, and sets the true size when that has taken its reply.
 Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end) {
   overshooting_.insert(inode);
+  overshot_.insert(inode);
   co_await wait_for_reload(inode);
   size_replied(inode, end);
   if (!reloader_.is_kept_out(inode)) (void)co_await reload(inode, ReloadBy::setattr);
+}
+
+bool KernelSizes::awaits_appender(fs::InodeNumber inode) const {
+  return overshot_.contains(inode) && reloader_.is_kept_out(inode);
 }
 
 bool KernelSizes::may_be_raised(fs::InodeNumber inode, std::uint64_t size) {
@@ -76,12 +81,19 @@ void KernelSizes::heard_from(const Request& request) {
 }
 
 void KernelSizes::is_settled(fs::InodeNumber inode) {
+  overshot_.erase(inode);
   kernel_.in_flight.taken(Effect::raises_size, inode);
-  seems_settled(inode);
+  if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
 }
 
+// A direct writer invalidates its pages before it raises the size, and may be waiting for one.
 void KernelSizes::seems_settled(fs::InodeNumber inode) {
-  if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
+  SizeBelief* belief = sizes_.find(inode);
+  if (belief == nullptr) return;
+  if (belief->waits_for_setter() ||
+      !kernel_.in_flight.is_blocked(kernel_.now(), belief->waits_for())) {
+    belief->heard_from(belief->waits_for());
+  }
 }
 
 const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
@@ -125,7 +137,7 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   bool is_reloaded = false;
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);
-    if (!may_be_raised(inode, attributes.size) &&
+    if (!may_be_raised(inode, attributes.size) && !awaits_appender(inode) &&
         (!kernel_.handles.has_cached_writer(inode) || insists)) {
       if (gate == nullptr || !gate->writing()) {
         is_reloaded = co_await reload(inode, ReloadBy::lookup);
@@ -204,6 +216,7 @@ void KernelSizes::revoked(fs::InodeNumber inode) {
 void KernelSizes::forget(fs::InodeNumber inode) {
   sizes_.erase(inode);
   outdated_.erase(inode);
+  overshot_.erase(inode);
 }
 
 }  // namespace plumeria::fuse

@@ -44,6 +44,8 @@ class KernelSizes {
   }
   // Whether a caller may yet take a reply that undoes a correction to this size.
   bool may_be_raised(fs::InodeNumber inode, std::uint64_t size);
+  // Whether the thread that will_overshoot() has queued is still waiting for its turn.
+  bool awaits_appender(fs::InodeNumber inode) const;
   bool may_be_believed(fs::InodeNumber inode, std::uint64_t size) const;
 
   // One attempt to make the kernel believe the size of these attributes, and take their mode and
@@ -94,6 +96,7 @@ class KernelSizes {
   Reloader reloader_;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
   NumberSet<fs::InodeNumber> outdated_, overshooting_;
+  NumberSet<fs::InodeNumber> overshot_;  // from will_overshoot() to is_settled()
   std::uint64_t revokes_ = 0;
 };
 

@@ -253,8 +253,8 @@ Task<void> PageCache::wait_for_cut(fs::InodeNumber inode) {
   changed_.notify_all();
 }
 
-Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, std::uint64_t size) {
-  const PageGate::OwnRange tail{pages_touched(Range::of(size, 1)), /*may_wait_for_reply=*/true};
+Task<void> PageCache::invalidate_tail(fs::InodeNumber inode, Range range) {
+  const PageGate::OwnRange tail{pages_touched(range), /*may_wait_for_reply=*/true};
   co_await invalidate_own(inode, std::vector(1, tail));
   // A reader that has just been given the page looks at the size only afterwards.
   const auto has_read = [&] {

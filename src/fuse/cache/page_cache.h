@@ -51,8 +51,8 @@ class PageCache {
   // For a direct WRITE, before after_write(): waits until the kernel has cut its pages to a size
   // that was reloaded. Nobody is told the new size meanwhile.
   Task<void> wait_for_cut(fs::InodeNumber inode);
-  // Invalidates the page that the file ends in, unless an unanswered READ has it locked.
-  Task<void> invalidate_tail(fs::InodeNumber inode, std::uint64_t size);
+  // Invalidates these pages at the end of a file, up to one that an unanswered READ has locked.
+  Task<void> invalidate_tail(fs::InodeNumber inode, Range range);
   Task<void> after_failed_write(const Turn& turn);
   // Meanwhile nobody may be told the size that the WRITE has made, because they would look for its
   // bytes in those pages.

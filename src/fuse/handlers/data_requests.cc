@@ -110,15 +110,20 @@ Task<void> DataRequests::read_pages(Request request, fuse_read_in in) {
         !bytes->empty() && sizes.may_be_less(inode, end) && !cache_.pages.is_settling(inode);
     // It would show zeros between the true end and the one that it knows.
     const bool is_too_long = bytes->size() < in.size && sizes.may_be_more(inode, end);
+    // Read-ahead may fail, and a caller that wants one of its pages then asks for that page alone.
+    // So it neither keeps a writer waiting, nor leaves zeroed pages that are yet to be cut off.
+    const bool is_in_doubt =
+        is_too_long || (bytes->size() < in.size && sizes.reloader().is_cutting(inode));
+    if (is_in_doubt && in.size > page_size) co_return replies_.failed(request, EAGAIN);
     if (rereads_left > 0 && is_too_short) {
       --rereads_left;
       co_await sizes.make_at_least(inode, end);
     } else if (rereads_left > 0 && is_too_long) {
       const auto found = co_await attributes_.get_with_exact_size(turn);
       rereads_left = found && !sizes.may_be_more(inode, found->value.size) ? rereads_left - 1 : 0;
-    } else if (is_too_long && in.size > page_size) {
-      // This is read-ahead. A caller that wants one of its pages then asks for that page alone.
-      co_return replies_.failed(request, EAGAIN);
+    } else if (is_too_long && sizes.awaits_appender(inode)) {
+      // The appender waits for this very page, and would then make its zeros part of the file.
+      co_return replies_.failed(request, EINTR);
     } else {
       // A short reply makes the kernel take the size, unless the inode has changed meanwhile.
       if (is_too_long) sizes.size_replied(inode, end);
@@ -172,11 +177,20 @@ Task<void> DataRequests::flush_before_append(Turn& turn) {
 // At the reply the kernel raises the size to the end of the WRITE as it has sent it. After another
 // mount's truncation that is too far, and readers would get the zeros that fill up the last page.
 Task<void> DataRequests::before_overshoot(Turn& turn) {
-  const auto found = co_await attributes_.get(turn, lock::Mode::shared);
+  const fs::InodeNumber inode = turn.inode();
   const std::uint64_t end = turn.request().range.end;
+  auto found = co_await attributes_.get(turn, lock::Mode::shared);
   if (!found || found->value.size >= end) co_return;
-  co_await cache_.sizes.will_overshoot(turn.inode(), end);
-  co_await cache_.pages.invalidate_tail(turn.inode(), found->value.size);
+  // The READs that the former size has caused end first, because the appender may wait for them.
+  if (cache_.gates.may_cut_pages(inode)) {
+    co_await cache_.sizes.try_to_make_exact(found->value, /*insists=*/false, /*extends=*/false);
+  }
+  found->pins.clear();
+  co_await cache_.pages.invalidate(inode, std::vector(1, pages_touched({found->value.size, end})));
+  found = co_await attributes_.get(turn, lock::Mode::shared);
+  if (!found || found->value.size >= end) co_return;
+  co_await cache_.sizes.will_overshoot(inode, end);
+  co_await cache_.pages.invalidate_tail(inode, {found->value.size, end});
 }
 
 Task<Result<fs::WriteReply>> DataRequests::write_once(const Request& request,
