@@ -31,6 +31,7 @@ void DentryCache::heard_from(const Request& request) {
     case FUSE_RENAME:
     case FUSE_RENAME2:
       locked(request.inode, request.new_parent);
+      moves_.renamed(request);
       break;
     case FUSE_UNLINK:
     case FUSE_RMDIR:

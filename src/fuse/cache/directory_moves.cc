@@ -91,6 +91,37 @@ Task<void> DirectoryMoves::wait_unless_blocked(fs::InodeNumber directory) {
   (void)co_await kernel_.connection.poll(follow_timeout, is_over, &ended_);
 }
 
+void DirectoryMoves::renamed(const Request& request) {
+  if (kernel_.is_alone() || request.inode == request.new_parent) return;
+  const TimePoint now = kernel_.now();
+  if (!renamers_.contains(request.thread)) {
+    std::erase_if(renamers_, [now](auto& one) { return now - one.second.at > history_timeout; });
+  }
+  renamers_[request.thread] = {now, request.inode, request.new_parent};
+}
+
+// Whether another thread has lately renamed between directories that no move concerns.
+bool DirectoryMoves::has_bystander(std::uint32_t caller) const {
+  return std::ranges::any_of(renamers_, [&](const auto& entry) {
+    const auto& [thread, renamer] = entry;
+    return (thread != caller || thread == 0) && kernel_.now() - renamer.at < history_timeout &&
+           !is_part_of_a_move(renamer.from) && !is_part_of_a_move(renamer.to);
+  });
+}
+
+// A thread that waits for a CPU may have the kernel's rename mutex, and sends no request meanwhile.
+bool DirectoryMoves::is_a_renamer_starved() {
+  return std::ranges::any_of(renamers_, [this](auto& entry) {
+    auto& [thread, renamer] = entry;
+    const Duration age = kernel_.now() - renamer.at;
+    if (thread == 0) return age < cache_timeout_max && has_bystander(0);
+    const auto state = age < history_timeout ? state_of(thread) : std::nullopt;
+    if (!state || state->activity != ThreadState::Activity::runnable) return false;
+    if (!renamer.cpu_time) renamer.cpu_time = state->cpu_time;
+    return state->cpu_time && *state->cpu_time - *renamer.cpu_time < reader_timeout;
+  });
+}
+
 // The caller is not what the move waits for as long as others rename, or wait for the store.
 Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumber directory) {
   Connection& connection = kernel_.connection;
@@ -98,12 +129,19 @@ Task<bool> DirectoryMoves::wait_unless_in_the_way(Request request, fs::InodeNumb
   for (TimePoint others_waited = began; is_following(directory) && !connection.has_ended();) {
     Move& move = moves_.at(directory);
     const TimePoint now = kernel_.now();
-    const bool is_suspect = move.suspects.contains(request.thread) && renamed_across_ < began;
+    const bool is_suspect = move.suspects.contains(request.thread) && renamed_across_ < began &&
+                            !has_bystander(request.thread);
     if (connection.replies().has_name_request_since(now - stuck_timeout)) others_waited = now;
     const Duration timeout =
         is_suspect ? 4 * holder_timeout : reply_timeout * (1 + 4 * move.failed_calls);
-    if (std::min(blocked_for(directory), now - std::max(others_waited, renamed_across_)) >=
-        timeout) {
+    // The mover may be short of CPU too, so only the time counts in which it has really tried.
+    const bool is_asleep = move.call != nullptr && move.call->blocked_for(now) > Duration();
+    const Duration tried =
+        (is_asleep ? now : move.last_refused) - std::max(others_waited, renamed_across_);
+    const bool is_overdue = std::min(blocked_for(directory), tried) >= timeout;
+    if (is_overdue && is_a_renamer_starved()) {
+      others_waited = now;
+    } else if (is_overdue) {
       if (move.suspects.erase(request.thread) == 0) ++move.failed_calls;
       co_return false;
     }
@@ -171,12 +209,14 @@ Task<void> DirectoryMoves::follow(fs::InodeNumber directory) {
   Move& move = moves_.at(directory);
   while (!connection.has_ended() && kernel_.inodes.is_directory(directory) &&
          (std::exchange(move.is_outdated, false) || move.refused_since)) {
+    const TimePoint began = kernel_.now();
     const int error = co_await try_to_move(directory, &move);
     if (error != ESTALE) {
       if (error != 0) kernel_.report_failure(directory, "follow a rename", error);
       move.refused_since.reset();
       continue;
     }
+    move.last_refused = began;
     if (!move.refused_since) {
       move.refused_since = kernel_.now();
       kernel_.invalidate_attributes(move.old_parent);

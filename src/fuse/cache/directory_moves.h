@@ -59,6 +59,7 @@ class DirectoryMoves {
   void passes(const Request& request);
   // A request is being answered whose caller has locked these directories exclusively.
   void locked(fs::InodeNumber directory, fs::InodeNumber other);
+  void renamed(const Request& request);  // any rename, when it arrives
 
  private:
   struct Move {
@@ -66,6 +67,7 @@ class DirectoryMoves {
     Name target, hint;
     std::shared_ptr<BlockingCall> call;
     std::optional<TimePoint> refused_since;
+    TimePoint last_refused{};   // when the last attempt that was refused began
     bool is_outdated = false;   // The directory may have been renamed again.
     bool is_uncertain = false;  // The kernel may have moved it since its last name was recorded.
     // Only for the length of waits: the threads that may have locked the old parent, and how many
@@ -74,6 +76,15 @@ class DirectoryMoves {
     std::uint32_t failed_calls = 0;
   };
 
+  // The last rename between directories of one thread, or of all that cannot be seen.
+  struct Renamer {
+    TimePoint at{};
+    fs::InodeNumber from{}, to{};
+    std::optional<Duration> cpu_time;  // at the first look since then
+  };
+
+  bool has_bystander(std::uint32_t caller) const;
+  bool is_a_renamer_starved();
   Task<void> follow(fs::InodeNumber directory);
   Task<int> try_to_move(fs::InodeNumber directory, Move* move);
   Task<int> take_out_of_the_tree(fs::InodeNumber directory);
@@ -92,6 +103,7 @@ class DirectoryMoves {
   // While there are moves: when each directory was last seen locked, and the rename mutex held.
   std::map<fs::InodeNumber, TimePoint> locked_;
   TimePoint renamed_across_{};
+  std::map<std::uint32_t, Renamer> renamers_;
   TaskScope tasks_;
 };
 
