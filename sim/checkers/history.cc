@@ -188,6 +188,10 @@ std::vector<KeyState> apply(const KeyState& state, const Operation& operation,
     case Action::write:
       return {changed(state, mount, argument, mortal)};
     case Action::extend:
+      // Under a byte range, a write within the file does not see another mount's new size.
+      if (!state.chain.empty() && state.owner != mount && argument <= std::min(value, state.base)) {
+        return {changed(state, mount, value, mortal), state};
+      }
       return {changed(state, mount, std::max(value, argument), mortal)};
     case Action::append:
       return {changed(state, mount, appended(value, argument), mortal)};

@@ -106,6 +106,7 @@ struct FileModel {
     // Who had it when its owner was lost, until the file is used again. What is left of the owner's
     // changes may then be in a later delta, at a mount that has not used the file.
     std::set<std::uint32_t> former_keepers;
+    std::set<std::uint32_t> range_owners;  // former owners, whose other parts need not be firm
     std::vector<std::uint32_t> dead;
 
     void for_each_value(void (*step)(Value&)) {
@@ -138,7 +139,7 @@ struct FileModel {
         lose(next, operation.mount);
         break;
       default:
-        hand_over(next, operation.mount);
+        hand_over(next, operation);
         change(next, operation);
     }
     return {std::move(next)};
@@ -163,13 +164,17 @@ struct FileModel {
     state.keepers.clear();
   }
   // Whoever uses a file that another one has changed is given all of it, durably or in a delta.
-  void hand_over(State& state, std::uint32_t mount) const {
+  void hand_over(State& state, const Operation& operation) const {
+    const std::uint32_t mount = operation.mount;
     state.former_keepers.clear();
     if (state.owner != 0 && state.owner != mount) {
       state.for_each_value([](Value& value) { value.travels(); });
       state.keepers = {state.owner};
+      state.range_owners.insert(state.owner);
       make_firm(state);
     }
+    if (operation.is_ranged) return;
+    state.range_owners.clear();
     if (losers.contains(mount)) {
       state.keepers.insert(mount);
     } else {
@@ -178,7 +183,8 @@ struct FileModel {
   }
   static void lose(State& state, std::uint32_t mount) {
     auto& keepers = state.keepers.empty() ? state.former_keepers : state.keepers;
-    const bool is_last_keeper = keepers.erase(mount) > 0 && keepers.empty();
+    const bool has_ranges = state.range_owners.erase(mount) > 0;
+    const bool is_last_keeper = (keepers.erase(mount) > 0 && keepers.empty()) || has_ranges;
     if (!is_last_keeper && state.owner != mount) return;
     if (is_last_keeper) state.for_each_value([](Value& value) { value.delta_is_lost(); });
     state.for_each_value([](Value& value) {
@@ -197,7 +203,7 @@ struct FileModel {
       if (!cell.may_be(operation.values[i])) return {};
     }
     State next = state;
-    hand_over(next, operation.mount);
+    hand_over(next, operation);
     if (of_size) next.size.is(operation.size);
     for (std::size_t i = 0; i < operation.values.size() && !next.cells.empty(); ++i) {
       next.cells[operation.first + i].is(operation.values[i]);
@@ -220,7 +226,7 @@ struct FileModel {
     put(state.size);
     for (const Value& cell : state.cells) put(cell);
     key.put(state.owner);
-    for (const auto* keepers : {&state.keepers, &state.former_keepers}) {
+    for (const auto* keepers : {&state.keepers, &state.former_keepers, &state.range_owners}) {
       key.put(static_cast<std::uint64_t>(keepers->size()));
       for (const std::uint32_t mount : *keepers) key.put(mount);
     }

@@ -39,6 +39,7 @@ struct FileOperation {
   Duration called{};
   std::optional<Duration> returned;
   std::optional<Duration> failed;  // its outcome is unknown, but it was over then
+  bool is_ranged = false;          // Under a byte range it gets none of the file's other parts.
 };
 CheckResult check_file(std::uint64_t cells, std::vector<FileOperation> operations);
 

@@ -214,5 +214,16 @@ TEST(WholeHistoryTest, WhatWasSeenIsLostOnlyWithAllWhoSawIt) {
       is_lost_after({own, of(2, File::death, 10), of(1, File::sync, 12), of(1, File::death, 14)}));
 }
 
+TEST(WholeHistoryTest, OnlyAUseOfTheWholeFileSavesAnotherMountsOtherParts) {
+  for (const bool is_ranged : {false, true}) {
+    FileOperation other = at(by(2, write(0, 1, 8)), 2, 3);
+    other.is_ranged = is_ranged;
+    const FileOperation death = at(by(1, FileOperation{.kind = File::death}), 4, 5);
+    const CheckResult result = check_file(
+        2, {at(by(1, write(1, 1, 7)), 0, 1), other, death, at(by(2, read(0, {8, 0})), 6, 7)});
+    EXPECT_EQ(result.linearizable, is_ranged);
+  }
+}
+
 }  // namespace
 }  // namespace plumeria::sim::whole_history_test

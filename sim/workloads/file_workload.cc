@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/number.h"
 #include "sim/checkers/whole_history.h"
 #include "sim/workloads/workload.h"
 
@@ -23,6 +24,7 @@ struct FileShape {
   std::string name;
   FileKind kind = FileKind::plain;
   std::uint64_t base = 0;  // bytes before the first cell, a hole
+  fs::InodeNumber inode{};
 };
 
 Bytes filled(std::uint64_t number, std::uint64_t bytes) {
@@ -88,6 +90,14 @@ class FileWorkload final : public Workload {
     auto history = recorder_.with_losses(histories_[file], absl::StrCat(name, "/"));
     return verdict(check_file(cells, std::move(history)), name);
   }
+  bool lacks_whole_lock(std::size_t mount, std::size_t file) {
+    const lock::LockName name{lock::LockClass::inode, raw(files_[file].inode)};
+    for (std::uint64_t cell = 0; files_[file].name == "large" && cell < cells; ++cell) {
+      const std::uint64_t offset = files_[file].base + cell * cell_size;
+      if (cluster_.mount(mount).may_use(name, {offset, offset}) == lock::Mode::none) return true;
+    }
+    return false;
+  }
   // Its outcome is unknown until returned_whole().
   std::size_t called_whole(std::size_t file, FileOperation operation) {
     operation.called = cluster_.simulation().now();
@@ -120,6 +130,7 @@ class FileWorkload final : public Workload {
     OpenFlags flags;
     flags.writable = flags.create = true;
     CO_TRY(const Descriptor descriptor, co_await kernel.open(shape.name, flags, 0644));
+    self->files_[file].inode = kernel.inode_of(descriptor);
     if (shape.kind == FileKind::mapped) {
       CO_TRY_STATUS(co_await kernel.ftruncate(descriptor, cells * cell_size));
     }
@@ -220,6 +231,7 @@ class FileWorkload final : public Workload {
     auto written =
         co_await cluster_.kernel(client->mount).pwrite(descriptor, offset, std::move(data));
     if (!written) co_return false;
+    histories_[file][whole].is_ranged = lacks_whole_lock(client->mount, file);
     for (const auto& ticket : tickets) recorder_.returned(ticket);
     returned_whole(file, whole);
     co_return true;
@@ -319,6 +331,7 @@ class FileWorkload final : public Workload {
     }
     data->resize(count * cell_size);
     FileOperation fragment{.mount = identity(mount), .kind = FileOperation::Kind::read};
+    fragment.is_ranged = lacks_whole_lock(mount, file);
     for (std::uint64_t i = 0; i < count; ++i) {
       const auto number = number_in(ByteView(*data).subspan(i * cell_size, cell_size));
       if (!number || *number > last_number_) {
