@@ -1,5 +1,6 @@
 #include "fuse/cache/dentry_cache.h"
 
+#include <signal.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -22,7 +23,14 @@ DentryCache::DentryCache(KernelState& kernel, Reloader& reloader)
       moves_(kernel, table_, reloader, settled_),
       checks_(kernel, table_, moves_) {}
 
+void DentryCache::lists(const Request& request) {
+  constexpr std::size_t listers_max = 256;  // Nothing tells that a thread has ended.
+  if (listers_.size() >= listers_max) listers_.clear();
+  listers_[request.thread] = request.inode;
+}
+
 void DentryCache::heard_from(const Request& request) {
+  listers_.erase(request.thread);
   switch (request.opcode) {
     case FUSE_GETATTR:
     case FUSE_LOOKUP:
@@ -83,7 +91,12 @@ Task<Status> DentryCache::make_way_and_check(Request request) {
 Task<void> DentryCache::pass_barrier(fs::InodeNumber directory) {
   Connection& connection = kernel_.connection;
   kernel_.names.barrier_tried(directory);
-  if (!connection.replies().may_lock(directory)) {
+  // A caller of getdents(2) has the directory locked while it waits for a page of its buffer.
+  const auto may_be_listing = [directory](const auto& one) {
+    if (one.second != directory || one.first == 0) return false;
+    return ::kill(static_cast<pid_t>(one.first), 0) == 0 || errno != ESRCH;
+  };
+  if (!connection.replies().may_lock(directory) && std::ranges::none_of(listers_, may_be_listing)) {
     const auto call = kernel_.invalidate_dentries(std::vector(1, Name({directory, {}})));
     for (const TimePoint began = kernel_.now(); !call->is_done() && !connection.has_ended();) {
       co_await connection.pause(began, &call->ended());

@@ -24,6 +24,7 @@ class DentryCache {
 
   // For every request, when it arrives.
   void heard_from(const Request& request);
+  void lists(const Request& request);  // A READDIR is answered with at least one entry.
 
   // For a GETATTR: waits until its caller may walk through the inode, if that is a directory.
   // Requires: nothing is pinned.
@@ -103,8 +104,9 @@ class DentryCache {
   FormerNames former_names_;
   DirectoryMoves moves_;
   DirectoryChecks checks_;
-  std::set<fs::InodeNumber> barriers_;         // the directories for which pass_barrier() runs
-  std::map<std::uint32_t, Restart> restarts_;  // by thread
+  std::set<fs::InodeNumber> barriers_;  // the directories for which pass_barrier() runs
+  std::map<std::uint32_t, fs::InodeNumber> listers_;  // by thread, until its next request
+  std::map<std::uint32_t, Restart> restarts_;         // by thread
   TaskScope tasks_;
 };
 

@@ -163,6 +163,7 @@ Task<void> NameRequests::readdir(Request request, fuse_read_in in) {
     }
     append_entry_plus(out, entry, head);
   }
+  if (!out.empty()) cache_.dentries.lists(request);
   if (replies_.send(request, out.data(), out.size()) == 0) co_return;
   for (const fs::InodeNumber inode : named) cache_.forget(inode, 1);
 }
