@@ -60,7 +60,7 @@ void KernelSizes::will_be_at_least(const Request& request, std::uint64_t end) {
 // A thread queues behind the appender, and sets the true size when that has taken its reply.
 Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end) {
   overshooting_.insert(inode);
-  overshot_.insert(inode);
+  overshot_[inode] = end;
   co_await wait_for_reload(inode);
   size_replied(inode, end);
   if (!reloader_.is_kept_out(inode)) (void)co_await reload(inode, ReloadBy::setattr);
@@ -68,6 +68,15 @@ Task<void> KernelSizes::will_overshoot(fs::InodeNumber inode, std::uint64_t end)
 
 bool KernelSizes::awaits_appender(fs::InodeNumber inode) const {
   return overshot_.contains(inode) && reloader_.is_kept_out(inode);
+}
+
+// The next writer may have passed the queued thread, and be waiting for a READ.
+Task<void> KernelSizes::look_for_overshoot(fs::InodeNumber inode) {
+  if (!awaits_appender(inode) || overshooting_.contains(inode)) co_return;
+  const std::optional<std::uint64_t> size = co_await reloader_.reload(inode, ReloadBy::peek);
+  if (awaits_appender(inode) && !overshooting_.contains(inode) && size >= overshot_.at(inode)) {
+    is_settled(inode);
+  }
 }
 
 bool KernelSizes::may_be_raised(fs::InodeNumber inode, std::uint64_t size) {
@@ -83,17 +92,11 @@ void KernelSizes::heard_from(const Request& request) {
 void KernelSizes::is_settled(fs::InodeNumber inode) {
   overshot_.erase(inode);
   kernel_.in_flight.taken(Effect::raises_size, inode);
-  if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
+  seems_settled(inode);
 }
 
-// A direct writer invalidates its pages before it raises the size, and may be waiting for one.
 void KernelSizes::seems_settled(fs::InodeNumber inode) {
-  SizeBelief* belief = sizes_.find(inode);
-  if (belief == nullptr) return;
-  if (belief->waits_for_setter() ||
-      !kernel_.in_flight.is_blocked(kernel_.now(), belief->waits_for())) {
-    belief->heard_from(belief->waits_for());
-  }
+  if (SizeBelief* belief = sizes_.find(inode)) belief->heard_from(belief->waits_for());
 }
 
 const SizeBelief* KernelSizes::belief_about(fs::InodeNumber inode) const {
@@ -134,6 +137,7 @@ Task<void> KernelSizes::try_to_make_exact(fs::Attributes attributes, bool insist
   const fs::InodeNumber inode = attributes.inode;
   co_await wait_for_setter(inode);
   co_await wait_for_reload(inode);
+  co_await look_for_overshoot(inode);
   bool is_reloaded = false;
   if (may_be_more(inode, attributes.size)) {
     const PageGate* gate = gates_.find(inode);

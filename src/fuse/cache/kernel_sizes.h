@@ -5,6 +5,7 @@
 // Ownership  Borrows everything that it is made with.
 #pragma once
 
+#include <map>
 #include <optional>
 
 #include "base/number_set.h"
@@ -88,6 +89,7 @@ class KernelSizes {
 
   const SizeBelief* belief_about(fs::InodeNumber inode) const;  // null: nothing to correct
   void seems_settled(fs::InodeNumber inode);
+  Task<void> look_for_overshoot(fs::InodeNumber inode);
   Task<void> wait_for_setter(fs::InodeNumber inode);
   Task<void> extend(fs::InodeNumber inode, std::uint64_t size);
 
@@ -96,7 +98,7 @@ class KernelSizes {
   Reloader reloader_;
   PackedMap<fs::InodeNumber, SizeBelief, PackedSize> sizes_;
   NumberSet<fs::InodeNumber> outdated_, overshooting_;
-  NumberSet<fs::InodeNumber> overshot_;  // from will_overshoot() to is_settled()
+  std::map<fs::InodeNumber, std::uint64_t> overshot_;  // the ends, until is_settled()
   std::uint64_t revokes_ = 0;
 };
 

@@ -56,6 +56,9 @@ Task<std::optional<std::uint64_t>> Reloader::reload(fs::InodeNumber inode, Reloa
     if (asleep > (reload->is_looked_up ? Duration() : reply_timeout)) break;
   }
   reload->is_wanted = false;
+  if (by == ReloadBy::peek && reload->size_taken != no_size) {
+    co_return static_cast<std::uint64_t>(reload->size_taken);
+  }
   if (reload->call->is_done() && !reload->size_sent) {
     kernel_.report_failure(inode, "correct the size", reload->call->error());
   } else if (!reload->is_looked_up && !connection.has_ended()) {
@@ -86,7 +89,8 @@ bool Reloader::is_cutting(fs::InodeNumber inode) const {
 
 bool Reloader::is_kept_out(fs::InodeNumber inode) const {
   return any(inode, [](const Reload& reload) {
-    return !reload.is_wanted && !reload.size_sent && !reload.call->is_done();
+    return reload.by != ReloadBy::peek && !reload.is_wanted && !reload.size_sent &&
+           !reload.call->is_done();
   });
 }
 
@@ -97,6 +101,7 @@ std::shared_ptr<Reloader::Reload> Reloader::reload_of(std::uint32_t thread) cons
 }
 
 bool Reloader::owns(const Request& request) const {
+  if (request.opcode == FUSE_RELEASE) return false;  // A write-back can drop the last reference.
   return request.inode == private_directory ||
          (reload_of(request.thread) != nullptr && !is_late(request));
 }
@@ -137,7 +142,7 @@ Task<void> Reloader::answer_with_file(Request request, std::shared_ptr<Reload> r
   }
   ++kernel_.attribute_version;
   const bool is_lookup = request.opcode == FUSE_LOOKUP;
-  if (is_lookup && reload->by == ReloadBy::setattr) {
+  if (is_lookup && reload->by != ReloadBy::lookup) {
     kernel_.invalidate_attributes(reload->inode);  // No page may be cut off before the SETATTR.
   } else {
     reload->size_sent = found->value.size;

@@ -18,6 +18,7 @@ namespace plumeria::fuse {
 enum class ReloadBy : std::uint8_t {
   lookup,   // The kernel takes the attributes of a LOOKUP, and keeps no writer out meanwhile.
   setattr,  // It takes those of an empty SETATTR, for which it waits until nobody writes.
+  peek,     // It takes none, and only shows the size that it has.
 };
 
 // Looks a name up in `directory`, which is in the root. The daemon answers with the file that it

@@ -41,12 +41,6 @@ RepliesInFlight::Progress RepliesInFlight::progress_of(TimePoint now, std::uint3
   return *state->cpu_time - *caller.cpu_time >= poll_interval ? Progress::taken : Progress::none;
 }
 
-bool RepliesInFlight::is_blocked(TimePoint now, std::uint32_t thread) {
-  const auto caller = callers_.find(thread);
-  return caller != callers_.end() &&
-         progress_of(now, thread, caller->second, {}) == Progress::blocked;
-}
-
 // A blocked thread may be waiting for a page in the middle of taking its reply, but just as well
 // for anything else. Nobody waits for it, but it is looked at again next time.
 bool RepliesInFlight::any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages,

@@ -46,8 +46,6 @@ class RepliesInFlight {
   // at most cache_timeout_max, is how long a thread may take that cannot be seen.
   bool any(TimePoint now, Effect effect, fs::InodeNumber inode, Range pages = Range(),
            Duration unseen_timeout = unseen_caller_timeout);
-  // Whether the thread of such a reply is blocked in the kernel, which any() takes for done.
-  bool is_blocked(TimePoint now, std::uint32_t thread);
 
  private:
   struct Reply {
