@@ -24,13 +24,13 @@ DentryCache::DentryCache(KernelState& kernel, Reloader& reloader)
       checks_(kernel, table_, moves_) {}
 
 void DentryCache::lists(const Request& request) {
-  constexpr std::size_t listers_max = 256;  // Nothing tells that a thread has ended.
-  if (listers_.size() >= listers_max) listers_.clear();
-  listers_[request.thread] = request.inode;
+  constexpr std::size_t listings_max = 256;  // Nothing tells that a thread has ended.
+  if (listings_.size() >= listings_max) listings_.clear();
+  listings_[request.thread] = request.inode;
 }
 
 void DentryCache::heard_from(const Request& request) {
-  listers_.erase(request.thread);
+  listings_.erase(request.thread);
   switch (request.opcode) {
     case FUSE_GETATTR:
     case FUSE_LOOKUP:
@@ -96,7 +96,8 @@ Task<void> DentryCache::pass_barrier(fs::InodeNumber directory) {
     if (one.second != directory || one.first == 0) return false;
     return ::kill(static_cast<pid_t>(one.first), 0) == 0 || errno != ESRCH;
   };
-  if (!connection.replies().may_lock(directory) && std::ranges::none_of(listers_, may_be_listing)) {
+  if (!connection.replies().may_lock(directory) &&
+      std::ranges::none_of(listings_, may_be_listing)) {
     const auto call = kernel_.invalidate_dentries(std::vector(1, Name({directory, {}})));
     for (const TimePoint began = kernel_.now(); !call->is_done() && !connection.has_ended();) {
       co_await connection.pause(began, &call->ended());

@@ -105,8 +105,8 @@ class DentryCache {
   DirectoryMoves moves_;
   DirectoryChecks checks_;
   std::set<fs::InodeNumber> barriers_;  // the directories for which pass_barrier() runs
-  std::map<std::uint32_t, fs::InodeNumber> listers_;  // by thread, until its next request
-  std::map<std::uint32_t, Restart> restarts_;         // by thread
+  std::map<std::uint32_t, fs::InodeNumber> listings_;  // by thread, until its next request
+  std::map<std::uint32_t, Restart> restarts_;          // by thread
   TaskScope tasks_;
 };
 
