@@ -85,6 +85,13 @@ void CephClient::apply(const CephOptions& options) {
   // memory that they have in flight.
   set("objecter_inflight_ops", "0");
   set("objecter_inflight_op_bytes", "0");
+  // With Ceph's defaults a connection that an outage has killed is kept for longer than a lease.
+  const auto replace_default = [this](const char* name, double of_ceph, const char* value) {
+    if (std::strtod(setting(name).c_str(), nullptr) == of_ceph) set(name, value);
+  };
+  replace_default("ms_connection_idle_timeout", 900, "8");
+  replace_default("ms_connection_ready_timeout", 10, "3");
+  replace_default("ms_max_backoff", 15, "1");
   set("client_mount_timeout", absl::StrCat(seconds));
   if (!options.keyring.empty()) set("keyring", options.keyring);
   // Without a key nothing can be encrypted, and librados would keep trying instead of saying so. A
