@@ -223,7 +223,7 @@ Task<Status> PoolBackend::stand(CandidateSlot* slot, serve::Vacancy vacancy) {
   options.geometry = options_.geometry;
   options.is_provisional = slot->starter.has_value();
   options.stalled_version = vacancy.stalled_version;
-  options.unreachable_epoch = vacancy.unreachable_epoch;
+  options.unfit_epoch = vacancy.unfit_epoch;
   process.transport = std::make_unique<SimTransport>(network_, node);
   process.candidate = std::make_unique<serve::Candidate>(node.world(), *process.disk,
                                                          *process.transport, std::move(options));

@@ -78,6 +78,17 @@ TEST(PoolTest, CleanUnmountsLeaveNoBlocklistEntry) {
   EXPECT_EQ(cluster.pool_backend().pool().blocklist_entries(), 0u);
 }
 
+TEST(PoolTest, AMountThatHasLostThePoolHoldsOthersUpForLessThanThreeLeases) {
+  Cluster cluster({.store = StoreKind::pool, .lock_servers = 1, .lease = 10s});
+  cluster.start();
+  ASSERT_TRUE(put(cluster, 0, "file", filled(5000, 'a')));
+  cluster.pool_backend().pool().set_cut_off(cluster.node(0), true);
+  const Duration began = cluster.simulation().now();
+  EXPECT_EQ(get(cluster, 1, "file"), filled(5000, 'a'));
+  EXPECT_THAT((cluster.simulation().now() - began) / 1s,
+              testing::AllOf(testing::Ge(10), testing::Lt(30)));
+}
+
 class PoolOverQuotaTest : public testing::Test {
  protected:
   static constexpr std::size_t file_size = 1u << 20;

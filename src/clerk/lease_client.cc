@@ -184,6 +184,7 @@ void LeaseClient::send_renewal() {
     servers_.send(lock::StoreTime{WallTime{raw(world_.clock.wall()) + join_result_.wall_offset}});
   }
   servers_.send(lock::Renew{now()});
+  if (options_.is_stalled && options_.is_stalled()) servers_.send(lock::Stalled{});
   if (!options_.progress) return;
   const std::uint64_t progress = options_.progress();
   if (std::exchange(progress_, progress) != progress) servers_.send(lock::Working{});

@@ -143,6 +143,7 @@ std::vector<Item> clerk_items() {
   return {Join{1, TimePoint(2ns), "host:/mnt", false},
           Renew{TimePoint(3ns)},
           Working{},
+          Stalled{},
           StoreTime{WallTime{7}},
           Figures{to_bytes(as_bytes("{}"))},
           Leave{},

@@ -54,6 +54,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, Working>) return 15;
   if constexpr (std::is_same_v<T, Figures>) return 16;
   if constexpr (std::is_same_v<T, StoreTime>) return 17;
+  if constexpr (std::is_same_v<T, Stalled>) return 18;
   if constexpr (std::is_same_v<T, Joined>) return 65;
   if constexpr (std::is_same_v<T, JoinRefused>) return 66;
   if constexpr (std::is_same_v<T, Renewed>) return 67;
@@ -572,6 +573,7 @@ std::string to_string(const Item& item) {
     std::string operator()(const Join& i) { return absl::StrCat("join label=", i.label); }
     std::string operator()(const Renew&) { return "renew"; }
     std::string operator()(const Working&) { return "working"; }
+    std::string operator()(const Stalled&) { return "stalled"; }
     std::string operator()(const StoreTime&) { return "store time"; }
     std::string operator()(const Figures&) { return "figures"; }
     std::string operator()(const FiguresWanted&) { return "figures wanted"; }

@@ -55,6 +55,10 @@ struct Renew {
 struct Working {
   friend bool operator==(const Working&, const Working&) = default;
 };
+// Goes with a renewal while the mount keeps another waiting, and misses a part of the pool.
+struct Stalled {
+  friend bool operator==(const Stalled&, const Stalled&) = default;
+};
 // The store's time as a mount knows it. It precedes the renewals in a new epoch, until one of them
 // is answered.
 struct StoreTime {
@@ -304,7 +308,7 @@ using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, R
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
                           Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall, StoreTime>;
+                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled>;
 
 // Whether an item has any field of dirty transfer set.
 inline bool concerns_deltas(const Request& request) { return request.takes_delta || request.delta; }

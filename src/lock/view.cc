@@ -22,7 +22,7 @@ constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
 constexpr std::uint8_t flag_in_process = 2;
 constexpr std::uint8_t flag_read_only = 4;
-constexpr std::uint8_t flag_provisional = 1;  // of the coordinator
+constexpr std::uint8_t flag_provisional = 1, flag_unheard = 2, flag_misses_disk = 4;
 
 Error corrupt(const std::string& why) {
   return Error{Errc::corrupt, absl::StrCat("register view: ", why)};
@@ -143,7 +143,9 @@ Bytes encode_view(const View& view) {
   if (version >= view_version_elected) {
     writer.put(view.coordinator.lease);
     writer.put(view.coordinator.beat);
-    writer.put(view.coordinator.is_provisional ? flag_provisional : std::uint8_t{0});
+    writer.put(static_cast<std::uint8_t>((view.coordinator.is_provisional ? flag_provisional : 0) |
+                                         (view.coordinator.is_unheard ? flag_unheard : 0) |
+                                         (view.coordinator.misses_disk ? flag_misses_disk : 0)));
     writer.put_text(view.coordinator.address);
   }
   if (version >= view_version_revoked) {
@@ -196,7 +198,10 @@ Result<View> decode_view(ByteView bytes) {
   if (version >= view_version_elected) {
     view.coordinator.lease = reader.get<LeaseNumber>();
     view.coordinator.beat = reader.get<WallTime>();
-    view.coordinator.is_provisional = (reader.get<std::uint8_t>() & flag_provisional) != 0;
+    const auto flags = reader.get<std::uint8_t>();
+    view.coordinator.is_provisional = (flags & flag_provisional) != 0;
+    view.coordinator.is_unheard = (flags & flag_unheard) != 0;
+    view.coordinator.misses_disk = (flags & flag_misses_disk) != 0;
     view.coordinator.address = reader.get_text();
   }
   const auto revoked = version >= view_version_revoked ? reader.get<std::uint32_t>() : 0u;

@@ -41,8 +41,12 @@ Task<void> Beat::write() {
   is_writing_ = true;
   begun_at_ = world_.clock.now();
   const auto renewals = std::exchange(waiting_, {});
-  Term::Change only_the_beat = [](lock::View&) {};
-  const Status written = co_await term_.change(std::move(only_the_beat));
+  Term::Change set_flags = [this](lock::View& next) {
+    if (next.coordinator.lease == LeaseNumber::none) return;  // It has just resigned.
+    next.coordinator.is_unheard = is_unheard_;
+    next.coordinator.misses_disk = misses_disk_;
+  };
+  const Status written = co_await term_.change(std::move(set_flags));
   is_writing_ = false;
   if (term_.is_over()) co_return;
   if (written) {

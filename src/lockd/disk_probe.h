@@ -19,9 +19,14 @@ class DiskProbe {
 
   // Begins a probe if one is due.
   void tick() {
-    if (!is_probing_ && world_.clock.now() >= begun_at_ + interval_) term_.spawn(probe());
+    if (world_.clock.now() >= begun_at_ + interval_) start();
   }
-  bool hangs() const { return is_probing_ && world_.clock.now() - begun_at_ > prompt; }
+  void start() {
+    if (!is_probing_) term_.spawn(probe());
+  }
+  // How long the running probe has taken so far; zero if none runs.
+  Duration age() const { return is_probing_ ? world_.clock.now() - begun_at_ : Duration(); }
+  bool hangs() const { return age() > prompt; }
 
  private:
   static constexpr Duration prompt = 2s;

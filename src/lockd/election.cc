@@ -23,7 +23,8 @@ Election::Verdict Election::saw(TimePoint now, const Sighting& sighting, bool is
   const bool is_vacant = !sighting.has_coordinator() ||
                          options_.stalled_version == sighting.version ||
                          watch_.stillness() >= stillness_to_claim(view.lease_duration);
-  if (is_vacant || options_.unreachable_epoch == raw(view.epoch)) return Verdict::claim;
+  const bool is_offered = view.coordinator.is_unheard || view.coordinator.misses_disk;
+  if (is_vacant || (is_offered && options_.unfit_epoch == raw(view.epoch))) return Verdict::claim;
   if (options_.is_provisional) return watch_.has_moved() ? Verdict::withdraw : Verdict::wait;
   // A candidate that some clerk cannot reach must not replace a coordinator that works.
   return view.coordinator.is_provisional && is_reachable ? Verdict::claim : Verdict::wait;

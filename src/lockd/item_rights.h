@@ -28,6 +28,8 @@ class ItemRights {
   bool operator()(const lock::Unreachable&) const { return may(Right::inquire); }
   // It suspends the revoke deadline of all mounts.
   bool operator()(const lock::Working&) const { return may(Right::write); }
+  // It makes the coordinator read in every placement group.
+  bool operator()(const lock::Stalled&) const { return may(Right::write); }
   // It moves the time stamps of all mounts.
   bool operator()(const lock::StoreTime&) const { return may(Right::write); }
   bool operator()(const lock::Figures&) const { return may(Right::read); }

@@ -214,6 +214,11 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   if (const auto order = orders_.find(lease); order != orders_.end()) {
     return groups_.send(lease, lock::Evicted{order->second});  // The first one may have been lost.
   }
+  if (options_.lease_duration - left(lease) < lock::renew_after(terms()) / 2) {
+    repeating_.try_emplace(lease, world_.clock.now());
+  } else {
+    repeating_.erase(lease);
+  }
   if (!table_.renew(world_.clock.now(), lease)) return;
   if (term_.is_elected() && !planted(Fault::renewal_answered_from_memory)) {
     beat_.confirm(lease, renew.sent);
@@ -235,6 +240,54 @@ void Leases::beat_resumed() {
   log_warning("coordinator: it could not write the view; every lease gets a full duration");
   was_stopped();
   groups_.was_stopped();
+  stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
+}
+
+// On a tie the coordinator stays. A read-only lease has no say, because it is not trusted.
+bool Leases::is_unheard() const {
+  std::size_t heard = 0, silent = 0;
+  for (const LeaseRecord& record : term_.view().leases) {
+    if (!live(record.lease) || record.is_read_only || is_evicted(record.lease)) continue;
+    const Duration silence = options_.lease_duration - left(record.lease);
+    const auto since = repeating_.find(record.lease);
+    const bool is_deaf =
+        since != repeating_.end() &&
+        world_.clock.now() - silence - since->second >= options_.lease_duration / 12;
+    ++(silence < silence_of_a_clerk(options_.lease_duration) && !is_deaf ? heard : silent);
+  }
+  return heard == 0 || silent > heard;
+}
+
+void Leases::publish_fitness() {
+  if (probe_.hangs() && !beat_.says_it_misses_disk()) {
+    log_warning(
+        "coordinator: a part of the pool does not answer this machine; see `ceph health detail`, "
+        "and check the network. A mount that reaches all of it may take over");
+  }
+  if (!beat_.is_recent() || !is_unheard()) {
+    unheard_since_.reset();
+  } else if (!unheard_since_) {
+    unheard_since_ = world_.clock.now();
+  }
+  beat_.publish(unheard_since_.has_value(), probe_.hangs());
+}
+
+// The mount is to blame only if the whole disk keeps answering this server meanwhile. After an
+// outage for all it gets time to connect again.
+void Leases::stalled(LeaseNumber lease) {
+  if (!term_.is_elected()) return;
+  const TimePoint now = world_.clock.now();
+  const Duration timeout = options_.lease_duration * 9 / 20;  // just short of two renewals
+  Stall& stall = stalls_.try_emplace(lease, Stall{now, now}).first->second;
+  const bool is_spared =
+      probe_.age() > timeout / 4 || !beat_.is_recent() || now < stalls_count_from_;
+  if (is_spared || now - stall.last > timeout) stall.first = now;
+  stall.last = now;
+  probe_.start();
+  const std::string why = "it keeps others waiting, and cannot reach all of the pool";
+  if (now - stall.first < timeout || !table_.evict(lease, why)) return;
+  rarely<"lock server: a mount that misses the disk is evicted">();
+  log_warning(absl::StrCat(term_.describe(lease), " is evicted, and will not be renewed: ", why));
 }
 
 // All mounts are spared, because any of them may be waiting for a lock of the one that works.
@@ -283,8 +336,14 @@ void Leases::evict_by_order(LeaseNumber lease, std::string why) {
 void Leases::tick() {
   if (term_.is_elected()) {
     probe_.tick();
-    if (probe_.hangs()) spare_mounts_for(options_.revoke_deadline);
-    if (!beat_.is_recent()) return;
+    if (probe_.hangs()) {
+      spare_mounts_for(options_.revoke_deadline);
+      stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
+    }
+    publish_fitness();
+    // The silent clerks get the time to elect a successor.
+    const TimePoint lately = world_.clock.now() - silence_of_a_clerk(options_.lease_duration);
+    if (!beat_.is_recent() || unheard_since_ > lately) return;
   }
   for (const LeaseTable::Due& due : table_.due(world_.clock.now())) end(due.lease, due.why);
 }
@@ -449,6 +508,8 @@ void Leases::drop(LeaseNumber lease) {
   unadmitted_.erase(lease);
   stuck_.erase(lease);
   late_.erase(lease);
+  stalls_.erase(lease);
+  repeating_.erase(lease);
   orders_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);

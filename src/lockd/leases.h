@@ -16,6 +16,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -50,6 +51,7 @@ class Leases {
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
   void working();
+  void stalled(LeaseNumber lease);
   void leave(LeaseNumber lease);
   // Ends a lease that has expired or was abandoned, and starts its recovery.
   void end(LeaseNumber lease, std::string why);
@@ -88,6 +90,8 @@ class Leases {
   Task<void> fence_predecessors();
   void answer_renewal(LeaseNumber lease, TimePoint sent);
   void beat_resumed();
+  bool is_unheard() const;
+  void publish_fitness();
   void spare_mounts_for(Duration duration);
   bool is_in_grace_period(LeaseNumber lease);
   void die(LeaseNumber lease);
@@ -122,6 +126,14 @@ class Leases {
     TimePoint last_told{}, grace_period_end{};
   };
   absl::btree_map<LeaseNumber, Late> late_;
+  // Since when each clerk has been repeating its renewal, because no answer gets through.
+  absl::btree_map<LeaseNumber, TimePoint> repeating_;
+  std::optional<TimePoint> unheard_since_;
+  struct Stall {
+    TimePoint first{}, last{};  // reports, between which the disk has answered this server
+  };
+  absl::btree_map<LeaseNumber, Stall> stalls_;
+  TimePoint stalls_count_from_ = TimePoint::min();
   absl::btree_map<LeaseNumber, std::string> orders_;  // the reasons given to evict_by_order()
   std::deque<stats::Death> deaths_;
   std::uint64_t expired_ = 0, recovered_ = 0;

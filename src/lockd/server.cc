@@ -170,6 +170,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     term.store_clock().inherit(time->wall);
   } else if (std::get_if<lock::Working>(&item) != nullptr) {
     leases.working();
+  } else if (std::get_if<lock::Stalled>(&item) != nullptr) {
+    leases.stalled(lease);
   } else if (const auto* report = std::get_if<lock::Figures>(&item)) {
     figures[lease] = {report->encoded, world.clock.now()};
   } else if (std::get_if<lock::Leave>(&item) != nullptr) {

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <map>
 #include <optional>
 #include <set>
 
@@ -12,6 +13,7 @@
 #include "base/rare.h"
 #include "cache/block_cache.h"
 #include "clerk/file_ranges.h"
+#include "disk/prober.h"
 #include "disk/restore_mark.h"
 #include "fs/file_system.h"
 #include "fsck/scan/superblocks.h"
@@ -99,12 +101,15 @@ struct Mount::State : clerk::RevokeHandler {
   std::uint64_t snapshot_calls = 0;     // in progress; they use `scope`
   Event snapshot_call_ended{world.executor};
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
+  std::map<LockName, TimePoint> revokes;  // in progress, and when each began
+  disk::Prober prober{world, disk};
   TaskScope tasks;
 
   Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   Task<Status> check_not_restored(lock::LeaseNumber lease);
+  bool is_stalled();
   void rolled_back();
   void evicted(const std::string& why);
   Task<void> end_evicted_lease();
@@ -143,6 +148,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
   clerk_options.seen_position = options.seen_position;
   clerk_options.progress = [this] { return disk.discard_progress(); };
+  clerk_options.is_stalled = [this] { return is_stalled(); };
   clerk_options.presence = fs::presence_lock;
   clerk_options.monitor = options.monitor;
   clerk_options.on_evicted = [this](const std::string& why) { evicted(why); };
@@ -229,7 +235,18 @@ Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) 
   return what;
 }
 
+// A revoke that takes long is the occasion to probe the disk.
+bool Mount::State::is_stalled() {
+  if (!serving || options.is_read_only) return false;
+  const Duration late = scope->clerk->join_result().lease_duration / 10;
+  const auto is_late = [&](const auto& one) { return world.clock.now() - one.second >= late; };
+  if (std::ranges::none_of(revokes, is_late)) return false;
+  prober.start(late);
+  return prober.age() >= late;
+}
+
 void Mount::State::revoke_begins(LockName name, Mode) {
+  revokes.emplace(name, world.clock.now());
   if (name.lock_class == LockClass::inode) kernel.hold(fs::InodeNumber{name.number});
   if (!knows_file_system()) return;
   // A write that waits for a range is sent back like one that waits for the whole lock.
@@ -258,6 +275,7 @@ Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
 }
 
 void Mount::State::revoke_ended(LockName name, Mode) {
+  revokes.erase(name);
   if (name.lock_class == LockClass::inode) kernel.release(fs::InodeNumber{name.number});
   if (knows_file_system()) scope->file_system->locks_changed();
 }
@@ -393,6 +411,7 @@ Task<void> Mount::State::end_scope() {
   earlier_losses_of_changes += scope->file_system->losses_noted();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   scope.reset();
+  revokes.clear();
   disk.forget(lease);
 }
 

@@ -110,7 +110,7 @@ Task<Status> Candidate::State::run() {
 
 // Returns true when this process has won, and false if it withdraws or is stopped.
 Task<Result<bool>> Candidate::State::stand() {
-  Election election({options.is_provisional, options.stalled_version, options.unreachable_epoch});
+  Election election({options.is_provisional, options.stalled_version, options.unfit_epoch});
   Duration lease_duration = options.lease_duration;
   while (!is_stopping) {
     const Result<lockd::Sighting> seen = co_await lockd::read_view(disk);

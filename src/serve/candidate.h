@@ -40,8 +40,8 @@ struct CandidateOptions {
   // The starter has already seen the view stand still at this version of the register, so the
   // candidate may claim that version at once.
   std::optional<std::uint64_t> stalled_version;
-  // The starter cannot reach the coordinator of this epoch, although its beat goes on.
-  std::optional<std::uint64_t> unreachable_epoch;
+  // The coordinator of this epoch offers its place, and the starter may do better.
+  std::optional<std::uint64_t> unfit_epoch;
 };
 
 class Candidate {

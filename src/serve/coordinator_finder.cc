@@ -10,6 +10,7 @@
 #include "base/async.h"
 #include "base/log.h"
 #include "base/number.h"
+#include "disk/prober.h"
 #include "lock/messages.h"
 #include "lockd/election.h"
 #include "lockd/term.h"
@@ -156,7 +157,9 @@ class Finder final : public CoordinatorFinder {
       const bool is_gone = seen.error().code == Errc::not_a_store && !is_stopped_;
       if (is_gone && options_.on_store_gone) options_.on_store_gone(seen.error());
     } else if (!is_stopped_) {
-      const std::optional<Vacancy> vacancy = watch_.saw(now(), *seen);
+      const std::optional<Vacancy> vacancy =
+          watch_.saw(now(), *seen, {is_connected_, prober_.reached_at()});
+      if (seen->view.coordinator.misses_disk) prober_.start(options_.lease_duration / 2);
       view_ = seen->view;
       follow(*seen);
       if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
@@ -202,6 +205,7 @@ class Finder final : public CoordinatorFinder {
   TimePoint look_begun_at_{};
   Event looked_{world_.executor};
   Alarm alarm_{world_.executor, [this] { ring(); }};
+  disk::Prober prober_{world_, disk_};
   TaskScope tasks_;
 };
 

@@ -4,8 +4,7 @@
 // restarted one. All other peers are passed through.
 //
 // Ownership  Borrows world, disk and transport, which outlive it. It takes over the transport's
-//            handlers of net::Channel::lock. It may be destroyed after stop(), or when the executor
-//            has stopped.
+//            handlers of net::Channel::lock. It may be destroyed when the executor has stopped.
 // Threads    The executor's.
 #pragma once
 
@@ -26,7 +25,7 @@ namespace plumeria::serve {
 // Why a coordinator is needed. The members go into CandidateOptions as they are.
 struct Vacancy {
   std::optional<std::uint64_t> stalled_version;
-  std::optional<std::uint64_t> unreachable_epoch;
+  std::optional<std::uint64_t> unfit_epoch;
 };
 
 struct FinderOptions {

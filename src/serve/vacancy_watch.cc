@@ -5,6 +5,11 @@
 #include "base/number.h"
 
 namespace plumeria::serve {
+namespace {
+
+constexpr std::uint32_t challenges_max = 3;
+
+}  // namespace
 
 void VacancyWatch::sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease) {
   lease_ = lease;
@@ -13,13 +18,13 @@ void VacancyWatch::sent(TimePoint now, lock::LeaseNumber lease, bool is_about_le
 }
 
 void VacancyWatch::received(TimePoint now, bool is_about_lease) {
-  has_heard_term_ = true;
+  heard_at_ = now;
   asked_at_ = never;
   if (!is_about_lease) return;
   lease_asked_at_ = never;
   // Only a term that has lasted gives the right back. Otherwise the two sides of a partition would
   // take the store from each other for ever, and neither would get a lock.
-  if (now - term_seen_at_ > 2 * lease_duration_) may_challenge_ = true;
+  if (now - term_seen_at_ > 2 * lease_duration_) challenges_ = 0;
 }
 
 TimePoint VacancyWatch::next_look(TimePoint now, bool is_connected) const {
@@ -30,25 +35,35 @@ TimePoint VacancyWatch::next_look(TimePoint now, bool is_connected) const {
   return std::max(looks_from_, silent_since + lockd::look_interval(lease_duration_));
 }
 
-std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& sighting) {
+std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& sighting,
+                                         Reach reach) {
   const lock::View& view = sighting.view;
   lease_duration_ = sighting.lease_duration_or(lease_duration_);
   beat_.saw(now, sighting);
   has_many_leases_ = view.leases.size() > few_leases_max;
   if (view.coordinator.lease != term_) {
     term_ = view.coordinator.lease;
-    term_seen_at_ = now;
-    has_heard_term_ = false;
+    term_seen_at_ = heard_at_ = now;
+    misses_disk_since_ = never;
   }
+  if (now - looks_from_ > lease_duration_) misses_disk_since_ = better_since_ = never;
+  misses_disk_since_ = view.coordinator.misses_disk ? std::min(misses_disk_since_, now) : never;
+  better_since_ =
+      may_do_better(now, view.coordinator, reach) ? std::min(better_since_, now) : never;
+  // Clerks wait for different times, and those that have tried less often go first. A coordinator
+  // also gets the time to notice that the disk is back.
+  const std::uint64_t thousandths =
+      100 * challenges_ + random_ % 70 + (view.coordinator.is_unheard ? 0 : 250);
+  const Duration delay = lease_duration_ * static_cast<Duration::rep>(thousandths) / 1000;
+  const bool is_news = reported_epoch_ != view.epoch || now - reported_at_ >= lease_duration_ / 2;
 
   std::optional<Vacancy> vacancy;
   if (!sighting.has_coordinator() ||
       beat_.stillness() >= lockd::stillness_to_start_candidate(lease_duration_)) {
-    const bool is_news = reported_epoch_ != view.epoch || now - reported_at_ >= lease_duration_ / 2;
     if (is_news) vacancy = Vacancy{.stalled_version = sighting.version};
-  } else if (may_challenge_ && is_out_of_reach(view)) {
-    may_challenge_ = false;
-    vacancy = Vacancy{.unreachable_epoch = raw(view.epoch)};
+  } else if (is_news && challenges_ < challenges_max && better_since_ <= now - delay) {
+    ++challenges_;
+    vacancy = Vacancy{.unfit_epoch = raw(view.epoch)};
   }
   if (vacancy) {
     reported_epoch_ = view.epoch;
@@ -63,15 +78,13 @@ std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& s
   return vacancy;
 }
 
-// Whether a coordinator has inherited this clerk's lease, and would expire it without ever having
-// been heard. Clerks wait for different times, so that one of them acts and the others keep their
-// right to.
-bool VacancyWatch::is_out_of_reach(const lock::View& view) const {
-  const lock::LeaseRecord* own = view.find(lease_);
-  const bool is_inherited =
-      own != nullptr && own->state == lock::LeaseState::live && lease_ < term_;
-  const Duration timeout = lease_duration_ * static_cast<Duration::rep>(40 + random_ % 21) / 100;
-  return is_inherited && !has_heard_term_ && beat_.term_age() >= timeout;
+// A join gets no answer while a fence hangs, so a newcomer judges by its connection.
+bool VacancyWatch::may_do_better(TimePoint now, const lock::Coordinator& coordinator,
+                                 Reach reach) const {
+  if (reach.whole_disk_at >= misses_disk_since_) return true;
+  if (!coordinator.is_unheard || (lease_ == lock::LeaseNumber::none && reach.is_connected))
+    return false;
+  return std::max(heard_at_, lease_asked_at_) <= now - lease_duration_ / 5;
 }
 
 }  // namespace plumeria::serve

@@ -32,14 +32,19 @@ class VacancyWatch {
 
   // When the view is to be read next; TimePoint::max() if there is no reason to.
   TimePoint next_look(TimePoint now, bool is_connected) const;
+  // What this process reaches.
+  struct Reach {
+    bool is_connected = false;                   // to the coordinator
+    TimePoint whole_disk_at = TimePoint::min();  // see disk::Prober::reached_at()
+  };
   // Takes a reading of the view. Returns a vacancy if a candidate is to be started now.
-  std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting);
+  std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting, Reach reach);
   void could_not_read(TimePoint now) { looks_from_ = now + lockd::look_interval(lease_duration_); }
 
  private:
   static constexpr TimePoint never = TimePoint::max();
 
-  bool is_out_of_reach(const lock::View& view) const;
+  bool may_do_better(TimePoint now, const lock::Coordinator& coordinator, Reach reach) const;
 
   Duration lease_duration_;
   const std::uint64_t random_;
@@ -53,8 +58,11 @@ class VacancyWatch {
 
   lock::LeaseNumber term_{};  // of the coordinator that was seen last
   TimePoint term_seen_at_{};
-  bool has_heard_term_ = false;
-  bool may_challenge_ = true;  // to start a candidate against a coordinator that beats
+  TimePoint heard_at_{};  // from that coordinator, or else term_seen_at_
+  // The first of the readings that have all shown that it misses the disk, and of those in which
+  // this process could do better.
+  TimePoint misses_disk_since_ = never, better_since_ = never;
+  std::uint32_t challenges_ = 0;  // since the last term that has lasted
 
   std::optional<lock::Epoch> reported_epoch_;  // of the last vacancy
   TimePoint reported_at_{};

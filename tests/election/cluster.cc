@@ -68,6 +68,7 @@ Mount::Mount(Cluster& cluster, const std::string& its_name, const MountOptions& 
   }
   clerk::ClerkOptions clerk_options{.label = name};
   clerk_options.progress = [this] { return is_discarding ? ++progress : progress; };
+  clerk_options.is_stalled = [this] { return is_stalled; };
   clerk.emplace(node.world(), *route, coordinator, clerk_options);
   clerk->set_handler(this);
   start(scope, clerk->join(1000s), joined);
@@ -108,10 +109,11 @@ void Cluster::start_provisional(const std::string& starter, const serve::Vacancy
     auto options = candidate_options(absl::StrCat(starter, "-", lockds.size()), lease_time);
     options.is_provisional = true;
     options.stalled_version = vacancy.stalled_version;
-    options.unreachable_epoch = vacancy.unreachable_epoch;
+    options.unfit_epoch = vacancy.unfit_epoch;
     // It is on the starter's machine, so the same mounts cannot reach it.
     for (const Mount& mount : mounts) {
-      if (network.is_cut(mount.name, starter)) network.cut_both(mount.name, options.address);
+      if (network.is_cut(mount.name, starter)) network.cut(mount.name, options.address);
+      if (network.is_cut(starter, mount.name)) network.cut(options.address, mount.name);
     }
     lockds.emplace_back(*this, options);
   });
@@ -149,6 +151,14 @@ Duration Cluster::acquire(Mount& mount, lock::LockName lock, Duration limit) {
   EXPECT_TRUE(run_until([&] { return mount.holds(lock); }, limit))
       << mount.name << " does not get " << to_string(lock);
   return simulation.now() - begun;
+}
+
+void Cluster::cut_machines(const std::string& from, const std::string& to) {
+  network.cut(from, to);
+  for (const Lockd& lockd : lockds) {
+    if (machine_of(lockd.name) == from) network.cut(lockd.name, to);
+    if (machine_of(lockd.name) == to) network.cut(from, lockd.name);
+  }
 }
 
 bool Cluster::run_until(const std::function<bool()>& done, Duration limit) {

@@ -29,6 +29,11 @@ constexpr lock::LockName contested{lock::LockClass::inode, 7};
 
 class Cluster;
 
+// A provisional candidate is on the machine of its starter.
+inline std::string machine_of(const std::string& process) {
+  return process.substr(0, process.find('-'));
+}
+
 // One process on a machine of its own. Its name is also its address.
 struct Process {
   Process(Cluster& cluster, const std::string& its_name);
@@ -91,7 +96,7 @@ struct Mount : Process, clerk::RevokeHandler {
   void lost(std::string_view) override { is_lost = true; }
 
   bool can_write_back = true;
-  bool is_discarding = false;
+  bool is_discarding = false, is_stalled = false;
   std::uint64_t progress = 0;
   int suspensions = 0;
   bool is_lost = false;
@@ -117,6 +122,9 @@ class Cluster {
   Mount& add_mount(const std::string& name, const MountOptions& options = {});
   // Returns how long it took. The test fails after `limit`.
   Duration acquire(Mount& mount, lock::LockName lock, Duration limit = 3 * lease_time);
+
+  // Blocks messages from the processes of one mount's machine to those of another's.
+  void cut_machines(const std::string& from, const std::string& to);
 
   bool run_until(const std::function<bool()>& done, Duration limit);
   void run_for(Duration duration);

@@ -197,7 +197,7 @@ TEST(Finder, AmongManyLeasesOnlyAnUnansweredRenewalMakesItReadTheView) {
     while (sighting.view.leases.size() < leases) sighting.view.add(lock::LeaseRecord());
     sighting.view.coordinator.lease = LeaseNumber{1};
     serve::VacancyWatch watch(lease_time, 0);
-    EXPECT_FALSE(watch.saw(now, sighting).has_value());
+    EXPECT_FALSE(watch.saw(now, sighting, {}).has_value());
     watch.sent(now, LeaseNumber{2}, /*is_about_lease=*/false);
     EXPECT_EQ(watch.next_look(now, /*is_connected=*/true) == TimePoint::max(), leases > few);
     EXPECT_TRUE(watch.next_look(now, /*is_connected=*/false) < now + 1s);

@@ -101,7 +101,7 @@ class PoolLockd {
     options.geometry = store_.superblock().geometry;
     options.is_provisional = options_.is_provisional;
     options.stalled_version = options_.vacancy.stalled_version;
-    options.unreachable_epoch = options_.vacancy.unreachable_epoch;
+    options.unfit_epoch = options_.vacancy.unfit_epoch;
     return options;
   }
 
