@@ -70,6 +70,8 @@ void Leases::inherit() {
       groups_.add(record.lease, /*dying=*/false);
       groups_.set_owner(record.lease, record.owner, record.is_read_only);
       unadmitted_.insert(record.lease);
+      // An outage for all may have ended the former term.
+      stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
     } else {
       rarely<"lock server: a death is continued after a restart">();
       table_.inherited_dying(record.lease);

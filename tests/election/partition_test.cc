@@ -97,6 +97,15 @@ TEST_F(HalfADisk, Rule14_AMountThatMissesTheDiskIsEvicted) {
   cluster.acquire(b, contested, 2 * lease_time);
 }
 
+TEST_F(HalfADisk, Rule14_ASuccessorGivesAMountTimeToConnectAgain) {
+  a.is_stalled = true;
+  first.node.crash();
+  cluster.run_for(2 * lease_time);
+  a.is_stalled = false;
+  cluster.run_for(2 * lease_time);
+  EXPECT_FALSE(a.is_lost);
+}
+
 TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {
   miss_a_part("");
   a.can_write_back = false;
