@@ -19,6 +19,14 @@ Task<Result<std::unique_ptr<disk::ObjectDisk>>> open_pool_disk(SimPool& pool, No
   return disk::ObjectDisk::open(node.world(), pool.open(node), pool_store_name);
 }
 
+lock::MachineId machine_of(const Node& node) { return lock::MachineId{node.index()}; }
+
+void end_process(Node* node) {
+  node->simulation().after(Duration{0}, [node, life = node->life()] {
+    if (node->alive() && node->life() == life) node->crash();
+  });
+}
+
 class PoolCopy final : public StoreCopy {
  public:
   PoolCopy(Node& node, const SimPool& original, const PoolOptions& options)
@@ -53,6 +61,8 @@ class PoolBackend::Link final : public StoreLink {
     CO_TRY(disk_, co_await open_pool_disk(backend_.pool_, node_));
     serve::FinderOptions options;
     options.lease_duration = backend_.options_.lease;
+    options.machine = machine_of(node_);
+    options.label = node_.name();
     options.on_vacancy = [this](const serve::Vacancy& vacancy) {
       backend_.fill_vacancy(mount_, vacancy);
     };
@@ -69,6 +79,7 @@ class PoolBackend::Link final : public StoreLink {
 
  private:
   Task<Status> stop_and_close() {
+    co_await finder_->leave();
     co_await finder_->stop();
     co_return co_await disk_->close();
   }
@@ -223,7 +234,9 @@ Task<Status> PoolBackend::stand(CandidateSlot* slot, serve::Vacancy vacancy) {
   options.geometry = options_.geometry;
   options.is_provisional = slot->starter.has_value();
   options.stalled_version = vacancy.stalled_version;
-  options.unfit_epoch = vacancy.unfit_epoch;
+  options.challenged_term = vacancy.challenged_term;
+  options.machine = machine_of(slot->starter ? mount_node(*slot->starter) : node);
+  options.on_stuck = [&node] { end_process(&node); };
   process.transport = std::make_unique<SimTransport>(network_, node);
   process.candidate = std::make_unique<serve::Candidate>(node.world(), *process.disk,
                                                          *process.transport, std::move(options));
@@ -236,9 +249,7 @@ Task<void> PoolBackend::run_candidate(CandidateSlot* slot, serve::Vacancy vacanc
   Node* node = slot->node;
   if (!ended) simulation_.violate(absl::StrCat(node->name(), " fails: ", ended.error().message()));
   simulation_.trace(node->name(), "ends");
-  simulation_.after(Duration{0}, [node, life = node->life()] {
-    if (node->alive() && node->life() == life) node->crash();  // The end of the process.
-  });
+  end_process(node);
 }
 
 // --- Looking on ----------------------------------------------------------------------------------

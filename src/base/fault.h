@@ -53,6 +53,12 @@ enum class Fault {
   neighbour_expired_at_once,
   // A replay begins before the former coordinator is fenced.
   replay_before_fence,
+  // A coordinator that beats keeps its office, whoever reaches it.
+  coordinator_never_challenged,
+  // A mount that has lost its store keeps its lease.
+  stalled_mount_renewed,
+  // A rebuild takes a shared hold for proof that no dead mount has the lock.
+  shared_report_proves_lock,
   // A fence blocklists, but does not read each placement group.
   fence_without_barrier,
   // A snapshot of a pool is cut while writers go on.

@@ -134,9 +134,11 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
   } else if (const auto* revoke = std::get_if<lock::Revoke>(&item)) {
     if (!servers.has(server, revoke->name, header.epoch)) return;
+    lease_client.note_wanted(revoke->name, revoke->sequence);
     if (is_about_file_range(*revoke)) return file_ranges.revoked(*revoke);
     revoke->range ? ranges.revoked(*revoke) : locks.revoked(*revoke);
   } else if (const auto* recall = std::get_if<lock::Recall>(&item)) {
+    lease_client.note_wanted(recall->name, lock::Sequence::none);
     if (servers.has(server, recall->name, header.epoch)) locks.deltas().recalled(recall->name);
   } else if (header.epoch == servers.epoch()) {
     receive_of_epoch(server, item);

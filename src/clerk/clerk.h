@@ -142,8 +142,8 @@ struct ClerkOptions {
   // A counter that grows while the mount does long work that may delay the release of a lock. The
   // coordinator then extends the revoke deadline. May be empty.
   std::function<std::uint64_t()> progress;
-  std::function<bool()> is_stalled;  // Asked at each renewal: see lock::Stalled. May be empty.
-  Monitor* monitor = nullptr;        // is not called after the executor has stopped
+  std::function<Duration()> store_silence;  // see lock::Stalled; may be empty
+  Monitor* monitor = nullptr;               // is not called after the executor has stopped
   // Called, perhaps repeatedly, when an administrator has evicted the lease, which then runs out.
   // May be empty.
   std::function<void(const std::string& why)> on_evicted;

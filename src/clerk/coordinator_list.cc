@@ -7,8 +7,22 @@
 
 namespace plumeria::clerk {
 
-CoordinatorList::CoordinatorList(net::Transport& transport, std::vector<net::PeerId> servers)
-    : transport_(transport), servers_(std::move(servers)), present_(servers_.at(0)) {}
+CoordinatorList::CoordinatorList(net::Transport& transport, std::vector<net::PeerId> servers,
+                                 lock::MachineId machine)
+    : transport_(transport), servers_(std::move(servers)), present_(servers_.at(0)) {
+  const auto vote = [this, machine](net::PeerId to) {
+    if (is_listed(to)) transport_.send(to, net::Channel::election, encode(lock::Vote{machine}));
+  };
+  transport.on_message(net::Channel::election, [vote](net::PeerId from, ByteView) { vote(from); });
+  transport.on_connection(net::Channel::election, [vote](net::PeerId peer, bool connected) {
+    if (connected) vote(peer);
+  });
+}
+
+CoordinatorList::~CoordinatorList() {
+  transport_.on_message(net::Channel::election, {});
+  transport_.on_connection(net::Channel::election, {});
+}
 
 bool CoordinatorList::is_listed(net::PeerId peer) const {
   return std::ranges::find(servers_, peer) != servers_.end();

@@ -3,7 +3,7 @@
 //
 // Messages about the lease go to all the servers, and those that do not coordinate ignore them. All
 // other messages go to the server that has answered in the highest epoch. With one server it only
-// passes messages on.
+// passes messages on. It votes for every server that it reaches (docs/protocol.md, "The ballot").
 //
 // Ownership   Borrows the transport and its peers, which outlive it.
 // Threads     Every call comes from the executor.
@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "lock/ballot.h"
 #include "lock/view.h"
 #include "net/transport.h"
 
@@ -21,7 +22,9 @@ namespace plumeria::clerk {
 class CoordinatorList final : public net::Transport {
  public:
   // Requires: `servers` is not empty, and all are peers of `transport` that serve one store.
-  CoordinatorList(net::Transport& transport, std::vector<net::PeerId> servers);
+  CoordinatorList(net::Transport& transport, std::vector<net::PeerId> servers,
+                  lock::MachineId machine);
+  ~CoordinatorList() override;
 
   // The peer to give to the clerk. It never changes.
   net::PeerId coordinator() const { return servers_.front(); }

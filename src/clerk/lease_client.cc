@@ -15,6 +15,8 @@ namespace {
 
 constexpr Duration join_again_after = 250ms;
 constexpr Duration leave_again_after = 100ms;
+constexpr Duration wanted_for = 3s;  // longer than the pause between repetitions of a revoke
+constexpr std::size_t revokes_noted_max = 100'000;
 
 }  // namespace
 
@@ -106,6 +108,10 @@ bool LeaseClient::receive(const lock::Header& header, const lock::Item& item) {
     if (ours && header.epoch > servers_.epoch()) rejoin(header.epoch, change->layout);
     return true;
   }
+  if (std::get_if<lock::Withheld>(&item) != nullptr) {
+    if (ours) keeper_.withheld(now());
+    return true;
+  }
   if (std::get_if<lock::Left>(&item) != nullptr) {
     if (ours && leaving_) left_ = true;
     changed_.notify_all();
@@ -175,7 +181,8 @@ void LeaseClient::look_at_lease() {
   if (due.renew) send_renewal();
   if (!due.suspend) return;
   log_warning(absl::StrCat("clerk: lease ", raw(join_result_.lease),
-                           " could not be renewed: suspended until the lock service answers"));
+                           " could not be renewed: suspended until the ",
+                           stall_ ? "store" : "lock service", " answers"));
   locks_.suspend(keeper_.deadline());
 }
 
@@ -183,11 +190,23 @@ void LeaseClient::send_renewal() {
   if (owes_time_) {
     servers_.send(lock::StoreTime{WallTime{raw(world_.clock.wall()) + join_result_.wall_offset}});
   }
+  const Duration silence = options_.store_silence ? options_.store_silence() : Duration();
+  if (silence > join_result_.lease_duration / 10) {
+    if (!stall_) stall_ = Stall();
+    servers_.send(lock::Stalled{silence, now() < stall_->repeated_at + wanted_for});
+  } else {
+    stall_.reset();
+  }
   servers_.send(lock::Renew{now()});
-  if (options_.is_stalled && options_.is_stalled()) servers_.send(lock::Stalled{});
   if (!options_.progress) return;
   const std::uint64_t progress = options_.progress();
   if (std::exchange(progress_, progress) != progress) servers_.send(lock::Working{});
+}
+
+void LeaseClient::note_wanted(LockName name, lock::Sequence sequence) {
+  if (!stall_) return;
+  if (stall_->revoked.size() >= revokes_noted_max) stall_->revoked.clear();
+  if (!stall_->revoked.emplace(name, sequence).second) stall_->repeated_at = now();
 }
 
 void LeaseClient::repeat() {

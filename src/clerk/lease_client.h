@@ -12,6 +12,8 @@
 #include <algorithm>
 #include <cstdint>
 #include <memory>
+#include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -57,6 +59,8 @@ class LeaseClient {
   // Returns false if the item is not about the lease.
   bool receive(const lock::Header& header, const lock::Item& item);
   void renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTime wall);
+  // A lock server wants this grant back, or with Sequence::none the commit of a delta.
+  void note_wanted(LockName name, lock::Sequence sequence);
   // There is a new connection to the coordinator.
   void connected();
 
@@ -90,6 +94,11 @@ class LeaseClient {
   bool joining_ = false, is_joined_ = false, leaving_ = false, left_ = false;
   bool owes_time_ = false;  // see lock::StoreTime
   bool is_denied_ = false;  // the last attempt to join
+  struct Stall {
+    std::set<std::pair<LockName, lock::Sequence>> revoked;
+    TimePoint repeated_at = TimePoint::min();  // of one of these revokes
+  };
+  std::optional<Stall> stall_;  // while renewals are sent with lock::Stalled
   std::string join_error_, lost_reason_;
   TimePoint again_at_ = TimePoint::max();  // see repeat()
   Event changed_;

@@ -28,6 +28,9 @@ class LeaseKeeper {
     return true;
   }
 
+  // The server has answered without renewing the lease, so the connection works.
+  void withheld(TimePoint now) { reconnect_at_ = now + lock::reconnect_after(terms_); }
+
   // Checked before every pin, so that a process that was stopped notices that its lease has run out
   // even before a timer fires.
   bool usable(TimePoint now) const { return begun_ && !suspended_ && now < usable_until(); }

@@ -9,6 +9,7 @@ add_layer(cli
     admin/admin.cc admin/contact.cc admin/lock_store.cc admin/revocation.cc admin/snapshot_place.cc
     backup/byte_meter.cc backup/restored_store.cc bench/bench.cc bench/bench_lock.cc
     bench/bench_report.cc commands/cert.cc commands/dashboard.cc commands/destroy.cc
+    commands/coordinator.cc
     commands/discover.cc commands/evict.cc commands/fsck.cc commands/help.cc commands/lock.cc
     commands/lockd.cc commands/locks.cc commands/logdump.cc commands/mkfs.cc commands/mount.cc
     commands/serve.cc commands/snapshot.cc commands/snapshot_receive.cc

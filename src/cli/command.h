@@ -71,6 +71,7 @@ void add_locks(CLI::App& app, Exit& exit);
 void add_who(CLI::App& app, Exit& exit);
 void add_top(CLI::App& app, Exit& exit);
 void add_dashboard(CLI::App& app, Exit& exit);
+void add_coordinator(CLI::App& app, Exit& exit);
 void add_evict(CLI::App& app, Exit& exit);
 void add_version(CLI::App& app, Exit& exit);
 // Only lists `help`. The parser would take its arguments for commands to run, so main() passes them

@@ -74,6 +74,7 @@ int main(int argc, char** argv) {
   add_top(app, exit);
   add_dashboard(app, exit);
   add_evict(app, exit);
+  add_coordinator(app, exit);
   add_fsck(app, exit);
   add_logdump(app, exit);
   add_bench(app, exit);

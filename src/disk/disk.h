@@ -206,6 +206,8 @@ class VirtualDisk {
   virtual Task<Status> unbind(LeaseNumber) { return Task<Status>::ready(); }
   // Returns once every part of the disk has answered a read. It waits while a part is down.
   virtual Task<Status> probe() { return Task<Status>::ready(); }
+  // Like probe(), but also waits for whatever else a fence() needs, such as Ceph's monitors.
+  virtual Task<Status> probe_fence() { return probe(); }
   // A counter that grows while a long discard() through this object makes progress.
   virtual std::uint64_t discard_progress() const { return 0; }
 

@@ -104,6 +104,8 @@ class RemoteDisk final : public VirtualDisk, public FlushesWrites {
                                                        Address from, std::size_t limit) override;
   Task<Status> admit(LeaseNumber lease) override;
   Task<Status> fence(LeaseNumber lease) override;
+  // Returns when anything comes from the server, however busy its disk is.
+  Task<Status> probe() override;
 
  private:
   struct State;

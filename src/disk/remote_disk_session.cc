@@ -29,15 +29,20 @@ void RemoteDisk::State::ask_for_session() {
   nonce = world.random.next();
   asked = world.clock.now();
   ask_timeout = options.resend_min;
+  send_open();
+  arm_timer();
+}
+
+void RemoteDisk::State::send_open() {
   wire::Open open;
   open.nonce = nonce;
   open.wanted = session;
   open.seen = seen.get();
   transport.send(server, Channel::disk, encode(open));
-  arm_timer();
 }
 
 void RemoteDisk::State::opened(const wire::Opened& message) {
+  if (phase != Phase::opening) ++answers;
   if (phase != Phase::opening || message.nonce != nonce) return;
   seen.update(message.position);
   if (message.session == session) return continue_session();
@@ -51,6 +56,19 @@ void RemoteDisk::State::opened(const wire::Opened& message) {
   last_number = 0;
   under_way.clear();
   start_replay();
+}
+
+// The server answers a repeated request for the session without its disk.
+Task<Status> RemoteDisk::probe() {
+  constexpr Duration look_again = 50ms;
+  State& state = *state_;
+  for (const std::uint64_t before = state.answers; state.answers == before;) {
+    if (state.seen.is_rolled_back()) co_return fail(*state.rollback_answer().reply.error);
+    const bool is_connected = state.phase != State::Phase::disconnected;
+    if (is_connected && state.transport.queued(state.server) == 0) state.send_open();
+    co_await sleep_for(state.world, look_again);
+  }
+  co_return Status();
 }
 
 // The server still has the session: it has executed what it received and remembers the replies.
@@ -178,6 +196,7 @@ void RemoteDisk::State::answered(Reply reply, ByteView payload) {
   const auto found = under_way.find(reply.number);
   if (found == under_way.end()) return;  // A duplicate.
   seen.update(reply.position);
+  ++answers;
   last_reply = world.clock.now();
   answered_up_to = std::max(answered_up_to, found->second->sent);
   const std::uint64_t order = found->second->order;

@@ -73,6 +73,7 @@ struct RemoteDisk::State {
   // Sessions (remote_disk_session.cc).
   void connection(bool connected);
   void ask_for_session();
+  void send_open();
   void opened(const wire::Opened& message);
   void continue_session();
   void start_replay();
@@ -106,6 +107,7 @@ struct RemoteDisk::State {
   TimePoint asked{};
   Duration ask_timeout{};
   std::uint64_t last_number = 0;  // of this session
+  std::uint64_t answers = 0;      // replies, and confirmations of a session that was open already
   TimePoint last_reply{};
   TimePoint answered_up_to{};  // the latest Call::sent of those that were answered
 

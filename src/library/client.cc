@@ -95,7 +95,8 @@ Client::Term::Term(Client& client, std::uint64_t term)
       transport(client.loop_, client.random_,
                 {.retry_max = reconnect_pause_max, .tls = client.options_.tls}),
       guarded(client.monitor_, transport),
-      servers(guarded, connect_to_all(transport, client.addresses_, client.store_identity_)),
+      servers(guarded, connect_to_all(transport, client.addresses_, client.store_identity_),
+              lock::MachineId{os::network_stack_id()}),
       clerk(World{client.loop_, client.random_, client.monitor_}, servers, servers.coordinator(),
             clerk_options(client.options_.label)) {
   clerk.set_handler(&client);

@@ -75,6 +75,7 @@ constexpr std::uint8_t number_of() {
   if constexpr (std::is_same_v<T, FiguresWanted>) return 81;
   if constexpr (std::is_same_v<T, Evicted>) return 82;
   if constexpr (std::is_same_v<T, Recall>) return 83;
+  if constexpr (std::is_same_v<T, Withheld>) return 86;
 }
 constexpr std::uint8_t first_of_server = 64;
 
@@ -331,6 +332,8 @@ void fields(Coder& coder, T& item) {
     coder.field(item.has_log);
   } else if constexpr (std::is_same_v<I, Renew>) {
     coder.field(item.sent);
+  } else if constexpr (std::is_same_v<I, Stalled>) {
+    coder.field(item.silence), coder.field(item.is_wanted);
   } else if constexpr (std::is_same_v<I, StoreTime>) {
     coder.field(item.wall);
   } else if constexpr (std::is_same_v<I, Request>) {
@@ -488,7 +491,7 @@ bool has_item(const Message& message) {
 bool asks_about_lease(const Message& message) { return has_item<Join, Renew, Leave>(message); }
 
 bool answers_about_lease(const Message& message) {
-  return has_item<Joined, JoinRefused, Renewed, Left, Lost, Denied>(message);
+  return has_item<Joined, JoinRefused, Renewed, Withheld, Left, Lost, Denied>(message);
 }
 
 void Outbox::add(const Item& item) {
@@ -574,6 +577,7 @@ std::string to_string(const Item& item) {
     std::string operator()(const Renew&) { return "renew"; }
     std::string operator()(const Working&) { return "working"; }
     std::string operator()(const Stalled&) { return "stalled"; }
+    std::string operator()(const Withheld&) { return "withheld"; }
     std::string operator()(const StoreTime&) { return "store time"; }
     std::string operator()(const Figures&) { return "figures"; }
     std::string operator()(const FiguresWanted&) { return "figures wanted"; }

@@ -55,8 +55,10 @@ struct Renew {
 struct Working {
   friend bool operator==(const Working&, const Working&) = default;
 };
-// Goes with a renewal while the mount keeps another waiting, and misses a part of the pool.
+// Precedes a renewal while the store, or a part of it, does not answer the mount.
 struct Stalled {
+  Duration silence{};
+  bool is_wanted = false;  // A lock server keeps repeating a revoke.
   friend bool operator==(const Stalled&, const Stalled&) = default;
 };
 // The store's time as a mount knows it. It precedes the renewals in a new epoch, until one of them
@@ -200,6 +202,10 @@ struct Renewed {
   WallTime wall{};
   friend bool operator==(const Renewed&, const Renewed&) = default;
 };
+// The answer to a stalled mount's renewal, if the store answers the coordinator. It renews nothing.
+struct Withheld {
+  friend bool operator==(const Withheld&, const Withheld&) = default;
+};
 // The lock servers, or their groups, have changed.
 struct Rejoin {
   Layout layout;
@@ -308,7 +314,7 @@ using Item = std::variant<Join, Renew, Leave, Abandon, Request, Release, Keep, R
                           Joined, JoinRefused, Renewed, Rejoin, Lost, Left, Grant, Refused, Revoke,
                           ReportReceived, Ready, FileLockAnswer, Named, Ping, Unreachable, Serve,
                           Evict, Pong, MembershipList, Removed, RolledBack, Working, Denied,
-                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled>;
+                          Figures, FiguresWanted, Evicted, Recall, StoreTime, Stalled, Withheld>;
 
 // Whether an item has any field of dirty transfer set.
 inline bool concerns_deltas(const Request& request) { return request.takes_delta || request.delta; }

@@ -22,7 +22,7 @@ constexpr std::size_t checksum_size = 8;
 constexpr std::uint8_t flag_server = 1;
 constexpr std::uint8_t flag_in_process = 2;
 constexpr std::uint8_t flag_read_only = 4;
-constexpr std::uint8_t flag_provisional = 1, flag_unheard = 2, flag_misses_disk = 4;
+constexpr std::uint8_t flag_provisional = 1, flag_misses_disk = 4;
 
 Error corrupt(const std::string& why) {
   return Error{Errc::corrupt, absl::StrCat("register view: ", why)};
@@ -144,7 +144,7 @@ Bytes encode_view(const View& view) {
     writer.put(view.coordinator.lease);
     writer.put(view.coordinator.beat);
     writer.put(static_cast<std::uint8_t>((view.coordinator.is_provisional ? flag_provisional : 0) |
-                                         (view.coordinator.is_unheard ? flag_unheard : 0) |
+
                                          (view.coordinator.misses_disk ? flag_misses_disk : 0)));
     writer.put_text(view.coordinator.address);
   }
@@ -200,7 +200,6 @@ Result<View> decode_view(ByteView bytes) {
     view.coordinator.beat = reader.get<WallTime>();
     const auto flags = reader.get<std::uint8_t>();
     view.coordinator.is_provisional = (flags & flag_provisional) != 0;
-    view.coordinator.is_unheard = (flags & flag_unheard) != 0;
     view.coordinator.misses_disk = (flags & flag_misses_disk) != 0;
     view.coordinator.address = reader.get_text();
   }

@@ -67,9 +67,7 @@ struct Coordinator {
   WallTime beat{};      // the store's time at its last change of the view
   bool is_provisional = false;  // started by a mount; a `plumeria lockd` takes over from it
   LeaseNumber lease{};          // its own, which names its term; none: it has resigned
-  // With either of these it offers its place (docs/protocol.md, "Election", rule 11).
-  bool is_unheard = false;   // Most of the clerks that may write are silent, or there are none.
-  bool misses_disk = false;  // A part of the disk does not answer it.
+  bool misses_disk = false;     // It cannot fence, so that a challenger which can may take over.
 
   friend bool operator==(const Coordinator&, const Coordinator&) = default;
 };

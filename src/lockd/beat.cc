@@ -43,7 +43,6 @@ Task<void> Beat::write() {
   const auto renewals = std::exchange(waiting_, {});
   Term::Change set_flags = [this](lock::View& next) {
     if (next.coordinator.lease == LeaseNumber::none) return;  // It has just resigned.
-    next.coordinator.is_unheard = is_unheard_;
     next.coordinator.misses_disk = misses_disk_;
   };
   const Status written = co_await term_.change(std::move(set_flags));

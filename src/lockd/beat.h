@@ -33,12 +33,11 @@ class Beat {
 
   // Beats until the term is over. Requires: the term has just been won.
   void start();
-  // From the next beat on, the view has these flags of lock::Coordinator.
-  void publish(bool is_unheard, bool misses_disk) {
-    is_unheard_ = is_unheard;
-    misses_disk_ = misses_disk;
-  }
+  // From the next beat on, the view has this flag of lock::Coordinator.
+  void publish(bool misses_disk) { misses_disk_ = misses_disk; }
   bool says_it_misses_disk() const { return misses_disk_; }
+  // How long the beat in flight has taken so far.
+  Duration age() const { return is_writing_ ? world_.clock.now() - begun_at_ : Duration(); }
   // Beats soon, and then confirms the renewal.
   void confirm(LeaseNumber lease, TimePoint sent);
   // Whether a beat has succeeded within a quarter of a lease duration. If not, this process may be
@@ -56,7 +55,7 @@ class Beat {
   absl::btree_map<LeaseNumber, TimePoint> waiting_;  // for the next beat: each lease's newest
   TimePoint begun_at_{}, succeeded_at_{};
   bool is_writing_ = false, is_failing_ = false;
-  bool is_unheard_ = false, misses_disk_ = false;
+  bool misses_disk_ = false;
   Alarm alarm_;
 };
 

@@ -23,8 +23,12 @@ Election::Verdict Election::saw(TimePoint now, const Sighting& sighting, bool is
   const bool is_vacant = !sighting.has_coordinator() ||
                          options_.stalled_version == sighting.version ||
                          watch_.stillness() >= stillness_to_claim(view.lease_duration);
-  const bool is_offered = view.coordinator.is_unheard || view.coordinator.misses_disk;
-  if (is_vacant || (is_offered && options_.unfit_epoch == raw(view.epoch))) return Verdict::claim;
+  if (is_vacant) return Verdict::claim;
+  if (options_.challenged_term) {
+    const bool goes_on = options_.challenged_term == raw(view.coordinator.lease) &&
+                         watch_.term_age() < view.lease_duration;
+    return goes_on ? Verdict::wait : Verdict::withdraw;
+  }
   if (options_.is_provisional) return watch_.has_moved() ? Verdict::withdraw : Verdict::wait;
   // A candidate that some clerk cannot reach must not replace a coordinator that works.
   return view.coordinator.is_provisional && is_reachable ? Verdict::claim : Verdict::wait;

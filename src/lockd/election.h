@@ -21,8 +21,6 @@ constexpr Duration look_interval(Duration lease) { return std::min<Duration>(lea
 // How long the view must stand still before a candidate claims it, and before a mount starts one.
 constexpr Duration stillness_to_claim(Duration lease) { return lease / 5; }
 constexpr Duration stillness_to_start_candidate(Duration lease) { return lease / 4; }
-// After this time without a renewal, a coordinator counts a clerk as silent.
-constexpr Duration silence_of_a_clerk(Duration lease) { return lease * 2 / 5; }
 
 // A running candidate wins before any mount starts another, however their readings fall.
 static_assert(stillness_to_claim(10s) + 2 * look_interval(10s) < stillness_to_start_candidate(10s));
@@ -64,7 +62,7 @@ class Election {
   // As in serve::CandidateOptions.
   struct Options {
     bool is_provisional = false;
-    std::optional<std::uint64_t> stalled_version, unfit_epoch;
+    std::optional<std::uint64_t> stalled_version, challenged_term;
   };
   enum class Verdict {
     wait,

@@ -56,6 +56,24 @@ std::vector<FileLockTable::Owner> FileLockTable::blockers(LeaseNumber from,
   return owners;
 }
 
+void FileLockTable::count_conflicts(LeaseNumber from, const FileLock& lock) {
+  for (const Owner owner : blockers(from, lock)) {
+    if (owner.lease != from) ++clients_[owner.lease].conflicts;
+  }
+}
+
+std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
+  const auto client = clients_.find(lease);
+  return client == clients_.end() ? 0 : client->second.conflicts;
+}
+
+bool FileLockTable::keeps_waiting(LeaseNumber lease) const {
+  return std::ranges::any_of(waiting_, [&](const Waiting& one) {
+    return one.lease != lease &&
+           std::ranges::count(blockers(one.lease, one.lock), lease, &Owner::lease) > 0;
+  });
+}
+
 // Whether an owner that this call would wait for is waiting, directly or not, for the caller.
 bool FileLockTable::would_deadlock(LeaseNumber from, const FileLock& lock) const {
   const Owner self{from, lock.owner};
@@ -115,6 +133,7 @@ void FileLockTable::call(LeaseNumber from, const lock::FileLockCall& call, Answe
           call.lock.mode == Mode::none ? own(from, call.lock) : conflicting(from, call.lock);
       if (found != nullptr) {
         answer.lock = *found;
+        count_conflicts(from, call.lock);
       } else {
         answer.lock.mode = Mode::none;
       }
@@ -144,6 +163,7 @@ void FileLockTable::set(LeaseNumber from, const lock::FileLockCall& call, Answer
     return;
   }
   if (!call.wait) {
+    count_conflicts(from, lock);
     answer.result = FileLockResult::again;
   } else if (!lock.is_flock && would_deadlock(from, lock)) {
     answer.result = FileLockResult::deadlock;

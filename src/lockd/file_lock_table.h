@@ -47,6 +47,11 @@ class FileLockTable {
   std::vector<Party> holders(std::uint64_t inode, std::size_t count) const;
   std::vector<Party> waiters(std::uint64_t inode, std::size_t count) const;
 
+  // Whether a call of another lease waits for a lock of this one.
+  bool keeps_waiting(LeaseNumber lease) const;
+  // A counter that grows with each call of another lease that finds a lock of this one in its way.
+  std::uint64_t conflicts_with(LeaseNumber lease) const;
+
   std::uint64_t locks() const;
   std::uint64_t waiting() const { return waiting_.size(); }
   void check_invariants() const;
@@ -73,12 +78,14 @@ class FileLockTable {
     CallNumber done_below{}, answered_last{};
     std::map<CallNumber, lock::FileLockAnswer> answered;  // kept for retries
     std::set<CallNumber> waiting;
+    std::uint64_t conflicts = 0;
   };
 
   static File file_of(const FileLock& lock) { return {lock.inode, lock.is_flock}; }
   const FileLock* conflicting(LeaseNumber from, const FileLock& lock) const;
   const FileLock* own(LeaseNumber from, const FileLock& lock) const;
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
+  void count_conflicts(LeaseNumber from, const FileLock& lock);
   bool would_deadlock(LeaseNumber from, const FileLock& lock) const;
   void change(LeaseNumber from, const FileLock& lock);
   void set(LeaseNumber from, const lock::FileLockCall& call, Answers& out);

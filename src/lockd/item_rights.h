@@ -28,8 +28,7 @@ class ItemRights {
   bool operator()(const lock::Unreachable&) const { return may(Right::inquire); }
   // It suspends the revoke deadline of all mounts.
   bool operator()(const lock::Working&) const { return may(Right::write); }
-  // It makes the coordinator read in every placement group.
-  bool operator()(const lock::Stalled&) const { return may(Right::write); }
+  bool operator()(const lock::Stalled&) const { return may(Right::read); }
   // It moves the time stamps of all mounts.
   bool operator()(const lock::StoreTime&) const { return may(Right::write); }
   bool operator()(const lock::Figures&) const { return may(Right::read); }
@@ -62,6 +61,7 @@ class ItemRights {
   bool operator()(const lock::JoinRefused&) const { return false; }
   bool operator()(const lock::Denied&) const { return false; }
   bool operator()(const lock::Renewed&) const { return false; }
+  bool operator()(const lock::Withheld&) const { return false; }
   bool operator()(const lock::Rejoin&) const { return false; }
   bool operator()(const lock::Lost&) const { return false; }
   bool operator()(const lock::Left&) const { return false; }

@@ -22,6 +22,7 @@ namespace {
 constexpr std::size_t endings_max = 1000;  // remembered reasons of leases that are over
 constexpr std::size_t deaths_max = 100;
 constexpr Duration grace = 10s;  // several times the interval between calls of evict()
+constexpr Duration probe_interval = 10s;
 
 // Errc::no_space if `who` cannot have another lease.
 Status check_lease_quota(const View& view, const Identity& who) {
@@ -56,8 +57,7 @@ Leases::Leases(World world, const LockServerOptions& options, const net::Transpo
       beat_(
           world, term, options.lease_duration,
           {.confirmed = [this](LeaseNumber lease, TimePoint sent) { answer_renewal(lease, sent); },
-           .gap_ended = [this] { beat_resumed(); }}),
-      probe_(world, disk, term, options.revoke_deadline / 6) {}
+           .gap_ended = [this] { beat_resumed(); }}) {}
 
 // ---- Life ----
 
@@ -70,8 +70,6 @@ void Leases::inherit() {
       groups_.add(record.lease, /*dying=*/false);
       groups_.set_owner(record.lease, record.owner, record.is_read_only);
       unadmitted_.insert(record.lease);
-      // An outage for all may have ended the former term.
-      stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
     } else {
       rarely<"lock server: a death is continued after a restart">();
       table_.inherited_dying(record.lease);
@@ -216,11 +214,7 @@ void Leases::renew(LeaseNumber lease, const lock::Renew& renew) {
   if (const auto order = orders_.find(lease); order != orders_.end()) {
     return groups_.send(lease, lock::Evicted{order->second});  // The first one may have been lost.
   }
-  if (options_.lease_duration - left(lease) < lock::renew_after(terms()) / 2) {
-    repeating_.try_emplace(lease, world_.clock.now());
-  } else {
-    repeating_.erase(lease);
-  }
+  if (withholds_renewal(lease)) return groups_.send(lease, lock::Withheld{});
   if (!table_.renew(world_.clock.now(), lease)) return;
   if (term_.is_elected() && !planted(Fault::renewal_answered_from_memory)) {
     beat_.confirm(lease, renew.sent);
@@ -242,55 +236,71 @@ void Leases::beat_resumed() {
   log_warning("coordinator: it could not write the view; every lease gets a full duration");
   was_stopped();
   groups_.was_stopped();
-  stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
 }
 
-// On a tie the coordinator stays. A read-only lease has no say, because it is not trusted.
-bool Leases::is_unheard() const {
-  std::size_t heard = 0, silent = 0;
-  for (const LeaseRecord& record : term_.view().leases) {
-    if (!live(record.lease) || record.is_read_only || is_evicted(record.lease)) continue;
-    const Duration silence = options_.lease_duration - left(record.lease);
-    const auto since = repeating_.find(record.lease);
-    const bool is_deaf =
-        since != repeating_.end() &&
-        world_.clock.now() - silence - since->second >= options_.lease_duration / 12;
-    ++(silence < silence_of_a_clerk(options_.lease_duration) && !is_deaf ? heard : silent);
+// ---- A store that does not answer (docs/protocol.md, "A mount without its store") ----
+
+Duration Leases::store_silence() const {
+  return std::max(beat_.age(), options_.prober != nullptr ? options_.prober->age() : Duration());
+}
+
+Duration Leases::store_silence(LeaseNumber lease) const {
+  const auto stall = stalls_.find(lease);
+  if (stall == stalls_.end()) return {};
+  const bool is_recent = world_.clock.now() - stall->second.told_at < options_.lease_duration / 2;
+  return is_recent ? stall->second.told.silence : Duration();
+}
+
+void Leases::watch_store() {
+  if (options_.prober == nullptr) return;
+  const Duration lease = options_.lease_duration;
+  options_.prober->start(stalls_.empty() ? probe_interval : std::min(probe_interval, lease / 4));
+  const bool hangs = store_silence() > std::clamp<Duration>(lease / 5, 1s, 2s);
+  if (hangs) {
+    spare_mounts_for(options_.revoke_deadline);
+    // After an outage for all, some mounts take longer to connect again than this process.
+    stalls_count_from_ = world_.clock.now() + std::max(lease, grace);
   }
-  return heard == 0 || silent > heard;
-}
-
-void Leases::publish_fitness() {
-  if (probe_.hangs() && !beat_.says_it_misses_disk()) {
+  if (hangs && !beat_.says_it_misses_disk()) {
     log_warning(
-        "coordinator: a part of the pool does not answer this machine; see `ceph health detail`, "
-        "and check the network. A mount that reaches all of it may take over");
+        "coordinator: a part of Ceph does not answer this machine; see `ceph health detail`, "
+        "and check the network. A machine that reaches all of it will take over");
   }
-  if (!beat_.is_recent() || !is_unheard()) {
-    unheard_since_.reset();
-  } else if (!unheard_since_) {
-    unheard_since_ = world_.clock.now();
-  }
-  beat_.publish(unheard_since_.has_value(), probe_.hangs());
+  beat_.publish(hangs || cannot_fence_);
 }
 
-// The mount is to blame only if the whole disk keeps answering this server meanwhile. After an
-// outage for all it gets time to connect again.
-void Leases::stalled(LeaseNumber lease) {
-  if (!term_.is_elected()) return;
-  const TimePoint now = world_.clock.now();
-  const Duration timeout = options_.lease_duration * 9 / 20;  // just short of two renewals
-  Stall& stall = stalls_.try_emplace(lease, Stall{now, now}).first->second;
-  const bool is_spared =
-      probe_.age() > timeout / 4 || !beat_.is_recent() || now < stalls_count_from_;
-  if (is_spared || now - stall.last > timeout) stall.first = now;
-  stall.last = now;
-  probe_.start();
-  const std::string why = "it keeps others waiting, and cannot reach all of the pool";
-  if (now - stall.first < timeout || !table_.evict(lease, why)) return;
-  rarely<"lock server: a mount that misses the disk is evicted">();
-  log_warning(absl::StrCat(term_.describe(lease), " is evicted, and will not be renewed: ", why));
+void Leases::stalled(LeaseNumber lease, const lock::Stalled& stalled) {
+  const auto [entry, is_new] = stalls_.try_emplace(lease);
+  Stall& stall = entry->second;
+  if (is_new) stall.earlier_conflicts = groups_.file_locks().conflicts_with(lease);
+  stall.told = stalled;
+  stall.told_at = world_.clock.now();
+  stall.precedes_renewal = true;
+  watch_store();
 }
+
+bool Leases::withholds_renewal(LeaseNumber lease) {
+  const auto stall = stalls_.find(lease);
+  if (stall == stalls_.end() || planted(Fault::stalled_mount_renewed)) return false;
+  if (std::exchange(stall->second.precedes_renewal, false)) {
+    return world_.clock.now() >= stalls_count_from_;
+  }
+  stalls_.erase(stall);
+  return false;
+}
+
+// Whether the mount keeps somebody waiting, and the whole store has answered this server since it
+// stopped answering the mount.
+bool Leases::is_to_blame(LeaseNumber stalled) const {
+  const Stall& stall = stalls_.at(stalled);
+  const TimePoint since = stall.told_at - std::min(stall.told.silence, options_.lease_duration / 2);
+  if (options_.prober != nullptr && options_.prober->reached_at() < since) return false;
+  const FileLockTable& file_locks = groups_.file_locks();
+  return stall.told.is_wanted || file_locks.keeps_waiting(stalled) ||
+         file_locks.conflicts_with(stalled) != stall.earlier_conflicts;
+}
+
+// ---- Eviction ----
 
 // All mounts are spared, because any of them may be waiting for a lock of the one that works.
 void Leases::working() { spare_mounts_for(options_.lease_duration / 2 + grace); }
@@ -315,7 +325,9 @@ bool Leases::is_in_grace_period(LeaseNumber lease) {
   late.last_told = now;
   const bool another_fails = std::ranges::any_of(term_.view().leases, [&](const auto& other) {
     const bool counts = other.slot != lock::no_slot || (other.is_read_only && !record.is_read_only);
-    return other.lease != lease && counts && table_.is_failing(now, other.lease);
+    // A stalled mount that is still live after its time keeps nobody waiting.
+    const bool is_dormant = live(other.lease) && left(other.lease) == Duration();
+    return other.lease != lease && counts && !is_dormant && table_.is_failing(now, other.lease);
   });
   if (another_fails) late.grace_period_end = std::max(late.grace_period_end, now + grace);
   return now < std::max(late.grace_period_end, mounts_spared_until_);
@@ -336,18 +348,18 @@ void Leases::evict_by_order(LeaseNumber lease, std::string why) {
 // ---- Death ----
 
 void Leases::tick() {
-  if (term_.is_elected()) {
-    probe_.tick();
-    if (probe_.hangs()) {
-      spare_mounts_for(options_.revoke_deadline);
-      stalls_count_from_ = world_.clock.now() + options_.revoke_deadline / 2;
+  watch_store();
+  if (term_.is_elected() && !beat_.is_recent()) return;
+  const TimePoint now = world_.clock.now();
+  const Duration delay = now < expiries_delayed_until_ ? expiry_delay() : Duration();
+  for (const LeaseTable::Due& due : table_.due(now - delay)) {
+    if (is_evicted(due.lease) || store_silence(due.lease) == Duration()) {
+      end(due.lease, due.why);
+    } else if (is_to_blame(due.lease)) {
+      rarely<"lock server: a mount that has lost the store loses its lease">();
+      end(due.lease, "it cannot reach the store, and keeps others waiting");
     }
-    publish_fitness();
-    // The silent clerks get the time to elect a successor.
-    const TimePoint lately = world_.clock.now() - silence_of_a_clerk(options_.lease_duration);
-    if (!beat_.is_recent() || unheard_since_ > lately) return;
   }
-  for (const LeaseTable::Due& due : table_.due(world_.clock.now())) end(due.lease, due.why);
 }
 
 // The order of death: docs/protocol.md, "The view".
@@ -426,6 +438,7 @@ Task<void> Leases::bury(LeaseNumber lease) {
         break;
     }
     Status status = co_await doing;
+    if (step == Step::fence) cannot_fence_ = !status && status.error().code == Errc::access;
     if (status) {
       step = static_cast<Step>(static_cast<int>(step) + 1);
       pause = retry_first;
@@ -511,7 +524,6 @@ void Leases::drop(LeaseNumber lease) {
   stuck_.erase(lease);
   late_.erase(lease);
   stalls_.erase(lease);
-  repeating_.erase(lease);
   orders_.erase(lease);
   table_.gone(lease);
   groups_.gone(lease);

@@ -27,7 +27,6 @@
 #include "lock/messages.h"
 #include "lock/view.h"
 #include "lockd/beat.h"
-#include "lockd/disk_probe.h"
 #include "lockd/groups.h"
 #include "lockd/lease_table.h"
 #include "lockd/members.h"
@@ -51,7 +50,7 @@ class Leases {
   void join(net::PeerId from, const lock::Join& join);
   void renew(LeaseNumber lease, const lock::Renew& renew);
   void working();
-  void stalled(LeaseNumber lease);
+  void stalled(LeaseNumber lease, const lock::Stalled& stalled);
   void leave(LeaseNumber lease);
   // Ends a lease that has expired or was abandoned, and starts its recovery.
   void end(LeaseNumber lease, std::string why);
@@ -75,6 +74,10 @@ class Leases {
 
   // As in LockServer.
   bool is_idle() const { return joining_.empty() && table_.size() == stuck_.size(); }
+  bool cannot_fence() const { return cannot_fence_; }
+  void delay_expiries() { expiries_delayed_until_ = world_.clock.now() + expiry_delay(); }
+  Duration store_silence() const;
+  Duration store_silence(LeaseNumber lease) const;
   bool live(LeaseNumber lease) const { return table_.live(lease); }
   Duration left(LeaseNumber lease) const { return table_.left(world_.clock.now(), lease); }
   bool is_evicted(LeaseNumber lease) const { return table_.is_evicted(lease); }
@@ -90,8 +93,10 @@ class Leases {
   Task<void> fence_predecessors();
   void answer_renewal(LeaseNumber lease, TimePoint sent);
   void beat_resumed();
-  bool is_unheard() const;
-  void publish_fitness();
+  Duration expiry_delay() const { return options_.lease_duration / 3; }
+  void watch_store();
+  bool withholds_renewal(LeaseNumber lease);
+  bool is_to_blame(LeaseNumber stalled) const;
   void spare_mounts_for(Duration duration);
   bool is_in_grace_period(LeaseNumber lease);
   void die(LeaseNumber lease);
@@ -114,8 +119,7 @@ class Leases {
   Members& members_;
   Callback rearm_;
   LeaseTable table_;
-  Beat beat_;        // used only in an elected term
-  DiskProbe probe_;  // used only in an elected term
+  Beat beat_;  // used only in an elected term
   TimePoint mounts_spared_until_ = TimePoint::min();
   absl::btree_set<LeaseNumber> stuck_;  // dying, and the last attempt to go on with that has failed
   absl::btree_set<std::uint64_t> joining_;             // instances
@@ -126,14 +130,15 @@ class Leases {
     TimePoint last_told{}, grace_period_end{};
   };
   absl::btree_map<LeaseNumber, Late> late_;
-  // Since when each clerk has been repeating its renewal, because no answer gets through.
-  absl::btree_map<LeaseNumber, TimePoint> repeating_;
-  std::optional<TimePoint> unheard_since_;
   struct Stall {
-    TimePoint first{}, last{};  // reports, between which the disk has answered this server
+    lock::Stalled told;
+    TimePoint told_at{};
+    bool precedes_renewal = false;
+    std::uint64_t earlier_conflicts = 0;  // FileLockTable::conflicts_with() at its beginning
   };
   absl::btree_map<LeaseNumber, Stall> stalls_;
-  TimePoint stalls_count_from_ = TimePoint::min();
+  TimePoint stalls_count_from_ = TimePoint::min(), expiries_delayed_until_ = TimePoint::min();
+  bool cannot_fence_ = false;
   absl::btree_map<LeaseNumber, std::string> orders_;  // the reasons given to evict_by_order()
   std::deque<stats::Death> deaths_;
   std::uint64_t expired_ = 0, recovered_ = 0;

@@ -170,8 +170,8 @@ void LockServer::State::receive_item(PeerId from, const lock::Header& header,
     term.store_clock().inherit(time->wall);
   } else if (std::get_if<lock::Working>(&item) != nullptr) {
     leases.working();
-  } else if (std::get_if<lock::Stalled>(&item) != nullptr) {
-    leases.stalled(lease);
+  } else if (const auto* stalled = std::get_if<lock::Stalled>(&item)) {
+    leases.stalled(lease, *stalled);
   } else if (const auto* report = std::get_if<lock::Figures>(&item)) {
     figures[lease] = {report->encoded, world.clock.now()};
   } else if (std::get_if<lock::Leave>(&item) != nullptr) {
@@ -264,6 +264,8 @@ LeaseNumber LockServer::own_lease() const { return state_->term.own_lease(); }
 const View& LockServer::view() const { return state_->term.view(); }
 bool LockServer::is_over() const { return state_->term.is_over(); }
 bool LockServer::is_idle() const { return state_->leases.is_idle(); }
+bool LockServer::cannot_fence() const { return state_->leases.cannot_fence(); }
+void LockServer::delay_expiries() { state_->leases.delay_expiries(); }
 
 std::vector<std::uint32_t> LockServer::slots_in_use() const {
   std::vector<std::uint32_t> slots;
@@ -345,6 +347,7 @@ LockServerStatus LockServer::status() const {
     lease.certificate = s.transport.identity(s.groups.peer_of(record.lease)).certificate;
     lease.is_evicted = s.leases.is_evicted(record.lease);
     lease.is_overdue = s.leases.live(record.lease) && lease.left < s.options.lease_duration / 2;
+    lease.store_silence = s.leases.store_silence(record.lease);
     status.leases.push_back(std::move(lease));
   }
   status.locks = s.groups.locks().locks();
@@ -361,6 +364,7 @@ LockServerStatus LockServer::status() const {
     const auto member = members.find(layout.servers[i].instance);
     if (member != members.end()) server.locks = member->second.said.locks;
   }
+  status.store_silence = s.leases.store_silence();
   status.revoked = s.revocations.all();
   status.expired = s.leases.expired();
   status.recovered = s.leases.recovered();

@@ -23,6 +23,7 @@
 #include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
+#include "disk/prober.h"
 #include "lock/layout.h"
 #include "lock/lease.h"
 #include "lock/store_history.h"
@@ -55,6 +56,8 @@ struct LockServerOptions {
   // The history of the disk, which outlives the server. If null, no client is refused for its
   // position.
   const lock::StoreHistory* history = nullptr;
+  // Runs VirtualDisk::probe_fence(), and outlives the server. Null if the disk is in this process.
+  disk::Prober* prober = nullptr;
 };
 
 // What a process publishes about itself if it wins an election.
@@ -76,6 +79,7 @@ struct LeaseStatus {
   CertificateId certificate{};  // with which its clerk is connected now, if any
   bool is_evicted = false;      // It is live, but no longer renewed.
   bool is_overdue = false;      // It is live, but has not been renewed for half of its time.
+  Duration store_silence{};     // as its mount has told with its last renewal
 };
 // The last lock::Figures of a mount.
 struct ReportedFigures {
@@ -96,6 +100,7 @@ struct LockServerStatus {
   std::vector<CertificateId> revoked;
   std::vector<stats::Death> deaths;  // the last ones of this term, the newest last
   std::uint64_t locks = 0, waiting = 0, grants = 0, revokes = 0, expired = 0, recovered = 0;
+  Duration store_silence{};  // for which the store, or a part of it, has not answered this server
 };
 
 class LockServer {
@@ -140,6 +145,11 @@ class LockServer {
   bool is_over() const;
   // Whether no clerk has a live lease, and every recovery has ended or keeps failing.
   bool is_idle() const;
+  // Whether the store has refused the last fence that this server has tried.
+  bool cannot_fence() const;
+  // For a third of a lease duration, leases expire that much later. Their clerks may be about to
+  // elect a coordinator that they reach.
+  void delay_expiries();
 
   // Stops serving, and ends the server's own lease. An elected coordinator first resigns, so that a
   // successor need not wait. When this returns, the server may be destroyed.

@@ -11,12 +11,14 @@
 #include "disk/disk.h"
 #include "disk/unflushed.h"
 #include "disk/write_and_flush.h"
+#include "mount/store_watch.h"
 
 namespace plumeria::mount {
 
 class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
  public:
-  explicit CountingDisk(disk::VirtualDisk& below) : below_(below) {}
+  CountingDisk(World world, disk::VirtualDisk& below) : below_(below), watch_(world, below) {}
+  StoreWatch& watch() { return watch_; }
   bool is_remote() const { return dynamic_cast<const disk::FlushesWrites*>(&below_) != nullptr; }
   std::uint64_t fenced() const { return fenced_; }
   // Called at each refusal, within the call that is refused.
@@ -30,7 +32,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   void log_is(disk::Segment segment) { log_ = segment; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
-    return below_.read(from, length);
+    return watch_.watched(below_.read(from, length));
   }
   Task<Status> write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                      disk::Durability durability) override {
@@ -90,19 +92,19 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     return noted(below_.preallocate(from, length, lease), from.segment, lease);
   }
   Task<Result<std::uint64_t>> allocated(disk::Segment segment) override {
-    return below_.allocated(segment);
+    return watch_.watched(below_.allocated(segment));
   }
   Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment,
                                                         std::uint64_t from) override {
-    return below_.next_extent(segment, from);
+    return watch_.watched(below_.next_extent(segment, from));
   }
   Task<Result<std::vector<disk::Segment>>> list_segments(disk::Segment first,
                                                          std::size_t limit) override {
-    return below_.list_segments(first, limit);
+    return watch_.watched(below_.list_segments(first, limit));
   }
   Task<Result<disk::Usage>> usage() override { return below_.usage(); }
   Task<Result<disk::Register>> read_register(std::string_view name) override {
-    return below_.read_register(name);
+    return watch_.watched(below_.read_register(name));
   }
   Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
                                              Bytes value, disk::LeaseNumber lease) override {
@@ -110,7 +112,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   }
   Task<Result<disk::SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                  disk::LeaseNumber lease) override {
-    return below_.create_snapshot(std::move(name), created, lease);
+    return watch_.watched(below_.create_snapshot(std::move(name), created, lease));
   }
   Task<Status> delete_snapshot(disk::SnapshotId id, disk::LeaseNumber lease) override {
     return counted(below_.delete_snapshot(id, lease), lease);
@@ -132,7 +134,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   static constexpr int tries_in_place = 3;
 
   Task<Status> needed(Task<Status> change) {
-    Status status = co_await change;
+    Status status = co_await watch_.watched(std::move(change));
     if (!status && on_failure_) on_failure_(status.error());
     co_return status;
   }
@@ -151,7 +153,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     co_return status;
   }
   Task<Status> counted(Task<Status> change, disk::LeaseNumber lease) {
-    Status status = co_await change;
+    Status status = co_await watch_.watched(std::move(change));
     if (!status && status.error().code == Errc::fenced) {
       ++fenced_;
       if (on_fenced_) on_fenced_(lease);
@@ -160,6 +162,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   }
 
   disk::VirtualDisk& below_;
+  StoreWatch watch_;
   std::function<void(disk::LeaseNumber)> on_fenced_;
   std::function<void(const Error&)> on_failure_;
   disk::Segment log_{};

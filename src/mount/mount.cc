@@ -3,7 +3,6 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <map>
 #include <optional>
 #include <set>
 
@@ -13,7 +12,6 @@
 #include "base/rare.h"
 #include "cache/block_cache.h"
 #include "clerk/file_ranges.h"
-#include "disk/prober.h"
 #include "disk/restore_mark.h"
 #include "fs/file_system.h"
 #include "fsck/scan/superblocks.h"
@@ -57,7 +55,7 @@ struct Mount::State : clerk::RevokeHandler {
   State(World w, disk::VirtualDisk& d, net::Transport& t, net::PeerId server, KernelCache& k,
         MountOptions o)
       : world(w),
-        disk(d),
+        disk(w, d),
         transport(t),
         lock_server(server),
         kernel(k),
@@ -101,15 +99,12 @@ struct Mount::State : clerk::RevokeHandler {
   std::uint64_t snapshot_calls = 0;     // in progress; they use `scope`
   Event snapshot_call_ended{world.executor};
   std::shared_ptr<bool> alive = std::make_shared<bool>(true);
-  std::map<LockName, TimePoint> revokes;  // in progress, and when each began
-  disk::Prober prober{world, disk};
   TaskScope tasks;
 
   Task<Result<std::unique_ptr<LeaseScope>>> new_scope(Duration timeout);
   void fenced(lock::LeaseNumber lease);
   void cannot_write(const Error& error);
   Task<Status> check_not_restored(lock::LeaseNumber lease);
-  bool is_stalled();
   void rolled_back();
   void evicted(const std::string& why);
   Task<void> end_evicted_lease();
@@ -148,7 +143,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   clerk_options.is_needed = [this](LockName name) { return is_needed(name); };
   clerk_options.seen_position = options.seen_position;
   clerk_options.progress = [this] { return disk.discard_progress(); };
-  clerk_options.is_stalled = [this] { return is_stalled(); };
+  clerk_options.store_silence = [this] { return disk.watch().silence(); };
   clerk_options.presence = fs::presence_lock;
   clerk_options.monitor = options.monitor;
   clerk_options.on_evicted = [this](const std::string& why) { evicted(why); };
@@ -158,6 +153,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   auto member = co_await fresh->clerk->join(timeout);
   if (!member) co_return fail(std::move(member).error());
   const lock::LeaseNumber lease = member->lease;
+  if (disk.is_remote()) disk.watch().start(member->lease_duration);
   CO_TRY_STATUS(co_await check_not_restored(lease));
   fresh->log = std::make_unique<wal::Log>(world, disk, member->slot, superblock.log_size, lease,
                                           options.trim_log_above);
@@ -235,18 +231,7 @@ Invalidation Mount::State::what_to_invalidate(fs::InodeNumber inode, Mode keep) 
   return what;
 }
 
-// A revoke that takes long is the occasion to probe the disk.
-bool Mount::State::is_stalled() {
-  if (!serving || options.is_read_only) return false;
-  const Duration late = scope->clerk->join_result().lease_duration / 10;
-  const auto is_late = [&](const auto& one) { return world.clock.now() - one.second >= late; };
-  if (std::ranges::none_of(revokes, is_late)) return false;
-  prober.start(late);
-  return prober.age() >= late;
-}
-
 void Mount::State::revoke_begins(LockName name, Mode) {
-  revokes.emplace(name, world.clock.now());
   if (name.lock_class == LockClass::inode) kernel.hold(fs::InodeNumber{name.number});
   if (!knows_file_system()) return;
   // A write that waits for a range is sent back like one that waits for the whole lock.
@@ -275,7 +260,6 @@ Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
 }
 
 void Mount::State::revoke_ended(LockName name, Mode) {
-  revokes.erase(name);
   if (name.lock_class == LockClass::inode) kernel.release(fs::InodeNumber{name.number});
   if (knows_file_system()) scope->file_system->locks_changed();
 }
@@ -285,8 +269,7 @@ bool Mount::State::may_take(LockName name) {
 }
 
 Task<void> Mount::State::suspended(TimePoint deadline) {
-  log_warning(
-      absl::StrCat(options.label, ": the lease cannot be renewed; waiting for the lock server"));
+  log_warning(absl::StrCat(options.label, ": the lease cannot be renewed; calls wait"));
   proxy.mapped_writes().set_nonblocking(true);
   (void)co_await kernel.invalidate_all(deadline);
 }
@@ -411,7 +394,6 @@ Task<void> Mount::State::end_scope() {
   earlier_losses_of_changes += scope->file_system->losses_noted();
   const lock::LeaseNumber lease = scope->clerk->join_result().lease;
   scope.reset();
-  revokes.clear();
   disk.forget(lease);
 }
 
@@ -554,6 +536,7 @@ Task<Status> Mount::stop() {
   // Nothing more is written. If this fails, the fence of the lease merely takes longer.
   if (status) (void)co_await state.disk.unbind(scope.clerk->join_result().lease);
   state.leaving = true;
+  state.disk.watch().stop();
   // Leaving cleanly tells the lock server that all of the log is in place, and nobody would replay
   // it. So after an error the lease is abandoned instead.
   if (!status && !scope.clerk->status().lost) {
@@ -637,6 +620,7 @@ MountStatus Mount::status() const {
   status.lost_paths = state_->lost_paths.last();
   status.rejoining = state_->rejoining;
   status.rolled_back = state_->is_rolled_back();
+  status.store_silence = state_->disk.watch().silence();
   status.fenced_writes = state_->disk.fenced();
   status.clerk.lost = state_->rejoining;  // Between two leases there is no clerk to ask.
   if (!state_->knows_file_system()) return status;

@@ -74,6 +74,7 @@ struct MountStatus {
   std::uint64_t fenced_writes = 0;      // writes that the disk refused because the lease was over
   bool rolled_back = false;  // the store has gone back in time, and nothing is served any more
   bool is_read_only = false;
+  Duration store_silence{};  // for which the store, or a part of it, has not been answering
 };
 
 struct Entry {

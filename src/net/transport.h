@@ -33,8 +33,8 @@ namespace plumeria::net {
 enum class PeerId : std::uint64_t { none = 0 };
 
 // Which part of the receiver a message is for.
-enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3 };
-constexpr std::size_t channels = 4;  // above the number of each
+enum class Channel : std::uint8_t { lock = 1, disk = 2, admin = 3, election = 4 };
+constexpr std::size_t channels = 5;  // above the number of each
 
 constexpr std::size_t message_size_max = (4u << 20) + 4096;
 

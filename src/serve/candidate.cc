@@ -14,6 +14,8 @@
 #include "base/number.h"
 #include "lockd/election.h"
 #include "lockd/term.h"
+#include "serve/ballot/challenger.h"
+#include "serve/ballot/incumbent.h"
 #include "serve/replayer.h"
 
 namespace plumeria::serve {
@@ -24,6 +26,7 @@ using lockd::Election;
 // How long a provisional coordinator stays without clerks, so that one command after another does
 // not start a new one each time.
 constexpr Duration provisional_idle_max = 1s;
+constexpr Duration stuck_after_min = 10s;
 
 bool is_beyond_retry(const Error& error) {
   return error.code == Errc::corrupt || error.code == Errc::version || error.code == Errc::access ||
@@ -47,6 +50,7 @@ class Membership {
   bool is_under(const lock::Coordinator& coordinator) const { return term_ == coordinator.lease; }
   // A member gets lock groups only when every clerk has reported to it.
   bool has_groups() const { return member_.status().groups > 0; }
+  bool is_cut_off() const { return !transport_.last_error(peer_).empty(); }
   lockd::Member& member() { return member_; }
 
  private:
@@ -69,6 +73,8 @@ struct Candidate::State : lockd::Recoverer {
   TimePoint now() const { return world.clock.now(); }
   Task<Status> run();
   Task<Result<bool>> stand();
+  Task<Election::Verdict> judge(Election& election, const lockd::Sighting& seen);
+  void watch_purpose();
   Status tolerate(const Error& error);
   void follow(const lock::Coordinator& coordinator);
   Task<Status> claim(std::uint64_t version);
@@ -83,15 +89,27 @@ struct Candidate::State : lockd::Recoverer {
   net::Transport& transport;
   const CandidateOptions options;
   Replayer replayer;
+  disk::Prober prober{world.clock, [this] { return disk.probe_fence(); }};
+  Electorate electorate{world, transport, [this](const lock::Vote& vote) {
+                          return is_serving && !lock_server->is_over() ? incumbent->poll_for(vote)
+                                                                       : lock::Poll();
+                        }};
+  std::optional<Challenger> challenger;
   std::optional<Membership> membership;
   std::unique_ptr<lockd::LockServer> lock_server;  // from a won claim to the end of that term
+  std::optional<Incumbent> incumbent;              // for as long as `lock_server`
   bool is_serving = false, is_stopping = false;
+  // It was asked to hand over, or could not fence. So it replaces no coordinator that it reaches.
+  bool has_stepped_aside = false;
+  TimePoint useful_at = now();
+  Alarm purpose{world.executor, [this] { watch_purpose(); }};
   std::string last_complaint;
   Event woken{world.executor};
   Alarm alarm{world.executor, [this] { woken.notify_all(); }};
 };
 
 Task<Status> Candidate::State::run() {
+  if (options.is_provisional && options.on_stuck) watch_purpose();
   for (;;) {
     const Result<bool> has_won = co_await stand();
     // If the coordinator does not answer, it notices by itself that the member is gone.
@@ -106,11 +124,18 @@ Task<Status> Candidate::State::run() {
   }
 }
 
+void Candidate::State::watch_purpose() {
+  const Duration lease = options.lease_duration;
+  if (is_serving && (!electorate.electors().empty() || prober.age() < lease)) useful_at = now();
+  if (now() - useful_at > std::max(2 * lease, stuck_after_min)) options.on_stuck();
+  purpose.set(now() + lease / 2);
+}
+
 // ---- The election ----
 
 // Returns true when this process has won, and false if it withdraws or is stopped.
 Task<Result<bool>> Candidate::State::stand() {
-  Election election({options.is_provisional, options.stalled_version, options.unfit_epoch});
+  Election election({options.is_provisional, options.stalled_version, options.challenged_term});
   Duration lease_duration = options.lease_duration;
   while (!is_stopping) {
     const Result<lockd::Sighting> seen = co_await lockd::read_view(disk);
@@ -118,7 +143,7 @@ Task<Result<bool>> Candidate::State::stand() {
     if (seen) {
       lease_duration = seen->lease_duration_or(options.lease_duration);
       follow(seen->view.coordinator);
-      const auto verdict = election.saw(now(), *seen, membership && membership->has_groups());
+      const auto verdict = co_await judge(election, *seen);
       if (verdict == Election::Verdict::withdraw) break;
       if (verdict == Election::Verdict::claim) {
         const Status claimed = co_await claim(seen->version);
@@ -131,6 +156,26 @@ Task<Result<bool>> Candidate::State::stand() {
     co_await pause(lockd::look_interval(lease_duration));
   }
   co_return false;
+}
+
+Task<Election::Verdict> Candidate::State::judge(Election& election, const lockd::Sighting& seen) {
+  const lock::Coordinator& coordinator = seen.view.coordinator;
+  useful_at = now();
+  const bool may_replace =
+      coordinator.is_provisional && membership && membership->has_groups() && !has_stepped_aside;
+  if (may_replace) prober.start(options.lease_duration / 4);
+  const bool can_fence = prober.reached_at() >= now() - options.lease_duration / 2;
+  const Election::Verdict verdict = election.saw(now(), seen, may_replace && can_fence);
+  if (verdict != Election::Verdict::wait || !(membership || options.challenged_term)) {
+    co_return verdict;
+  }
+  if (!challenger || challenger->term() != coordinator.lease) {
+    challenger.emplace(world, disk, prober, electorate, options, coordinator.lease);
+  }
+  const bool has_cause =
+      !membership || membership->is_cut_off() || (coordinator.misses_disk && !has_stepped_aside);
+  const bool has_won = co_await challenger->step(seen.view, has_cause);
+  co_return has_won ? Election::Verdict::claim : verdict;
 }
 
 Status Candidate::State::tolerate(const Error& error) {
@@ -155,7 +200,8 @@ void Candidate::State::follow(const lock::Coordinator& coordinator) {
 
 Task<Status> Candidate::State::claim(std::uint64_t version) {
   const lockd::LockServerOptions lock_options{.lease_duration = options.lease_duration,
-                                              .program_deadline = options.program_deadline};
+                                              .program_deadline = options.program_deadline,
+                                              .prober = &prober};
   auto server = std::make_unique<lockd::LockServer>(world, transport, disk, *this, lock_options);
   lockd::Candidacy candidacy{options.address, options.label, options.is_provisional};
   CO_TRY_STATUS(co_await server->claim(version, std::move(candidacy)));
@@ -171,10 +217,16 @@ Task<Status> Candidate::State::coordinate() {
                         options.address));
   if (planted(Fault::live_logs_replayed)) co_await replay_living_logs();
   lock_server->serve();
+  incumbent.emplace(world, disk, *lock_server, electorate, options);
   is_serving = true;
+  electorate.poll();
   co_await serve_while_needed();
   is_serving = false;
+  has_stepped_aside = incumbent->is_handing_over() || lock_server->cannot_fence();
+  electorate.poll();
   const Status ended = co_await lock_server->stop();
+  co_await incumbent->stop();
+  incumbent.reset();
   disk.forget(lock_server->own_lease());
   lock_server.reset();
   co_return ended;
@@ -184,7 +236,11 @@ Task<void> Candidate::State::serve_while_needed() {
   // The starter of a provisional coordinator must first find it, connect and join.
   TimePoint needed_until = now() + std::max(provisional_idle_max, options.lease_duration / 2);
   lock::LeaseNumber next_lease = lock_server->view().next_lease;
-  while (!is_stopping && !lock_server->is_over()) {
+  bool is_leaving = false;
+  while (!lock_server->is_over()) {
+    incumbent->tick();
+    if (is_stopping && !std::exchange(is_leaving, true)) incumbent->leave_machine();
+    if (is_stopping && !incumbent->is_handing_over()) break;
     const bool has_had_join = lock_server->view().next_lease != next_lease;
     next_lease = lock_server->view().next_lease;
     if (has_had_join || !lock_server->is_idle()) needed_until = now() + provisional_idle_max;
@@ -208,9 +264,8 @@ Task<Status> Candidate::State::recover(lock::LeaseNumber dead, std::uint32_t slo
   return replayer.recover(dead, slot, lock_server->own_lease(), was_alone);
 }
 
-// Returns early after stop().
+// Returns early at a call of stop().
 Task<void> Candidate::State::pause(Duration duration) {
-  if (is_stopping) co_return;
   alarm.set(now() + duration);
   co_await woken.next();
 }
@@ -227,6 +282,11 @@ Task<Status> Candidate::run() { return state_->run(); }
 void Candidate::stop() {
   state_->is_stopping = true;
   state_->woken.notify_all();
+}
+
+Status Candidate::hand_over(const std::string& to) {
+  CHECK(state_->is_serving);
+  return state_->incumbent->hand_over(to);
 }
 
 Candidate::Role Candidate::role() const {

@@ -1,15 +1,17 @@
 // A process that may become the coordinator of a store which every process reaches directly, as on
 // a pool (docs/protocol.md, "Election"). It watches the view, and claims the store when the
-// coordinator's beat has stopped. Then it serves leases and locks, and replays the logs of dead
-// mounts, until it is stopped or deposed.
+// coordinator's beat has stopped, or when it has won a ballot. Then it serves leases and locks, and
+// replays the logs of dead mounts, until it is stopped or deposed.
 //
 // Seams      Knows no operating system: the same code runs in simulated clusters.
 // Ownership  Borrows world, disk and transport, which outlive it. The transport listens at
-//            CandidateOptions::address, and has no other user of net::Channel::lock.
+//            CandidateOptions::address, and has no other user of the channels lock and election. A
+//            probe may outlast run(), so it is destroyed only when the executor has stopped.
 // Threads    The executor's.
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -19,12 +21,17 @@
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/geometry.h"
+#include "lock/ballot.h"
 #include "lockd/member.h"
 #include "lockd/server.h"
 #include "net/transport.h"
 #include "serve/server.h"
 
 namespace plumeria::serve {
+
+// How long a coordinator looks for a successor when its machine leaves, and at an administrator's
+// order.
+constexpr Duration hand_over_timeout = 5s, ordered_hand_over_timeout = 15s;
 
 struct CandidateOptions {
   std::string address;  // at which clerks reach this process; published in the view
@@ -40,8 +47,12 @@ struct CandidateOptions {
   // The starter has already seen the view stand still at this version of the register, so the
   // candidate may claim that version at once.
   std::optional<std::uint64_t> stalled_version;
-  // The coordinator of this epoch offers its place, and the starter may do better.
-  std::optional<std::uint64_t> unfit_epoch;
+  // The starter challenges the coordinator that has this lease.
+  std::optional<std::uint64_t> challenged_term;
+  lock::MachineId machine{};
+  // Called, perhaps repeatedly, when a provisional candidate has served nobody for a while, and
+  // cannot end in good order because the store does not answer. It is to end the process.
+  std::function<void()> on_stuck;
 };
 
 class Candidate {
@@ -57,8 +68,12 @@ class Candidate {
   // Returns after stop(), when a provisional candidate is not needed any more, or with an error
   // that no retry mends. A permanent candidate that is deposed stands again.
   Task<Status> run();
-  // Makes run() return. A coordinator resigns, so that a successor need not wait.
+  // Makes run() return. A coordinator hands over or resigns, so that nobody waits for its beat.
   void stop();
+  // Begins to hand the office over to a member or a mount. `to` is its host, its address or its
+  // label; empty: any. Errc::no_entry, with the choices, if there is none such.
+  // Requires: role() == Role::coordinator.
+  Status hand_over(const std::string& to);
 
   Role role() const;
   // Requires for both: role() == Role::coordinator. The reference is valid until the next wait.

@@ -14,6 +14,8 @@
 #include "lock/messages.h"
 #include "lockd/election.h"
 #include "lockd/term.h"
+#include "serve/ballot/voter.h"
+#include "serve/candidate.h"
 #include "serve/vacancy_watch.h"
 
 namespace plumeria::serve {
@@ -48,6 +50,10 @@ class Finder final : public CoordinatorFinder {
   PeerId coordinator() const override { return any_coordinator; }
   std::string address() const override { return followed_.address; }
   const lock::View& view() const override { return view_; }
+  Task<void> leave() override {
+    is_stopped_ = true;
+    return voter_.leave(hand_over_timeout);
+  }
   Task<void> stop() override {
     is_stopped_ = true;
     while (is_looking_) co_await looked_.next();
@@ -126,6 +132,7 @@ class Finder final : public CoordinatorFinder {
       return std::holds_alternative<lock::Figures>(item);
     };
     if (std::ranges::all_of(message->items, is_figures)) return;
+    if (lock::asks_about_lease(*message)) voter_.remind();
     watch_.sent(now(), message->header.lease, lock::asks_about_lease(*message));
     schedule();
   }
@@ -135,7 +142,19 @@ class Finder final : public CoordinatorFinder {
       const auto message = lock::decode_message(bytes, lock::Direction::from_server);
       is_about_lease = message && lock::answers_about_lease(*message);
     }
-    watch_.received(now(), is_about_lease);
+    watch_.received(is_about_lease);
+  }
+
+  void polled(const lock::Poll& poll) {
+    if (is_stopped_) return;
+    report(watch_.polled(now(), poll, prober_.reached_at()));
+    if (poll.misses_disk) prober_.start(view_.lease_duration / 2);
+  }
+  void report(const std::optional<Vacancy>& vacancy) {
+    if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
+  }
+  void look_now() {
+    if (!is_looking_ && !is_stopped_) tasks_.spawn(look());
   }
 
   void schedule() {
@@ -144,7 +163,7 @@ class Finder final : public CoordinatorFinder {
   void ring() {
     const TimePoint time = now();
     if (is_stopped_ || time < watch_.next_look(time, is_connected_)) return schedule();
-    tasks_.spawn(look());
+    look_now();
   }
 
   Task<void> look() {
@@ -157,16 +176,20 @@ class Finder final : public CoordinatorFinder {
       const bool is_gone = seen.error().code == Errc::not_a_store && !is_stopped_;
       if (is_gone && options_.on_store_gone) options_.on_store_gone(seen.error());
     } else if (!is_stopped_) {
-      const std::optional<Vacancy> vacancy =
-          watch_.saw(now(), *seen, {is_connected_, prober_.reached_at()});
-      if (seen->view.coordinator.misses_disk) prober_.start(options_.lease_duration / 2);
       view_ = seen->view;
       follow(*seen);
-      if (vacancy && options_.on_vacancy) options_.on_vacancy(*vacancy);
+      report(watch_.saw(now(), *seen, is_connected_));
+      if (watch_.is_out_of_reach()) co_await read_ballot();
     }
     is_looking_ = false;
     looked_.notify_all();
     schedule();
+  }
+
+  Task<void> read_ballot() {
+    const Result<disk::Register> stored = co_await disk_.read_register(lock::ballot_register);
+    if (!stored) co_return;
+    voter_.try_challengers(lock::decode_ballot(stored->value, followed_.lease).challengers);
   }
 
   // A new term gets a new connection even at the old address, which makes the clerk speak up.
@@ -185,10 +208,12 @@ class Finder final : public CoordinatorFinder {
     if (std::exchange(is_connected_, false)) {
       for (const User& user : users_) tell(user, any_coordinator, /*connected=*/false);
     }
-    if (found.address.empty()) return;
-    log_info(
-        absl::StrCat("the coordinator of epoch ", raw(seen.view.epoch), " is at ", found.address));
-    peer_ = transport_.connect(found.address);
+    if (!found.address.empty()) {
+      log_info(absl::StrCat("the coordinator of epoch ", raw(seen.view.epoch), " is at ",
+                            found.address));
+      peer_ = transport_.connect(found.address);
+    }
+    voter_.follow(peer_, seen.view.lease_duration);
   }
 
   World world_;
@@ -205,7 +230,12 @@ class Finder final : public CoordinatorFinder {
   TimePoint look_begun_at_{};
   Event looked_{world_.executor};
   Alarm alarm_{world_.executor, [this] { ring(); }};
-  disk::Prober prober_{world_, disk_};
+  disk::Prober prober_{world_.clock, [this] { return disk_.probe_fence(); }};
+  Voter voter_{world_,
+               transport_,
+               {options_.machine, options_.label},
+               {.polled = [this](const lock::Poll& poll) { polled(poll); },
+                .challenger_has_won = [this] { look_now(); }}};
   TaskScope tasks_;
 };
 

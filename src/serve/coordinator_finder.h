@@ -17,6 +17,7 @@
 #include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
+#include "lock/ballot.h"
 #include "lock/view.h"
 #include "net/transport.h"
 
@@ -25,7 +26,7 @@ namespace plumeria::serve {
 // Why a coordinator is needed. The members go into CandidateOptions as they are.
 struct Vacancy {
   std::optional<std::uint64_t> stalled_version;
-  std::optional<std::uint64_t> unfit_epoch;
+  std::optional<std::uint64_t> challenged_term;
 };
 
 struct FinderOptions {
@@ -35,6 +36,8 @@ struct FinderOptions {
   std::function<void(const Vacancy&)> on_vacancy;
   // Called each time that a read of the view finds the store removed. May be empty.
   std::function<void(const Error&)> on_store_gone;
+  lock::MachineId machine{};
+  std::string label;  // of a mount, whose candidates may be invited to take over; otherwise empty
 };
 
 class CoordinatorFinder : public net::Transport {
@@ -49,6 +52,9 @@ class CoordinatorFinder : public net::Transport {
   virtual std::string address() const = 0;
   // The view as it was last read. Its coordinator is the one that coordinator() stands for.
   virtual const lock::View& view() const = 0;
+  // To be called when the clerk has left. If that was the last on the machine of a provisional
+  // coordinator, it returns when that has handed over, within about serve::hand_over_timeout.
+  virtual Task<void> leave() = 0;
   // Returns when no read of the view is in flight any more.
   virtual Task<void> stop() = 0;
 };

@@ -1,15 +1,11 @@
 #include "serve/vacancy_watch.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/number.h"
 
 namespace plumeria::serve {
-namespace {
-
-constexpr std::uint32_t challenges_max = 3;
-
-}  // namespace
 
 void VacancyWatch::sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease) {
   lease_ = lease;
@@ -17,14 +13,10 @@ void VacancyWatch::sent(TimePoint now, lock::LeaseNumber lease, bool is_about_le
   if (is_about_lease) lease_asked_at_ = std::min(lease_asked_at_, now);
 }
 
-void VacancyWatch::received(TimePoint now, bool is_about_lease) {
-  heard_at_ = now;
-  asked_at_ = never;
-  if (!is_about_lease) return;
-  lease_asked_at_ = never;
-  // Only a term that has lasted gives the right back. Otherwise the two sides of a partition would
-  // take the store from each other for ever, and neither would get a lock.
-  if (now - term_seen_at_ > 2 * lease_duration_) challenges_ = 0;
+void VacancyWatch::received(bool is_about_lease) {
+  asked_at_ = unheard_since_ = never;
+  unheard_beats_ = challenges_ = 0;
+  if (is_about_lease) lease_asked_at_ = never;
 }
 
 TimePoint VacancyWatch::next_look(TimePoint now, bool is_connected) const {
@@ -36,38 +28,37 @@ TimePoint VacancyWatch::next_look(TimePoint now, bool is_connected) const {
 }
 
 std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& sighting,
-                                         Reach reach) {
+                                         bool is_connected) {
   const lock::View& view = sighting.view;
   lease_duration_ = sighting.lease_duration_or(lease_duration_);
   beat_.saw(now, sighting);
   has_many_leases_ = view.leases.size() > few_leases_max;
   if (view.coordinator.lease != term_) {
     term_ = view.coordinator.lease;
-    term_seen_at_ = heard_at_ = now;
-    misses_disk_since_ = never;
+    unheard_since_ = misses_disk_since_ = never;
+    challenged_at_ = TimePoint::min();
+    challenges_ = 0;
   }
-  if (now - looks_from_ > lease_duration_) misses_disk_since_ = better_since_ = never;
-  misses_disk_since_ = view.coordinator.misses_disk ? std::min(misses_disk_since_, now) : never;
-  better_since_ =
-      may_do_better(now, view.coordinator, reach) ? std::min(better_since_, now) : never;
-  // Clerks wait for different times, and those that have tried less often go first. A coordinator
-  // also gets the time to notice that the disk is back.
-  const std::uint64_t thousandths =
-      100 * challenges_ + random_ % 70 + (view.coordinator.is_unheard ? 0 : 250);
-  const Duration delay = lease_duration_ * static_cast<Duration::rep>(thousandths) / 1000;
-  const bool is_news = reported_epoch_ != view.epoch || now - reported_at_ >= lease_duration_ / 2;
+  // A join gets no answer while a fence hangs, so a newcomer judges by its connection.
+  const bool is_unheard =
+      !view.coordinator.address.empty() &&
+      (!is_connected || (lease_ != lock::LeaseNumber::none && awaits_lease_answer()));
+  const bool has_beaten = std::exchange(version_, sighting.version) != sighting.version;
+  unheard_beats_ = is_unheard && unheard_since_ != never ? unheard_beats_ + has_beaten : 0;
+  unheard_since_ = is_unheard ? std::min(unheard_since_, now) : never;
+  // Clerks wait for different times, so that they do not all write the ballot at once.
+  const Duration delay = lease_duration_ * static_cast<Duration::rep>(100 + random_ % 50) / 1000;
 
   std::optional<Vacancy> vacancy;
   if (!sighting.has_coordinator() ||
       beat_.stillness() >= lockd::stillness_to_start_candidate(lease_duration_)) {
-    if (is_news) vacancy = Vacancy{.stalled_version = sighting.version};
-  } else if (is_news && challenges_ < challenges_max && better_since_ <= now - delay) {
-    ++challenges_;
-    vacancy = Vacancy{.unfit_epoch = raw(view.epoch)};
-  }
-  if (vacancy) {
-    reported_epoch_ = view.epoch;
-    reported_at_ = now;
+    if (reported_epoch_ != view.epoch || now - reported_at_ >= lease_duration_ / 2) {
+      vacancy = Vacancy{.stalled_version = sighting.version};
+      reported_epoch_ = view.epoch;
+      reported_at_ = now;
+    }
+  } else if (is_out_of_reach() && now - unheard_since_ >= delay) {
+    vacancy = challenge(now, lease_duration_ * std::min(challenges_, 4) * 3 / 2);
   }
 
   // A candidate that has just been started is about to win, so it pays to look more often.
@@ -78,13 +69,23 @@ std::optional<Vacancy> VacancyWatch::saw(TimePoint now, const lockd::Sighting& s
   return vacancy;
 }
 
-// A join gets no answer while a fence hangs, so a newcomer judges by its connection.
-bool VacancyWatch::may_do_better(TimePoint now, const lock::Coordinator& coordinator,
-                                 Reach reach) const {
-  if (reach.whole_disk_at >= misses_disk_since_) return true;
-  if (!coordinator.is_unheard || (lease_ == lock::LeaseNumber::none && reach.is_connected))
-    return false;
-  return std::max(heard_at_, lease_asked_at_) <= now - lease_duration_ / 5;
+std::optional<Vacancy> VacancyWatch::polled(TimePoint now, const lock::Poll& poll,
+                                            TimePoint can_fence_at) {
+  if (now - std::exchange(polled_at_, now) > lease_duration_ / 2) misses_disk_since_ = never;
+  misses_disk_since_ = poll.misses_disk ? std::min(misses_disk_since_, now) : never;
+  if (poll.is_invitation) return challenge(now, lease_duration_ / 4);
+  // At the end of an outage for all, the flag outlasts the probes that it has caused.
+  const bool does_better =
+      can_fence_at >= std::max(misses_disk_since_, now - lease_duration_ / 2) &&
+      now - can_fence_at >= lease_duration_ / 5;
+  return does_better ? challenge(now, 2 * lease_duration_) : std::nullopt;
+}
+
+std::optional<Vacancy> VacancyWatch::challenge(TimePoint now, Duration pause) {
+  if (now < challenged_at_ + pause) return std::nullopt;
+  challenged_at_ = now;
+  ++challenges_;
+  return Vacancy{.challenged_term = raw(term_)};
 }
 
 }  // namespace plumeria::serve

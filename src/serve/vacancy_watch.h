@@ -27,24 +27,23 @@ class VacancyWatch {
 
   // The clerk has sent a message under `lease`, or the coordinator has sent one.
   void sent(TimePoint now, lock::LeaseNumber lease, bool is_about_lease);
-  void received(TimePoint now, bool is_about_lease);
+  void received(bool is_about_lease);
   bool awaits_lease_answer() const { return lease_asked_at_ != never; }
 
   // When the view is to be read next; TimePoint::max() if there is no reason to.
   TimePoint next_look(TimePoint now, bool is_connected) const;
-  // What this process reaches.
-  struct Reach {
-    bool is_connected = false;                   // to the coordinator
-    TimePoint whole_disk_at = TimePoint::min();  // see disk::Prober::reached_at()
-  };
-  // Takes a reading of the view. Returns a vacancy if a candidate is to be started now.
-  std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting, Reach reach);
+  // Each returns a vacancy if a candidate is to be started now. saw() takes a reading of the view.
+  // `can_fence_at` is disk::Prober::reached_at() of this process.
+  std::optional<Vacancy> saw(TimePoint now, const lockd::Sighting& sighting, bool is_connected);
+  std::optional<Vacancy> polled(TimePoint now, const lock::Poll& poll, TimePoint can_fence_at);
+  // Whether the coordinator has kept beating since this clerk stopped hearing from it.
+  bool is_out_of_reach() const { return unheard_beats_ >= 3; }
   void could_not_read(TimePoint now) { looks_from_ = now + lockd::look_interval(lease_duration_); }
 
  private:
   static constexpr TimePoint never = TimePoint::max();
 
-  bool may_do_better(TimePoint now, const lock::Coordinator& coordinator, Reach reach) const;
+  std::optional<Vacancy> challenge(TimePoint now, Duration pause);
 
   Duration lease_duration_;
   const std::uint64_t random_;
@@ -56,13 +55,12 @@ class VacancyWatch {
   TimePoint asked_at_ = never;        // the first message since the coordinator's last
   TimePoint lease_asked_at_ = never;  // the first join, renewal or leave that has no answer
 
-  lock::LeaseNumber term_{};  // of the coordinator that was seen last
-  TimePoint term_seen_at_{};
-  TimePoint heard_at_{};  // from that coordinator, or else term_seen_at_
-  // The first of the readings that have all shown that it misses the disk, and of those in which
-  // this process could do better.
-  TimePoint misses_disk_since_ = never, better_since_ = never;
-  std::uint32_t challenges_ = 0;  // since the last term that has lasted
+  lock::LeaseNumber term_{};   // of the coordinator that was seen last
+  std::uint64_t version_ = 0;  // of the view
+  TimePoint unheard_since_ = never, misses_disk_since_ = never, polled_at_{};
+  std::uint32_t unheard_beats_ = 0;
+  TimePoint challenged_at_ = TimePoint::min();
+  int challenges_ = 0;  // since that coordinator was last heard
 
   std::optional<lock::Epoch> reported_epoch_;  // of the last vacancy
   TimePoint reported_at_{};

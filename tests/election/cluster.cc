@@ -5,17 +5,23 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/checksum.h"
 #include "clerk/coordinator_list.h"
 #include "wal/log.h"
 
 namespace plumeria::election_test {
 namespace {
 
+lock::MachineId id_of(const std::string& process) {
+  return lock::MachineId{checksum(as_bytes(machine_of(process)))};
+}
+
 serve::CandidateOptions candidate_options(const std::string& name, Duration lease_duration) {
   return {.address = name,
           .label = name,
           .lease_duration = lease_duration,
-          .log_size = wal::log_size_min};
+          .log_size = wal::log_size_min,
+          .machine = id_of(name)};
 }
 
 Task<Status> run_and_exit(Lockd* lockd) {
@@ -49,8 +55,9 @@ Mount::Mount(Cluster& cluster, const std::string& its_name, const MountOptions& 
     : Process(cluster, its_name) {
   net::PeerId coordinator{};
   if (options.addresses.empty()) {
-    serve::FinderOptions finding{.lease_duration = lease_time};
+    serve::FinderOptions finding{.lease_duration = lease_time, .machine = id_of(name)};
     if (options.starts_candidates) {
+      finding.label = name + ":/mnt";
       finding.on_vacancy = [this, &cluster](const serve::Vacancy& vacancy) {
         cluster.start_provisional(name, vacancy);
       };
@@ -62,13 +69,13 @@ Mount::Mount(Cluster& cluster, const std::string& its_name, const MountOptions& 
     std::vector<net::PeerId> peers;
     for (const std::string& address : options.addresses)
       peers.push_back(transport.connect(address));
-    auto list = std::make_unique<clerk::CoordinatorList>(transport, peers);
+    auto list = std::make_unique<clerk::CoordinatorList>(transport, peers, id_of(name));
     coordinator = list->coordinator();
     route = std::move(list);
   }
   clerk::ClerkOptions clerk_options{.label = name};
   clerk_options.progress = [this] { return is_discarding ? ++progress : progress; };
-  clerk_options.is_stalled = [this] { return is_stalled; };
+  clerk_options.store_silence = [this] { return is_stalled ? lease_time : Duration(); };
   clerk.emplace(node.world(), *route, coordinator, clerk_options);
   clerk->set_handler(this);
   start(scope, clerk->join(1000s), joined);
@@ -109,7 +116,7 @@ void Cluster::start_provisional(const std::string& starter, const serve::Vacancy
     auto options = candidate_options(absl::StrCat(starter, "-", lockds.size()), lease_time);
     options.is_provisional = true;
     options.stalled_version = vacancy.stalled_version;
-    options.unfit_epoch = vacancy.unfit_epoch;
+    options.challenged_term = vacancy.challenged_term;
     // It is on the starter's machine, so the same mounts cannot reach it.
     for (const Mount& mount : mounts) {
       if (network.is_cut(mount.name, starter)) network.cut(mount.name, options.address);

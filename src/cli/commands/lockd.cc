@@ -185,7 +185,7 @@ void add_lockd(CLI::App& app, Exit& exit) {
   // These three are not for people: see candidate_arguments().
   command->add_flag("--provisional", arguments->is_provisional)->group("");
   command->add_option("--stalled-version", arguments->vacancy.stalled_version)->group("");
-  command->add_option("--unfit-epoch", arguments->vacancy.unfit_epoch)->group("");
+  command->add_option("--challenged-term", arguments->vacancy.challenged_term)->group("");
   add_launch_options(*command, arguments->launch);
   add_ceph_options(*command);
   command->callback([arguments, &exit] { exit = run_lockd(*arguments); });

@@ -542,7 +542,9 @@ Exit run_mount(MountArguments arguments) {
   mounted.subdirectory = wanted.subdirectory;
   const Status listening = mounted.metrics.listen(arguments.metrics);
   if (!listening) return launch.failed(listening.error());
-  mounted.starter = {.listen = arguments.coordinator_listen, .log = launch.log_for_another()};
+  mounted.starter = {.listen = arguments.coordinator_listen,
+                     .log = launch.log_for_another(),
+                     .label = options.label};
   mounted.wants_snapshot_directory = wanted.snapdir;
   runtime.on_signal([&launch, &mounted](int signal) {
     if (!launch.take_signal(signal)) return;

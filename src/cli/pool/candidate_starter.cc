@@ -16,8 +16,8 @@ std::vector<std::string> candidate_arguments(const std::string& url, const Start
   if (vacancy.stalled_version) {
     arguments.push_back(absl::StrCat("--stalled-version=", *vacancy.stalled_version));
   }
-  if (vacancy.unfit_epoch) {
-    arguments.push_back(absl::StrCat("--unfit-epoch=", *vacancy.unfit_epoch));
+  if (vacancy.challenged_term) {
+    arguments.push_back(absl::StrCat("--challenged-term=", *vacancy.challenged_term));
   }
   for (std::string& argument : ceph_arguments()) arguments.push_back(std::move(argument));
   return arguments;
@@ -29,7 +29,7 @@ CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url,
 
 void CandidateStarter::start(const serve::Vacancy& vacancy) {
   const bool is_same = vacancy.stalled_version == latest_vacancy_.stalled_version &&
-                       vacancy.unfit_epoch == latest_vacancy_.unfit_epoch;
+                       vacancy.challenged_term == latest_vacancy_.challenged_term;
   if (is_same && !candidates_.empty()) {
     const os::DetachedProcess& latest = *candidates_.back();
     if (!latest.has_ended() && !latest.is_stopped()) return;
@@ -46,8 +46,7 @@ void CandidateStarter::start(const serve::Vacancy& vacancy) {
     return log_error(absl::StrCat(url_, " has no coordinator: ", candidate.error().message()));
   }
   const char* const why =
-      vacancy.unfit_epoch ? " has a coordinator that is out of reach, or misses a part of the pool"
-                          : " has no coordinator";
+      vacancy.challenged_term ? " may need another coordinator" : " has no coordinator";
   log_info(absl::StrCat(url_, why, "; process ", (*candidate)->pid(), " stands for election"));
   candidates_.push_back(*std::move(candidate));
   latest_vacancy_ = vacancy;

@@ -20,6 +20,7 @@ namespace plumeria::cli {
 struct StarterOptions {
   std::string listen;          // as for `lockd --listen`; empty: its default
   std::string log = "syslog";  // as for --log
+  std::string label;           // as in serve::FinderOptions
 };
 
 // The arguments of `plumeria` that run a provisional candidate.

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "cli/admin/admin.h"
 #include "cli/metrics/metrics_endpoint.h"
+#include "cli/observe/json_fields.h"
 #include "cli/observe/lock_server_answers.h"
 #include "cli/output/lock_report.h"
 #include "cli/output/pool_report.h"
@@ -44,8 +45,11 @@ class PoolLockd {
   Task<Status> run() {
     CO_TRY_STATUS(metrics_.listen(options_.metrics));
     CO_TRY_STATUS(co_await store_.open());
-    // The starter of a provisional candidate has checked this, and waits for it.
-    if (!options_.is_provisional) CO_TRY_STATUS(co_await store_.check_may_coordinate());
+    // The starter of a provisional candidate has checked this, and waits for it. But a challenger
+    // may be needed because the capabilities have changed since.
+    if (!options_.is_provisional || options_.vacancy.challenged_term) {
+      CO_TRY_STATUS(co_await store_.check_may_coordinate());
+    }
     // A provisional one lets the snapshots of a half-restored store be deleted. Mounts refuse it.
     if (!options_.is_provisional) CO_TRY_STATUS(co_await store_.check_not_half_restored());
     CO_TRY_STATUS(co_await listen());
@@ -57,6 +61,9 @@ class PoolLockd {
     if (!options_.is_provisional)
       space_watch_.emplace(runtime_.world(), store_.disk(), options_.url);
     answer_about_cluster(*admin_, runtime_.world(), [this] { return lock_server_role(); });
+    admin_->answer_with("hand over", Right::administer, [this](nlohmann::json question) {
+      return Task<nlohmann::json>::ready(hand_over(question));
+    });
     metrics_.offer([this] { return metrics_sample(); });
     tasks_.spawn(announce());
     const Status ended = co_await candidate_->run();
@@ -101,8 +108,19 @@ class PoolLockd {
     options.geometry = store_.superblock().geometry;
     options.is_provisional = options_.is_provisional;
     options.stalled_version = options_.vacancy.stalled_version;
-    options.unfit_epoch = options_.vacancy.unfit_epoch;
+    options.challenged_term = options_.vacancy.challenged_term;
+    options.machine = lock::MachineId{os::network_stack_id()};
+    options.on_stuck = [this] {
+      launch_.die(
+          {Errc::unavailable, options_.url + " does not answer, and nobody needs this process"});
+    };
     return options;
+  }
+
+  nlohmann::json hand_over(const nlohmann::json& question) {
+    if (candidate_->role() != Role::coordinator) return {{"error", "it is not the coordinator"}};
+    const Status begun = candidate_->hand_over(codec::member<std::string>(question, "to"));
+    return begun ? nlohmann::json::object() : nlohmann::json{{"error", begun.error().what}};
   }
 
   // Lets the command return once the candidate has a role, so that what follows it finds one.

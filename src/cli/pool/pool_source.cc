@@ -9,6 +9,7 @@
 #include "cli/pool/pool_store.h"
 #include "cli/pool/pool_trust.h"
 #include "fsck/repair/store_claim.h"
+#include "os/process/this_process.h"
 #include "serve/coordinator_finder.h"
 
 namespace plumeria::cli {
@@ -34,6 +35,7 @@ class PoolSource final : public MountSource {
       : runtime_(runtime),
         url_(std::move(url)),
         listen_(options.listen),
+        label_(options.label),
         starter_(runtime.executor, url_, std::move(options)) {}
 
   Task<Status> start(Duration timeout, const Tell& tell) override {
@@ -52,6 +54,8 @@ class PoolSource final : public MountSource {
     transport_.emplace(runtime_.executor, runtime_.random, secure);
     serve::FinderOptions options;
     options.lease_duration = store_->lease_duration();
+    options.machine = lock::MachineId{os::network_stack_id()};
+    options.label = label_;
     options.on_vacancy = [this](const serve::Vacancy& vacancy) { starter_.start(vacancy); };
     options.on_store_gone = [this](const Error& error) {
       if (on_store_gone_) on_store_gone_(error);
@@ -65,6 +69,7 @@ class PoolSource final : public MountSource {
     on_store_gone_ = std::move(handler);
   }
   Task<Status> stop() override {
+    co_await finder_->leave();
     (void)co_await store_->within(pool_close_timeout, with_status(finder_->stop()));
     co_await store_->close();
     co_return Status();
@@ -97,7 +102,7 @@ class PoolSource final : public MountSource {
   }
 
   Runtime& runtime_;
-  const std::string url_, listen_;
+  const std::string url_, listen_, label_;
   CandidateStarter starter_;
   std::function<void(const Error&)> on_store_gone_;
   std::optional<PoolStore> store_;

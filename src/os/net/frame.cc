@@ -97,7 +97,7 @@ Result<Frame> decode_frame(ByteView bytes) {
                                             net::message_size_max, " are allowed"));
   }
   if (frame.head > frame.body || frame.channel < net::Channel::lock ||
-      frame.channel > net::Channel::admin) {
+      frame.channel > net::Channel::election) {
     return fail(Errc::corrupt, "sent a message that makes no sense");
   }
   return frame;

@@ -4,13 +4,16 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
 #include <cerrno>
 #include <cstdlib>
+#include <fstream>
 
 #include "base/check.h"
+#include "base/checksum.h"
 
 namespace plumeria::os {
 
@@ -22,6 +25,14 @@ std::string host_name() {
   char name[256] = {};
   if (::gethostname(name, sizeof name - 1) != 0) return "localhost";
   return name;
+}
+
+std::uint64_t network_stack_id() {
+  std::string boot = host_name();
+  std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
+  struct stat space {};
+  (void)::stat("/proc/self/ns/net", &space);
+  return checksum(as_bytes(boot), space.st_ino);
 }
 
 std::string process_label(const std::string& what) {

@@ -16,6 +16,8 @@ int process_id();
 std::uint32_t user_id();
 std::uint32_t group_id();
 std::string host_name();
+// Is the same for the processes of one network namespace, until the machine is restarted.
+std::uint64_t network_stack_id();
 // Returns "HOST:PID WHAT", by which people can find this process. `what` defaults to the name of
 // the program.
 std::string process_label(const std::string& what = {});

@@ -107,7 +107,7 @@ LOCK_ITEMS = [
     (15, "working", b"", "wa"),
     (16, "figures", bytes(2), "rwa"),
     (17, "store time", bytes(8), "wa"),
-    (18, "stalled", b"", "wa"),
+    (18, "stalled", bytes(9), "rwa"),
 ]
 # (number in disk/wire.h, arguments, who). On a pool Ceph has the disk.
 DISK_OPERATIONS = [

@@ -1,0 +1,75 @@
+// Notices that a mount has lost its store (docs/protocol.md, "A mount without its store").
+//
+// A request may take long for good reasons, so a late one is only the occasion for a probe. On a
+// pool, which has no connection whose end would tell, an idle mount makes a request now and then.
+//
+// Ownership  Borrows the disk. After start() it may be destroyed only when the executor has stopped.
+// Threads    Every call comes from the executor.
+#pragma once
+
+#include <list>
+#include <utility>
+
+#include "base/alarm.h"
+#include "disk/disk.h"
+#include "disk/prober.h"
+#include "disk/restore_mark.h"
+
+namespace plumeria::mount {
+
+class StoreWatch {
+ public:
+  StoreWatch(World world, disk::VirtualDisk& disk) : world_(world), disk_(disk) {}
+
+  void start(Duration lease_duration) {
+    lease_duration_ = lease_duration;
+    answered_at_ = world_.clock.now();
+    ring();
+  }
+  void stop() { lease_duration_ = {}; }
+
+  // Passes a request to the disk through.
+  template <class T>
+  Task<T> watched(Task<T> request) {
+    return lease_duration_ == Duration() ? std::move(request) : timed(std::move(request));
+  }
+  // How long the store has not been answering; zero if it answers.
+  Duration silence() const { return prober_.age(); }
+
+ private:
+  Duration late() const { return lease_duration_ / 20; }
+
+  template <class T>
+  Task<T> timed(Task<T> request) {
+    const auto entry = begun_.insert(begun_.end(), world_.clock.now());
+    alarm_.set(*entry + late());
+    T result = co_await request;
+    answered_at_ = *entry;
+    begun_.erase(entry);
+    co_return result;
+  }
+  Task<void> touch() { (void)co_await timed(disk_.read_register(disk::restore_register)); }
+
+  void ring() {
+    if (lease_duration_ == Duration()) return;
+    const TimePoint now = world_.clock.now();
+    if (!begun_.empty()) {
+      if (now - begun_.front() >= late()) prober_.start(lease_duration_ / 4);
+      alarm_.set(now + late());
+    } else if (disk_.traits().is_write_through) {
+      const TimePoint due = answered_at_ + lease_duration_ / 2;
+      now >= due ? tasks_.spawn(touch()) : alarm_.set(due);
+    }
+  }
+
+  World world_;
+  disk::VirtualDisk& disk_;
+  Duration lease_duration_{};   // zero while nothing is watched
+  std::list<TimePoint> begun_;  // of the unanswered requests, the oldest first
+  TimePoint answered_at_{};     // the beginning of the request that was answered last
+  Alarm alarm_{world_.executor, [this] { ring(); }};
+  disk::Prober prober_{world_.clock, [this] { return disk_.probe(); }};
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::mount
