@@ -1,7 +1,7 @@
-"""A Ceph cluster on loopback, all in one directory: what `start`, `osd` and `stop` share.
+"""A Ceph cluster at one address, all in one directory: what `start`, `osd` and `stop` share.
 
     ceph.conf, keyring               all that a client needs; the user is client.admin
-    mon.pid, mgr.pid, osd.N.pid      the daemons
+    mon.pid, mgr.pid, osd.N.pid      the daemons; further monitors are mon.b and mon.c
     log/                             what they say
     data/                            what they store
 
@@ -25,13 +25,15 @@ import time
 import uuid
 
 POOL = "plumeria"
+DEFAULT_ADDRESS = "127.0.0.1"
+MONITORS = {"a": "mon", "b": "mon.b", "c": "mon.c"}  # Ceph's name of each, and that of its files
 TIMEOUT_S = 300  # for each step; a busy machine needs many times the usual seconds
 PORTS = 100  # of one cluster; an OSD takes four
 
 CONFIGURATION = """\
 [global]
 fsid = {fsid}
-mon_host = v2:127.0.0.1:{port}
+mon_host = {monitors}
 keyring = {root}/keyring
 run_dir = {root}/log
 crash_dir = {root}/log
@@ -70,7 +72,7 @@ mgr_stats_period = 1
 
 [osd]
 {daemon}
-cluster_addr = 127.0.0.1
+cluster_addr = {address}
 osd_data = {root}/data/osd.$id
 osd_objectstore = {backend}
 osd_open_classes_on_start = false
@@ -86,7 +88,7 @@ bluestore_fsck_on_mkfs = false
 # Each cluster has its own ports. The port of a killed OSD then stays closed, which is how the
 # others learn of its death at once. Debugging output costs CPU even if it is only kept in memory.
 DAEMON = """\
-public_addr = 127.0.0.1
+public_addr = {address}
 ms_bind_port_min = {first_port}
 ms_bind_port_max = {last_port}
 log_file = {root}/log/$name.log
@@ -122,16 +124,21 @@ def keyring_entry(name, key, **capabilities):
     return f"[{name}]\nkey = {key}\n" + "".join(lines)
 
 
-def free_ports():
+def free_ports(address):
     """The first of PORTS ports, below those that the kernel hands out by itself."""
     for port in random.sample(range(10000, 32000, PORTS), 50):
         with socket.socket() as probe:
             try:
-                probe.bind(("127.0.0.1", port))
+                probe.bind((address, port))
                 return port
             except OSError:
                 continue
-    raise Failure("cannot listen on 127.0.0.1; in a new network namespace, `ip link set lo up`")
+    raise Failure(f"cannot listen on {address}; in a new network namespace, `ip link set lo up`")
+
+
+def listens(address, port):
+    with socket.socket() as probe:
+        return probe.connect_ex((address, int(port))) == 0
 
 
 class Cluster:
@@ -158,7 +165,7 @@ class Cluster:
     def create(self, options):
         """Makes a cluster and starts it. `options` are those of `start`."""
         self._configure(options)
-        self._start_monitor()
+        self._start_monitors()
         if options.manager:
             (self.data / "mgr").mkdir()
             self._start_manager()
@@ -172,7 +179,7 @@ class Cluster:
 
     def resume(self):
         """Starts the daemons that have ended, and continues those that are stopped."""
-        self._start_monitor()
+        self._start_monitors()
         if (self.data / "mgr").exists():
             self._start_manager()
         self._start_osds(self.osds())
@@ -184,7 +191,7 @@ class Cluster:
     def stop(self):
         """Kills every daemon. Monitor and BlueStore lose nothing by that."""
         names = [path.stem for path in self.root.glob("*.pid")
-                 if re.fullmatch(r"mon|mgr|osd\.\d+", path.stem)]
+                 if re.fullmatch(r"mon(\.[a-z])?|mgr|osd\.\d+", path.stem)]
         pids = [pid for pid in map(self._pid, names) if pid]
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
@@ -205,12 +212,15 @@ class Cluster:
             shutil.rmtree(self.data)
         self.data.mkdir(parents=True)
         (self.root / "log").mkdir(exist_ok=True)
-        fsid, port = uuid.uuid4(), free_ports()
+        fsid, port = uuid.uuid4(), free_ports(options.address)
+        monitors = [f"v2:{options.address}:{port + n}" for n in range(options.monitors)]
         self.conf.write_text(CONFIGURATION.format(
-            root=self.root, fsid=fsid, port=port, size=options.size, backend=options.backend,
+            root=self.root, fsid=fsid, address=options.address, monitors=",".join(monitors),
+            size=options.size, backend=options.backend,
             counted_bytes=options.osd_gib << 30 if options.backend == "memstore" else 0,
             osd_bytes=options.osd_gib << 30, settings="".join(f"{s}\n" for s in options.set),
-            daemon=DAEMON.format(root=self.root, first_port=port + 1, last_port=port + PORTS - 1)))
+            daemon=DAEMON.format(root=self.root, address=options.address,
+                                 first_port=port + len(monitors), last_port=port + PORTS - 1)))
         everything = dict.fromkeys(("mon", "osd", "mgr", "mds"), "allow *")
         keyring = self.root / "keyring"
         keyring.touch(mode=0o600)
@@ -218,19 +228,22 @@ class Cluster:
                            + keyring_entry("mgr.x", new_key(), **everything)
                            + keyring_entry("client.admin", new_key(), **everything))
         monmap = self.data / "monmap"
-        self._call("monmaptool", "--create", "--fsid", fsid, "--addv", "a",
-                   f"[v2:127.0.0.1:{port}]", monmap)
-        self._call("ceph-mon", "-i", "a", "--mkfs", "--monmap", monmap, "--keyring", keyring)
+        members = dict(zip(MONITORS, monitors))
+        additions = [word for name in members for word in ("--addv", name, f"[{members[name]}]")]
+        self._call("monmaptool", "--create", "--fsid", fsid, *additions, monmap)
+        for name in members:
+            self._call(*self._monitor(name), "--mkfs", "--monmap", monmap, "--keyring", keyring)
 
-    def _start_monitor(self):
-        self._spawn("mon", "ceph-mon", "-i", "a")
+    def _monitor(self, name):
+        return "ceph-mon", "-i", name, "--mon-data", self.data / MONITORS[name]
+
+    def _start_monitors(self):
+        line = re.search(r"mon_host = .*", self.conf.read_text())[0]
+        addresses = re.findall(r"v2:\[?([^],]+)\]?:(\d+)", line)
+        for name in list(MONITORS)[:len(addresses)]:
+            self._spawn(MONITORS[name], *self._monitor(name))
         # A client that finds the port closed waits for seconds before it tries again.
-        port = int(re.search(r"mon_host = .*:(\d+)", self.conf.read_text())[1])
-
-        def listens():
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
-        self._wait("the monitor", listens)
+        self._wait("the monitors", lambda: all(listens(*address) for address in addresses))
 
     def _start_manager(self):
         self._spawn("mgr", "ceph-mgr", "-i", "x")
