@@ -18,6 +18,8 @@ packages_full="cpio postgresql-15 qemu-system-x86"
 packages_full+=" avahi-daemon dbus-daemon libnfs13 nfs-ganesha nfs-ganesha-vfs"
 # What looks at the metrics and at the dashboard.
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
+# The switch of tests/partitions.
+packages_full+=" nftables"
 packages_package="dpkg-dev file"
 
 # So that ccache knows a file again in another clone.
