@@ -47,10 +47,11 @@ def prepare(root, writer, kind):
 
 
 def dirty_many_objects(root):
-    """Leaves changes in the file of `taken` whose write-back needs every OSD."""
+    """Leaves changes in the file of `taken` whose write-back needs every OSD. They are too large
+    to be handed over with the lock."""
     with open(path_of(root, None, "taken", 0), "r+b", buffering=0) as file:
         for number in range(12):
-            os.pwrite(file.fileno(), b"x", number * OBJECT_BYTES)
+            os.pwrite(file.fileno(), b"x" * 16384, number * OBJECT_BYTES)
 
 
 def keep_writing(journal, root, writer, kind):
