@@ -95,6 +95,7 @@ add_unit_tests(sim_cluster NAME sim_sharing
   SOURCES scenarios/foreign_tree_test.cc scenarios/many_mounts_test.cc scenarios/order_test.cc
     scenarios/paper_test.cc scenarios/ranges_test.cc scenarios/reader_and_writer_test.cc
     scenarios/refusal_test.cc scenarios/transfer_test.cc scenarios/waits_test.cc world/tell_run.cc
+    scenarios/rebuild_test.cc
   COST 100 SANITIZER_TIER full)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)

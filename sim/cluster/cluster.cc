@@ -4,6 +4,7 @@
 
 #include "base/number.h"
 #include "fsck/scan/check.h"
+#include "lock/open_locks.h"
 #include "sim/checkers/lock_order.h"
 #include "sim/cluster/pool_backend.h"
 
@@ -42,6 +43,15 @@ std::unique_ptr<Backend> make_backend(SimNetwork& network, Node& inspector,
     return std::make_unique<PoolBackend>(network, inspector, options);
   }
   return std::make_unique<DiskBackend>(network, inspector, options);
+}
+
+// A rebuild may grant an open lock shared while a mount of a former epoch has it exclusively, but
+// only if that mount lacks the inode's lock (docs/protocol.md, "Proven locks").
+bool is_outdated_open_lock(lock::LockName name, const mount::Mount& exclusive,
+                           const mount::Mount& shared) {
+  return name.lock_class == lock::LockClass::open && shared.may_use(name) == lock::Mode::shared &&
+         exclusive.status().clerk.epoch < shared.status().clerk.epoch &&
+         exclusive.may_use(lock::inode_lock_of(name)) == lock::Mode::none;
 }
 
 }  // namespace
@@ -305,7 +315,9 @@ void Cluster::check_grant(std::size_t mount, lock::LockName name, lock::Range ra
     const MountSlot& slot = mounts_[other];
     if (other == mount || !slot.process || !slot.process->mount || !slot.node->alive()) continue;
     const lock::Mode held = slot.process->mount->may_use(name, range);
-    if (!lock::compatible(held, mode)) {
+    const mount::Mount &granted = *mounts_[mount].process->mount, &holder = *slot.process->mount;
+    if (!lock::compatible(held, mode) && !is_outdated_open_lock(name, holder, granted) &&
+        !is_outdated_open_lock(name, granted, holder)) {
       simulation_.violate(absl::StrCat("mount", mount, " is granted ", lock::mode_name(mode),
                                        " of ", lock::to_string(name), ", but mount", other,
                                        " still has ", lock::mode_name(held)));

@@ -664,6 +664,12 @@ std::vector<lock::Hold> ClerkCore::rejoin() {
   return holds();
 }
 
+void ClerkCore::downgrade(TimePoint now, LockName name, Effects& out) {
+  Entry& entry = *find(name);
+  if (entry.stage == Entry::Stage::lingering) end_linger(now, entry, out);
+  if (entry.stage == Entry::Stage::none) begin_release(now, entry, Mode::shared, out);
+}
+
 void ClerkCore::ask_again(TimePoint now, Effects& out) {
   for (LockName name : outstanding_) {
     Entry* entry = find(name);

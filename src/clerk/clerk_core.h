@@ -138,6 +138,8 @@ class ClerkCore {
   std::vector<lock::Hold> holds() const;
   // The server was replaced. Forgets remembered revokes, and returns the held locks for the report.
   std::vector<lock::Hold> rejoin();
+  // Begins to downgrade a lock that is held exclusively, so that it gets no further exclusive pin.
+  void downgrade(TimePoint now, LockName name, Effects& out);
   // Resends all outstanding requests, after a reconnect or the end of a rebuild.
   void ask_again(TimePoint now, Effects& out);
 

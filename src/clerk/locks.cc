@@ -147,6 +147,19 @@ void Locks::revoked(const lock::Revoke& revoke) {
   process();
 }
 
+// An exclusive open lock says that no other mount holds the inode, which a rebuild may have made
+// untrue (docs/protocol.md, "Proven locks").
+std::vector<lock::Hold> Locks::rejoin() {
+  std::vector<lock::Hold> holds = core_.rejoin();
+  for (lock::Hold& hold : holds) {
+    if (hold.name.lock_class != lock::LockClass::open || hold.mode != Mode::exclusive) continue;
+    core_.downgrade(now(), hold.name, effects_);
+    hold.mode = Mode::shared;
+  }
+  process();
+  return holds;
+}
+
 void Locks::ask_again() {
   core_.ask_again(now(), effects_);
   process();

@@ -68,7 +68,7 @@ class Locks {
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
   // The servers have changed. Returns the held locks for the report.
-  std::vector<lock::Hold> rejoin() { return core_.rejoin(); }
+  std::vector<lock::Hold> rejoin();
   // Resends all outstanding requests.
   void ask_again();
   void tick();

@@ -35,6 +35,7 @@
 #include "fs/operations.h"
 #include "lock/lease_clock.h"
 #include "lock/name.h"
+#include "lock/open_locks.h"
 #include "wal/log.h"
 
 namespace plumeria::fs {
@@ -54,12 +55,11 @@ inline LockName attribute_lock(InodeNumber n) { return {LockClass::attributes, r
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 // Held shared by a mount that is to be told when the directory is renamed (docs/protocol.md,
 // "Renamed directories"). It is of the class open, because its holders answer tries.
-constexpr std::uint64_t location_lock_bit = 1ull << 63;
 inline LockName location_lock(InodeNumber n) {
-  return {LockClass::open, location_lock_bit | raw(n)};
+  return {LockClass::open, lock::location_lock_bit | raw(n)};
 }
 // The inode of an open lock or a location lock.
-inline InodeNumber inode_of(LockName name) { return InodeNumber{name.number & ~location_lock_bit}; }
+inline InodeNumber inode_of(LockName name) { return InodeNumber{lock::inode_lock_of(name).number}; }
 inline LockName alloc_group_lock(std::uint64_t n) { return {LockClass::alloc_group, n}; }
 inline LockName slot_lock(std::uint32_t n) { return {LockClass::slot, n}; }
 // Its holder looks for orphan lists that have no owner (docs/protocol.md, "Adopting orphan lists").

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/number.h"
 #include "base/rare.h"
+#include "lock/open_locks.h"
 #include "lockd/item_rights.h"
 
 namespace plumeria::lockd {
@@ -178,7 +179,11 @@ bool Groups::receive(LeaseNumber from, Epoch epoch, const lock::Item& item) {
     send(from, lock::Denied{why});
     evict_(from, why);
   } else if (const auto* request = std::get_if<lock::Request>(&item)) {
-    if (is_about_ours(epoch, request->name)) locks_.request(now, from, *request, decisions);
+    if (is_about_ours(epoch, request->name)) {
+      if (request->name.lock_class == lock::LockClass::open)
+        prove_open_lock(request->name, decisions);
+      locks_.request(now, from, *request, decisions);
+    }
   } else if (const auto* release = std::get_if<lock::Release>(&item)) {
     if (is_about_ours(epoch, release->name)) locks_.release(now, from, *release, decisions);
   } else if (const auto* keep = std::get_if<lock::Keep>(&item)) {
@@ -210,8 +215,9 @@ void Groups::report(LeaseNumber from, const lock::Report& report) {
   const ReportTable::Page page = reports_.report(from, report.page, report.last);
   if (page.accept) {
     // Only a writer earns time with each page. Any other peer could keep a rebuild from ending.
-    if (transport_.identity(peer_of(from)).may(Right::write))
-      reports_.extend(world_.clock.now(), from);
+    const bool is_writer = transport_.identity(peer_of(from)).may(Right::write);
+    const TimePoint now = world_.clock.now();
+    if (is_writer) reports_.extend(now, from);
     const auto is_news = [&](LockName name) {
       const lock::Layout::Group& group = layout_.of(name);
       if (group.server != own_ || group.since <= known) return false;
@@ -219,9 +225,14 @@ void Groups::report(LeaseNumber from, const lock::Report& report) {
       rarely<"lock server: a report names what was granted here">();
       return false;
     };
+    const bool is_trusted = is_writer && !locks_.is_read_only(from);
+    Decisions decisions;
     for (const lock::Hold& hold : report.holds) {
-      if (is_news(hold.name)) locks_.reported(from, hold);
+      if (!is_news(hold.name)) continue;
+      locks_.reported(from, hold);
+      if (is_trusted && !hold.range) locks_.prove(now, hold.name, hold.mode, decisions);
     }
+    carry_out(decisions);
     for (const lock::KeptDelta& kept : report.deltas) {
       if (is_news(kept.name)) locks_.reported_delta(from, kept);
     }
@@ -233,6 +244,15 @@ void Groups::report(LeaseNumber from, const lock::Report& report) {
   if (!page.accept) rarely<"lock server: a page of a report is not taken">();
   if (page.acknowledge) send(from, lock::ReportReceived{report.page});
   finish_rebuild();
+}
+
+// A mount needs the open lock before it releases the inode's. A clerk that still has the open lock
+// exclusively can do nothing with it: it gets the inode's lock only in an epoch in which both locks
+// are here, and downgrades its open locks when it learns of that epoch.
+void Groups::prove_open_lock(LockName name, Decisions& out) {
+  const LockName inode = lock::inode_lock_of(name);
+  if (!locks_.knows_holders(inode) || layout_.of(inode).since < layout_.of(name).since) return;
+  locks_.prove(world_.clock.now(), name, Mode::shared, out);
 }
 
 void Groups::finish_rebuild() {

@@ -42,8 +42,8 @@ class Groups {
   // Forgets all leases and locks, and the epoch, without sending a message.
   void reset();
 
-  // From this epoch on this process is server number `own` of the layout. Nothing is granted in
-  // groups that it gains before all leases that it knows have reported, or are gone.
+  // From this epoch on this process is server number `own` of the layout. In groups that it gains,
+  // only proven locks are granted before all leases that it knows have reported, or are gone.
   void install(Epoch epoch, const lock::Layout& layout, std::size_t own);
   Epoch epoch() const { return epoch_; }
   const lock::Layout& layout() const { return layout_; }
@@ -98,6 +98,7 @@ class Groups {
   };
   Status check_rights(const Identity& sender, const lock::Message& message) const;
   void report(LeaseNumber from, const lock::Report& report);
+  void prove_open_lock(LockName name, Decisions& out);
   void finish_rebuild();
   lock::Header header_for(LeaseNumber lease) const;
   std::string describe(LockName name) const;

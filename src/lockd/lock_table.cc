@@ -13,8 +13,6 @@ namespace {
 // The mode that holders may keep when another client requests `wanted`.
 Mode keep_for(Mode wanted) { return wanted == Mode::shared ? Mode::shared : Mode::none; }
 
-constexpr std::optional<Range> nothing_freed;
-
 }  // namespace
 
 std::optional<LockTable::PackedEntry> LockTable::PackedEntry::of(LockName name,
@@ -113,7 +111,8 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
                         Decisions& out) {
   if (dying_.contains(from)) return;
   if (request.delta) take_copy(request.name, from, *request.delta);
-  if (request.is_try && !granting(request.name)) return;  // The clerk retries it.
+  const bool is_known = may_grant(request.name, request.mode);
+  if (request.is_try && !is_known) return;  // The clerk retries it.
   Entry& entry = entry_of(request.name);
   const std::size_t holders_before = entry.holders.size();
   const bool is_first =
@@ -126,7 +125,7 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   waiter.is_prefetch = request.is_prefetch && !request.range;
   if (!request.is_try) refuse_prefetches(request.name, entry, waiter, out);
   // The common case makes no queue.
-  if (!entry.contention && !is_attached && granting(request.name) && !conflicts(entry, waiter)) {
+  if (!entry.contention && !is_attached && is_known && !conflicts(entry, waiter)) {
     grant(now, entry, request.name, waiter, out);
     return;
   }
@@ -274,6 +273,7 @@ void LockTable::keep(TimePoint now, LeaseNumber from, const lock::Keep& keep, De
 
 void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   CHECK(!granting(hold.name) || planted(Fault::gainer_grants_early));
+  if (knows_holders(hold.name)) return;  // The hold was granted here, and may have ended since.
   Entry& entry = entry_of(hold.name);
   if (hold.range) {
     if (entry.ranges.find(from, hold.sequence) == nullptr) ++held_[from];
@@ -316,9 +316,11 @@ void LockTable::start_granting(TimePoint now, Decisions& out, const lock::GroupS
   const lock::GroupSet now_known = groups & ~granting_;
   if (now_known.none()) return;
   granting_ |= now_known;
+  forget_proofs(now_known);
   std::vector<LockName> names;
   entries_.for_each([&](LockName name, const Entry& entry) {
     if (!now_known[lock::group_of(name)]) return;
+    if (entry.contention) restart_deadlines(now, *entry.contention);
     if (entry.contention || entry.holders.empty()) names.push_back(name);
   });
   std::sort(names.begin(), names.end());
@@ -327,6 +329,7 @@ void LockTable::start_granting(TimePoint now, Decisions& out, const lock::GroupS
 
 void LockTable::forget(const lock::GroupSet& groups) {
   granting_ &= ~groups;
+  forget_proofs(groups);
   deltas_.forget(groups);
   std::vector<LockName> names;
   entries_.for_each([&](LockName name, const Entry& entry) {
@@ -397,10 +400,15 @@ void LockTable::dying(TimePoint now, LeaseNumber lease, Decisions& out) {
 
 void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
   dying(now, lease, out);
-  for (LockName name : deltas_.gone(lease)) serve_queue(now, name, nothing_freed, out);
+  for (LockName name : deltas_.gone(lease)) {
+    withdraw_proof(name, out);
+    serve_queue(now, name, nothing_freed, out);
+  }
   for (LockName name : names_held_by(lease)) {
+    const bool was_exclusive = mode_of(lease, name) == Mode::exclusive;
     remove_holder(entries_[name], lease);
     entries_[name].ranges.remove(lease);
+    if (was_exclusive) withdraw_proof(name, out);
     serve_queue(now, name, lock::all_bytes, out);
   }
   held_.erase(lease);
@@ -439,10 +447,9 @@ void LockTable::serve_queue(TimePoint now, LockName name, std::optional<Range> f
   Entry* found = entries_.find(name);
   if (found == nullptr) return;
   Entry& entry = *found;
-  const bool may_grant = entry.contention && granting(name);
-  for (std::size_t i = 0; may_grant && i < entry.contention->queue.size();) {
+  for (std::size_t i = 0; entry.contention && i < entry.contention->queue.size();) {
     Waiter& waiter = entry.contention->queue[i];
-    const bool has_turn = waiter.ahead == 0;
+    const bool has_turn = waiter.ahead == 0 && may_grant(name, waiter.mode);
     const bool may_be_free = !waiter.has_asked || (freed && freed->overlaps(waiter.bytes())) ||
                              planted(Fault::in_transition_ignored);
     if (has_turn && may_be_free && !conflicts(entry, waiter)) {
@@ -471,6 +478,7 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
                       Decisions& out) {
   Decision decision{Decision::Kind::grant, to.lease, name, to.sequence, to.mode};
   decision.fence = ++last_fence_;
+  if (!proofs_.empty() && !granting(name)) rarely<"lock server: a proven lock is granted">();
   if (to.range) {
     decision.range = range_to_grant(entry, to);
     RangeHolder& holder = entry.ranges.add(to.lease, to.sequence, *decision.range, to.mode);
@@ -575,13 +583,14 @@ TimePoint LockTable::next_tick() const {
 }
 
 void LockTable::was_stopped(TimePoint now) {
-  for (const auto& [at, name] : timers_) {
-    Contention& contention = *entries_.find(name)->contention;
-    contention.first_revoke = now;
-    for (Waiter& waiter : contention.queue) {
-      waiter.asked_at = now;
-      if (waiter.is_try) waiter.since = now;
-    }
+  for (const auto& [at, name] : timers_) restart_deadlines(now, *entries_.find(name)->contention);
+}
+
+void LockTable::restart_deadlines(TimePoint now, Contention& contention) {
+  contention.first_revoke = now;
+  for (Waiter& waiter : contention.queue) {
+    waiter.asked_at = now;
+    if (waiter.is_try) waiter.since = now;
   }
 }
 
@@ -601,7 +610,9 @@ void LockTable::tick_entry(TimePoint now, LockName name, Entry& entry, Decisions
   const bool of_program = name.lock_class == lock::LockClass::program;
   rarely<"lock server: a revoke is repeated">();
   repeat_revokes(now, name, entry, out);
-  if (of_program && program_deadline_ != Duration::zero()) expire_programs(now, name, entry, out);
+  if (of_program && program_deadline_ != Duration::zero() && granting(name)) {
+    expire_programs(now, name, entry, out);
+  }
   for (std::size_t i = 0; i < contention.queue.size();) {
     const Waiter& waiter = contention.queue[i];
     const Duration timeout =
@@ -670,10 +681,11 @@ void LockTable::expire_programs(TimePoint now, LockName name, const Entry& entry
   }
 }
 
+// No holder is late during a rebuild, because it may be waiting for a lock that is not proven.
 void LockTable::repeat_revokes(TimePoint now, LockName name, const Entry& entry, Decisions& out) {
   const auto kind_for = [&](LeaseNumber holder, TimePoint revoked_at) {
-    const bool is_late =
-        name.lock_class != lock::LockClass::program && now >= revoked_at + deadline_of(holder);
+    const bool is_late = granting(name) && name.lock_class != lock::LockClass::program &&
+                         now >= revoked_at + deadline_of(holder);
     return is_late ? Decision::Kind::expire : Decision::Kind::revoke;
   };
   for (const Holder& holder : entry.holders) {
@@ -778,7 +790,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
     CHECK(waiter.is_try == (waiter.round != 0) || (waiter.is_prefetch && waiter.ahead > 0));
     CHECK(waiter.ahead == count_ahead(entry, waiter));
     const bool awaits_commit = !waiter.has_asked && !waiter.takes_delta && deltas_.has(name);
-    CHECK(awaits_commit || waiter.has_asked == (granting(name) && waiter.ahead == 0));
+    CHECK(awaits_commit || waiter.has_asked == (may_grant(name, waiter.mode) && waiter.ahead == 0));
     if (trusted && waiter.has_asked) CHECK(conflicts(entry, waiter) && in_transition);
   }
   CHECK(in_transition == (contention.again_at != TimePoint::max()));

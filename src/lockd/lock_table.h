@@ -11,7 +11,7 @@
 // Fairness    A request waits behind every earlier one that overlaps it, except for one that can be
 //             granted only after another client has committed the lock's delta.
 // Fence       Each grant has a greater number than every earlier one.
-// Memory      About 50 bytes for a lock with one holder.
+// Memory      About 50 bytes for a lock with one holder, and as much again during a rebuild.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -80,8 +80,14 @@ class LockTable {
   // One lock of a rebuild's report. Requires: !granting(hold.name).
   void reported(LeaseNumber from, const lock::Hold& hold);
   void reported_delta(LeaseNumber from, const lock::KeptDelta& kept);
+  // No lease that has yet to report holds the lock in conflict with `mode`, or can get it so from a
+  // former server. It is granted up to that mode from now on. Only the first proof counts.
+  void prove(TimePoint now, LockName name, Mode mode, Decisions& out);
+  // Whether the lock was proven exclusive in the running rebuild.
+  bool knows_holders(LockName name) const;
 
-  // Until start_granting() is called for a lock's group, requests queue and tries get no answer.
+  // Until start_granting() is called for a lock's group, requests queue and tries get no answer,
+  // unless a proof covers them.
   bool granting(LockName name) const { return granting_[lock::group_of(name)]; }
   const lock::GroupSet& granting() const { return granting_; }
   void start_granting(TimePoint now, Decisions& out,
@@ -92,6 +98,7 @@ class LockTable {
   // Marks a lease that gets only shared locks, until it is gone. It has a third of the revoke
   // deadline, so that it is evicted well before a mount that waits for it with a lock pinned.
   void set_read_only(LeaseNumber lease) { read_only_.insert(lease); }
+  bool is_read_only(LeaseNumber lease) const { return read_only_.contains(lease); }
   // The lease is over. Its requests are dropped. Its locks stay, and are no longer revoked.
   void dying(TimePoint now, LeaseNumber lease, Decisions& out);
   // Undoes dying(): the lease's requests are accepted and its locks are revoked again.
@@ -197,6 +204,8 @@ class LockTable {
     Entry value() const;
   };
 
+  static constexpr std::optional<Range> nothing_freed{};
+
   Entry& entry_of(LockName name);  // made if there is none
   void erase(LockName name);
   static Parties parties_of(const Entry& entry);
@@ -232,6 +241,7 @@ class LockTable {
   void expire_silent_readers(TimePoint now, LockName name, const Entry& entry, const Waiter& tried,
                              Decisions& out) const;
   Duration deadline_of(LeaseNumber holder) const;
+  static void restart_deadlines(TimePoint now, Contention& contention);
   void end_transition_if_over(LockName name, Entry& entry);
   void schedule(LockName name, Contention& contention, TimePoint at);
   void tick_entry(TimePoint now, LockName name, Entry& entry, Decisions& out);
@@ -248,6 +258,13 @@ class LockTable {
   DeltaTurn arrange_for_delta(TimePoint now, LockName name, Entry& entry, std::size_t at,
                               Decisions& out);
 
+  // lock_table_proofs.cc
+  enum class Proof : std::uint8_t { none, shared, exclusive, withdrawn };
+  Proof proof_of(LockName name) const;
+  bool may_grant(LockName name, Mode mode) const;
+  void withdraw_proof(LockName name, Decisions& out);
+  void forget_proofs(const lock::GroupSet& groups);
+
   LockTableOptions options_;
   Duration program_deadline_{};
   PackedMap<LockName, Entry, PackedEntry> entries_;
@@ -260,6 +277,7 @@ class LockTable {
   std::uint64_t waiting_ = 0;
   std::uint64_t last_round_ = 0, last_fence_ = 0;
   lock::GroupSet granting_;
+  absl::flat_hash_map<LockName, Proof> proofs_;  // in the other groups; also without an entry
 };
 
 }  // namespace plumeria::lockd

@@ -221,5 +221,56 @@ TEST_F(AttachedDeltasTest, RangesThatWereFreedDuringARecallAreGrantedWhenTheDelt
   EXPECT_EQ(gone(1), "grant 3 exclusive, grant 4 exclusive");
 }
 
+// A rebuild in which lease 1 has reported the lock as exclusive, and lease 2 waits for it.
+class ProvenLockTest : public AttachedDeltasTest {
+ protected:
+  ProvenLockTest() {
+    table_.forget(lock::GroupSet().set());
+    table_.number_grants_from(100);
+    EXPECT_EQ(request(2, Mode::exclusive), "");
+    EXPECT_EQ(report(1), "revoke 1 may transfer");
+  }
+  std::string report(std::uint64_t from) {
+    table_.reported(LeaseNumber{from}, {name, Sequence{1}, Mode::exclusive});
+    table_.prove(now_, name, Mode::exclusive, out_);
+    return decided();
+  }
+  std::string end_with_a_late_keeper() {
+    table_.reported_delta(LeaseNumber{4}, {name, delta_with(1)});
+    table_.start_granting(now_, out_);
+    return decided();
+  }
+  std::string tick_after(Duration duration) {
+    table_.tick(now_ += duration, out_);
+    return decided();
+  }
+};
+
+TEST_F(ProvenLockTest, ItMovesWithItsDeltaAndAnOldReportDoesNotBringItBack) {
+  EXPECT_EQ(release(1, {.delta = delta_with(2)}), "grant 2 exclusive delta 2");
+  EXPECT_EQ(report(1), "");
+  EXPECT_EQ(table_.mode_of(LeaseNumber{1}, name), Mode::none);
+}
+
+TEST_F(ProvenLockTest, ItWaitsForAllKeepersWhenItsHolderIsGone) {
+  EXPECT_EQ(gone(1), "");
+  EXPECT_EQ(end_with_a_late_keeper(), "grant 2 exclusive delta 1");
+}
+
+TEST_F(ProvenLockTest, ItWaitsForAllKeepersWhenTheKnownOnesAreGone) {
+  release(2, {});
+  release(1, {.delta = delta_with(2)});
+  gone(1);
+  EXPECT_EQ(request(3, Mode::exclusive), "");
+  EXPECT_EQ(end_with_a_late_keeper(), "grant 3 exclusive delta 1");
+}
+
+TEST_F(ProvenLockTest, TheRevokeDeadlineBeginsWhenTheRebuildEnds) {
+  EXPECT_EQ(tick_after(100s), "revoke 1 may transfer");
+  table_.start_granting(now_, out_);
+  EXPECT_EQ(tick_after(50s), "revoke 1 may transfer");
+  EXPECT_EQ(tick_after(10s), "expire 1 may transfer");
+}
+
 }  // namespace
 }  // namespace plumeria::lockd::lock_table_deltas_test

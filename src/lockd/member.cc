@@ -59,6 +59,7 @@ struct Member::State {
   void receive_from_clerk(PeerId from, const lock::Message& message);
   void turn_page(Epoch epoch, const lock::MembershipList& page);
   void adopt(Epoch epoch);
+  void install(Epoch epoch);
   void removed(const std::string& why);
   void start_over();
   void send_to_coordinator(const lock::Item& item);
@@ -183,10 +184,14 @@ void Member::State::adopt(Epoch epoch) {
       groups.revive(one.lease);
     }
   }
+  // The layout comes first. A lock of a lease that is gone may have moved on at its new server.
+  if (epoch != groups.epoch()) install(epoch);
   for (LeaseNumber lease : groups.reports().leases()) {
     if (!alive.contains(lease)) groups.gone(lease);
   }
-  if (epoch == groups.epoch()) return;
+}
+
+void Member::State::install(Epoch epoch) {
   const std::size_t share_before = share();
   groups.install(epoch, membership_list.layout, membership_list.layout.find(instance));
   if (share() > 0 && share_before == 0) {

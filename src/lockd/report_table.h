@@ -2,7 +2,7 @@
 // (docs/protocol.md, "Restart and rebuild"). A pure state machine.
 //
 // Every lease that is not gone reports in each epoch. A server that gains a lock group in some
-// epoch grants nothing in it until complete() is true in that epoch or a later one.
+// epoch grants only proven locks in it until complete() is true in that epoch or a later one.
 #pragma once
 
 #include <absl/container/btree_map.h>

@@ -1,6 +1,6 @@
 # Clerks and lock servers together, over simulated time, network and disk.
 add_executable(lock_service_test main.cc core_world.cc file_lock_order_test.cc groups_test.cc
-  eviction_test.cc lease_test.cc memory_test.cc random_test.cc range_test.cc
+  eviction_test.cc lease_test.cc memory_test.cc random_test.cc range_test.cc rebuild_test.cc
   servers_test.cc service_random_test.cc service_test.cc service_world.cc transcript_test.cc
   ${CMAKE_SOURCE_DIR}/sim/world/tell_run.cc)
 target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim GTest::gmock GTest::gtest)

@@ -291,7 +291,12 @@ void CoreWorld::report(ClientNumber number) {
   page.last = true;
   page.holds = client.core->rejoin();
   note(absl::StrCat("-> clerk ", number, ": ", lock::to_string(lock::Item(page))));
-  for (const lock::Hold& hold : page.holds) table_->reported(LeaseNumber{number}, hold);
+  for (const lock::Hold& hold : page.holds) {
+    table_->reported(LeaseNumber{number}, hold);
+    lockd::Decisions decisions;
+    table_->prove(now_, hold.name, hold.mode, decisions);
+    carry_out(decisions);
+  }
   clerk::Effects effects;
   client.core->ask_again(now_, effects);
   carry_out(number, std::move(effects));

@@ -72,6 +72,23 @@ TEST_F(LoneGroupsTest, NorBeyondTheDeadlineWhichHoldsAllTheSame) {
   EXPECT_EQ(groups_.revokes(), 2u);
 }
 
+TEST_F(LoneGroupsTest, OnlyAWritersReportOfTheWholeLockProvesIt) {
+  constexpr Epoch next{2};
+  constexpr LockName name{lock::LockClass::inode, 7};
+  for (std::uint64_t lease = 1; lease <= 4; ++lease) groups_.joined(LeaseNumber{lease});
+  groups_.set_owner(LeaseNumber{1}, Principal::none, /*is_read_only=*/true);
+  groups_.install(next, lock::layout_of_one(next), 0);
+  groups_.receive(LeaseNumber{4}, next, lock::Request{name, Sequence{1}, Mode::shared});
+  const auto report = [&](std::uint64_t from, std::optional<Range> range) {
+    const lock::Hold hold{name, Sequence{1}, Mode::shared, range};
+    groups_.receive(LeaseNumber{from}, next, lock::Report{.last = true, .holds = {hold}});
+    return groups_.grants();
+  };
+  EXPECT_EQ(report(1, std::nullopt), 0u);
+  EXPECT_EQ(report(2, Range{0, 9}), 0u);
+  EXPECT_EQ(report(3, std::nullopt), 1u);
+}
+
 TEST_F(LoneGroupsTest, ALockThatFitsOnAPageIsNotSplit) {
   for (std::uint64_t from = 1; from <= 200; ++from) {
     for (const std::uint64_t number : {1u, 2u}) request(from, number, Mode::shared);

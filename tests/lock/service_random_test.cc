@@ -195,6 +195,9 @@ void run_planted(Fault fault) {
 TEST_F(PlantedFaultDeathTest, GrantingBeforeEverybodyHasReportedIsFound) {
   EXPECT_DEATH(run_planted(Fault::gainer_grants_early), "simulation failed");
 }
+TEST_F(PlantedFaultDeathTest, GrantingExclusiveAfterASharedReportIsFound) {
+  EXPECT_DEATH(run_planted(Fault::shared_report_proves_lock), "simulation failed");
+}
 TEST_F(PlantedFaultDeathTest, ADiskWithoutAFenceIsFound) {
   EXPECT_DEATH(run_planted(Fault::no_fence), "a write of a former holder");
 }

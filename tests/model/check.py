@@ -3,7 +3,7 @@
 
     check.py MODEL [--only NAME] [--trail]
 
-MODEL is one of election, groups, locks, lease, transfer and view.
+MODEL is one of election, groups, locks, lease, rebuild, transfer and view.
 
 Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
 found, and with one something must be. Prints for each search what it found, how many states there
@@ -111,6 +111,7 @@ MODELS = {
         ]),
         *faults("-DEPOCHS=2 -DALWAYS_MOVES -DCRASHES", [
             ("restart_not_told", "holds|holder"),
+            ("any_report_proves_lock", "holds|holder"),
         ]),
         *faults("-DEPOCHS=2 -DLEASE_ENDS", [
             ("expired_counts_as_gone", "changed"),
@@ -118,6 +119,15 @@ MODELS = {
         *faults("-DEPOCHS=2 -DLEASE_ENDS -DHEALS", [
             ("request_not_sent_to_gainer", "asked"),
             ("report_of_the_dead_awaited", "asked"),
+        ]),
+    ],
+    "rebuild": [
+        Search("3 clerks, 2 locks, 1 death", ""),
+        *faults("", [
+            ("shared_report_proves_lock", CONFLICT),
+            ("gone_before_layout", CONFLICT),
+            ("open_lock_without_proof", CONFLICT),
+            ("open_lock_stays_exclusive", CONFLICT),
         ]),
     ],
     "transfer": [
@@ -139,6 +149,10 @@ MODELS = {
         *faults("-DRESTARTS -DDEATHS=0", [
             ("left_out_of_report", "value"),
             ("copy_ignored_in_rebuild", "value"),
+        ]),
+        *faults("-DCLERKS=3 -DASKS=1 -DRESTARTS", [
+            ("proof_outlives_holder", "value"),
+            ("proof_outlives_keeper", "value"),
         ]),
         *faults("-DPLAIN", [
             ("granted_without_feature", "value"),

@@ -44,7 +44,7 @@ byte at[2] = 1;    /* the epoch that it knows */
 byte holder[2] = NOBODY, number[2];
 byte reported[4];  /* server * 2 + clerk: the epoch of the last report */
 byte waits[4];     /* number of the request, or 0 */
-bool grants_it[2], knows_gone[2];
+bool grants_it[2], knows_gone[2]; /* It grants once the lock is proven, or all leases are known. */
 
 /* The order of arrival matters only for progress. */
 #if defined(FAIR) && !defined(FAULT_NO_ORDER_OF_ARRIVAL)
@@ -193,18 +193,22 @@ inline server_report(c, s, e, n) {
   if
   :: at[s] == (e) && HEARS(s, c) && reported[(s) * 2 + (c)] < (e) ->
     if
-#ifdef FAULT_OLD_REPORT_TAKEN
-    :: (n) > 0 && owner[e] == (s) && waits[(s) * 2 + (c)] < (n) ->
-#else
-    :: (n) > 0 && owner[e] == (s) && since[e] > reported[(s) * 2 + (c)] &&
-       waits[(s) * 2 + (c)] < (n) ->
-#endif
-      assert(holder[s] == NOBODY || holder[s] == (c));
-      waits[(s) * 2 + (c)] = 0;
-      holder[s] = c;
-      number[s] = n
+    :: (n) > 0 && owner[e] == (s) && since[e] > reported[(s) * 2 + (c)] && !grants_it[s] ->
+      if
+      :: waits[(s) * 2 + (c)] < (n) ->
+        waits[(s) * 2 + (c)] = 0;
+        holder[s] = c;
+        number[s] = n
+      :: else
+      fi;
+      grants_it[s] = true
     :: else
     fi;
+#ifdef FAULT_ANY_REPORT_PROVES_LOCK
+    grants_it[s] = owner[e] == (s);
+#endif
+    /* A hold that is passed over was granted here, or has ended. */
+    assert(!((n) > 0 && USES(c) && known[c] == (e) && owner[e] == (s)) || holder[s] == (c));
     reported[(s) * 2 + (c)] = e;
     reports[c] = reports[c] & ~REPORTS_BELOW(s, e + 1)
   :: else

@@ -47,6 +47,10 @@ byte waits[CLERKS];  /* number of the request, or 0 */
 byte attached, image, keepers;
 bool restarted;
 byte unreported;     /* a bit for each lease that the rebuild waits for */
+#define UNPROVEN 0
+#define PROVEN 1
+#define WITHDRAWN 2
+byte proof;          /* during the rebuild */
 
 /* At the clerks. */
 #define LIVE 0
@@ -127,10 +131,11 @@ inline server_release(c, n) {
   fi
 }
 
+#define IS_KNOWN (!unreported || proof == PROVEN)
 #ifdef FAULT_GRANTED_WITHOUT_FEATURE
-#define MAY_GRANT(c) (!unreported && holder == NOBODY && waits[c])
+#define MAY_GRANT(c) (IS_KNOWN && holder == NOBODY && waits[c])
 #else
-#define MAY_GRANT(c) (!unreported && holder == NOBODY && waits[c] && (!attached || TAKES_DELTA(c)))
+#define MAY_GRANT(c) (IS_KNOWN && holder == NOBODY && waits[c] && (!attached || TAKES_DELTA(c)))
 #endif
 
 inline server_grant(c) {
@@ -145,11 +150,22 @@ inline server_grant(c) {
 #endif
 }
 
+inline count_as_known(c) {
+  unreported = unreported & ~(1 << (c));
+  WHEN(!unreported, proof = UNPROVEN)
+}
+
+/* The hold comes on an earlier page than the delta. */
+inline server_report_hold(c) {
+  WHEN(reports[c].told > waits[c], waits[c] = 0; holder = c; number = reports[c].told);
+  proof = PROVEN;
+  reports[c].told = 0
+}
+
 inline server_report(c) {
   its_delta = reports[c].delta;
   take(c);
-  WHEN(reports[c].told > waits[c], waits[c] = 0; holder = c; number = reports[c].told);
-  unreported = unreported & ~(1 << (c));
+  count_as_known(c);
   UNSEND(reports[c])
 }
 
@@ -163,8 +179,14 @@ inline forget_messages(c) {
 /* The dead clerk's log has been replayed. */
 inline server_gone(c) {
   life[c] = GONE;
+#ifndef FAULT_PROOF_OUTLIVES_HOLDER
+  WHEN(proof && holder == (c), proof = WITHDRAWN);
+#endif
+#ifndef FAULT_PROOF_OUTLIVES_KEEPER
+  WHEN(proof && holder == NOBODY && keepers == 1 << (c), proof = WITHDRAWN);
+#endif
   WHEN(holder == (c), end_hold());
-  unreported = unreported & ~(1 << (c));
+  count_as_known(c);
   keepers = keepers & ~(1 << (c));
   WHEN(!keepers, drop())
 }
@@ -334,7 +356,8 @@ inline dies(c) {
   :: d_step { is_behind[c] -> rejoin(c) }                                                          \
   :: d_step { life[c] == LIVE && deaths < DEATHS -> dies(c) }                                      \
   :: d_step { MAY_GRANT(c) -> server_grant(c) }                                                    \
-  :: d_step { reports[c].is_sent -> server_report(c) }                                             \
+  :: d_step { reports[c].told -> server_report_hold(c) }                                           \
+  :: d_step { reports[c].is_sent && !reports[c].told -> server_report(c) }                         \
   :: d_step { life[c] == DEAD -> server_gone(c) }                                                  \
   NUMBERS(c)
 
