@@ -6,7 +6,7 @@ _plumeria_options() {
   local ceph="--ceph-conf --ceph-user --ceph-keyring --timeout"
   case $1 in
     "") echo "mkfs destroy mount umount sync serve lockd snapshot status lock locks who cert" \
-      "top dashboard evict fsck logdump bench discover upgrade version help --version" ;;
+      "top dashboard evict coordinator fsck logdump bench discover upgrade version help --version" ;;
     mkfs) echo "--label --log-size --inode-size --lease $ceph" ;;
     discover) echo "--json --timeout" ;;
     upgrade) echo "$ceph" ;;
@@ -19,7 +19,8 @@ _plumeria_options() {
     lockd) echo "--tls --insecure --store --listen --address --revoke-deadline --metrics" \
       "$ceph $daemon" ;;
     snapshot) echo "--tls" ;;
-    cert | sync) ;;
+    cert | coordinator | sync) ;;
+    "coordinator move") echo "--to --json $ceph" ;;
     "cert init") echo "--days" ;;
     "cert issue") echo "--rights --name --days --json $ceph" ;;
     "cert list") echo "--json" ;;
@@ -66,7 +67,7 @@ _plumeria_value() {
       compopt -o nospace
       mapfile -t COMPREPLY < <(compgen -W "inode: alloc-group: directory: orphans:" -- "$current")
       ;;
-    --keep | --metrics | --since) ;;
+    --keep | --metrics | --since | --to) ;;
     --rights)
       mapfile -t COMPREPLY < <(compgen -W "read-only read-write administrator" -- "$current")
       ;;
@@ -96,7 +97,7 @@ _plumeria() {
     fi
   done
   # Some commands are two words.
-  if [[ $command == @(snapshot|cert) && $COMP_CWORD -gt $((i + 1)) ]]; then
+  if [[ $command == @(snapshot|cert|coordinator) && $COMP_CWORD -gt $((i + 1)) ]]; then
     command+=" ${COMP_WORDS[i + 1]}"
   elif [[ $command == bench && $COMP_CWORD -gt $((i + 1)) && ${COMP_WORDS[i + 1]} == lock ]]; then
     command="bench lock"
@@ -109,6 +110,8 @@ _plumeria() {
   elif [[ $command == snapshot ]]; then
     mapfile -t COMPREPLY < <(compgen -W "create list delete mount send receive rollback" \
       -- "$current")
+  elif [[ $command == coordinator ]]; then
+    mapfile -t COMPREPLY < <(compgen -W "move" -- "$current")
   elif [[ $command == cert ]]; then
     mapfile -t COMPREPLY < <(compgen -W "init issue list revoke" -- "$current")
   elif [[ $command == @(umount|evict) ]]; then

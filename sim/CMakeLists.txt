@@ -29,7 +29,7 @@ endif()
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
   SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
-    cluster/damage_run.cc
+    cluster/damage_run.cc cluster/lasting_faults.cc
     cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_dentries.cc
     cluster/kernel_files.cc cluster/kernel_gate.cc cluster/kernel_model.cc cluster/kernel_names.cc
     cluster/kernel_revokes.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
@@ -116,6 +116,14 @@ add_program_test(NAME sim.pool_seeds_long COMMAND plumeria-sim --quiet --store p
   TIER long LABELS sim TIMEOUT 6000 COST 1000 BUILDS plumeria-sim)
 add_program_test(NAME sim.pool_seeds COMMAND plumeria-sim --quiet --store pool --seeds 1-10
   VARIANTS asan LABELS sim TIMEOUT 900 COST 100 BUILDS plumeria-sim)
+# Links that stay broken, while the other machines must go on.
+set(lasting plumeria-sim --quiet --store pool --fault lasting)
+add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-30
+  VARIANTS release LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
+add_program_test(NAME sim.lasting COMMAND ${lasting} --seeds 1-5
+  VARIANTS asan LABELS sim TIMEOUT 900 COST 20 BUILDS plumeria-sim)
+add_program_test(NAME sim.lasting_long COMMAND ${lasting} --seeds 31-2000
+  TIER long LABELS sim TIMEOUT 6000 COST 500 BUILDS plumeria-sim)
 # A mount is destroyed while a revoke waits for a pin of its write-back.
 add_program_test(NAME sim.seed_1543
   COMMAND plumeria-sim --quiet --seed 1543 --workload files --fault all --lock-servers 2
@@ -177,7 +185,7 @@ add_program_test(NAME sim.ace_long
 add_program_test(NAME sim.ace
   COMMAND plumeria-ace --length 1 --cuts one --length 2 --sample 100 --cuts one
   VARIANTS asan LABELS sim TIMEOUT 600 BUILDS plumeria-ace)
-foreach(fault lost_write_ignored
+foreach(fault lost_write_ignored coordinator_never_challenged stalled_mount_renewed
     no_fence release_before_flush trim_before_flush replay_without_version_check
     delta_without_image gainer_grants_early in_transition_ignored kernel_invalidation_left_out
     stale_end_ignored logged_data_overwritten renewal_counted_from_reply locked_out_of_order

@@ -45,6 +45,8 @@ PLANTED = {
     # The other faults of a pool need a given order of events: see scenarios/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
     "neighbour_expired_at_once": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
+    "coordinator_never_challenged": ([*POOL, "--fault", "lasting"], 16, 2),
+    "stalled_mount_renewed": ([*POOL, "--fault", "lasting"], 16, 2),
     "snapshot_without_freeze": ([*POOL, "--fault", "none"], 10, 3),
 }
 TIMEOUT = 120  # seconds for one seed

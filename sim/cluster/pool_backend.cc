@@ -12,8 +12,8 @@ namespace plumeria::sim {
 namespace {
 
 constexpr const char* pool_store_name = "rados://pool/store";
-// A mount needs a second one when its first has been paused.
-constexpr std::size_t provisional_per_mount = 2;
+// A mount needs another one when its first has been paused, or is a challenger.
+constexpr std::size_t provisional_per_mount = 3;
 
 Task<Result<std::unique_ptr<disk::ObjectDisk>>> open_pool_disk(SimPool& pool, Node& node) {
   return disk::ObjectDisk::open(node.world(), pool.open(node), pool_store_name);
@@ -182,6 +182,15 @@ std::vector<Node*> PoolBackend::candidate_nodes() const {
   std::vector<Node*> nodes;
   for (const CandidateSlot& slot : candidates_) nodes.push_back(slot.node);
   return nodes;
+}
+
+std::vector<std::vector<Node*>> PoolBackend::machines() const {
+  std::vector<std::vector<Node*>> all;
+  for (Node* node : mount_nodes_) all.push_back({node});
+  for (const CandidateSlot& slot : candidates_) {
+    (slot.starter ? all[*slot.starter] : all.emplace_back()).push_back(slot.node);
+  }
+  return all;
 }
 
 Node* PoolBackend::coordinator() const {

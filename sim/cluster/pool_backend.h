@@ -43,6 +43,8 @@ class PoolBackend final : public Backend {
 
   // The nodes of all candidates, whether they run or not. The permanent ones come first.
   std::vector<Node*> candidate_nodes() const;
+  // The nodes of each mount's machine, and then those of the permanent candidates' machines.
+  std::vector<std::vector<Node*>> machines() const;
   // The living candidate that coordinates the newest epoch; null if there is none. It may have been
   // replaced without knowing it yet.
   Node* coordinator() const;

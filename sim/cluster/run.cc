@@ -8,6 +8,7 @@
 
 #include "base/rare.h"
 #include "sim/cluster/damage_run.h"
+#include "sim/cluster/lasting_faults.h"
 #include "sim/cluster/rollback_run.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/workloads/tree_run.h"
@@ -55,11 +56,16 @@ ClusterOptions cluster_options(const RunOptions& options) {
   // A permanent coordinator would keep the repair out.
   if (is_damage(options.trouble) && options.store == StoreKind::pool) cluster.lock_servers = 0;
   cluster.checks_locks = options.trouble != Trouble::garbled_message;
+  if (options.trouble == Trouble::lasting) {
+    cluster.lease = 10s;  // the default, because some timeouts do not shrink with it
+    cluster.mounts = options.mounts != 0 ? options.mounts : random.between(3, 5);
+  }
   return cluster;
 }
 
 std::unique_ptr<Nemesis> make_nemesis(Cluster& cluster, Workload* workload, Trouble trouble) {
   if (trouble == Trouble::rollback) return nullptr;
+  if (trouble == Trouble::lasting) trouble = Trouble::all;
   if (cluster.options().store == StoreKind::pool) {
     return make_pool_nemesis(cluster, workload, trouble);
   }
@@ -164,22 +170,40 @@ std::string run_clients(Cluster& cluster, Workload& workload, Nemesis& nemesis,
   RandomStream random = simulation.stream("strikes");
   Snapshots snapshots(cluster);
   std::vector<std::uint64_t> started(cluster.mounts(), 0);
-  const Duration end = simulation.now() + options.faults_for;
-  Duration next_strike = simulation.now() + random.between(Duration(1ms), Duration(1s));
-  while (simulation.now() < end && workload.violation().empty()) {
-    for (std::size_t i = 0; i < cluster.mounts(); ++i) {
-      if (!cluster.is_up(i) || started[i] == cluster.life(i)) continue;
-      started[i] = cluster.life(i);
-      workload.start_clients(i);
+  const auto run_for = [&](Duration time, const std::function<void()>& after_each_step) {
+    const Duration end = simulation.now() + time;
+    while (simulation.now() < end && workload.violation().empty() &&
+           simulation.violation().empty()) {
+      for (std::size_t i = 0; i < cluster.mounts(); ++i) {
+        if (!cluster.is_up(i) || started[i] == cluster.life(i)) continue;
+        started[i] = cluster.life(i);
+        workload.start_clients(i);
+      }
+      simulation.run_for(random.between(Duration(1ms), Duration(50ms)));
+      nemesis.watch();
+      after_each_step();
     }
-    simulation.run_for(random.between(Duration(1ms), Duration(50ms)));
-    nemesis.watch();
+  };
+  Duration next_strike = simulation.now() + random.between(Duration(1ms), Duration(1s));
+  run_for(options.faults_for, [&] {
     snapshots.now_and_then();
-    if (!simulation.violation().empty()) return simulation.violation();
-    if (simulation.now() < next_strike) continue;
+    if (simulation.now() < next_strike) return;
     nemesis.strike();
     next_strike = simulation.now() + random.between(Duration(1ms), Duration(3s));
+  });
+  if (options.trouble == Trouble::lasting) {
+    const Duration lease = cluster.options().lease;
+    nemesis.heal();
+    const bool calms_down = random.with_probability(1, 2);
+    if (calms_down) run_for(4 * lease, [&] { cluster.restart_what_is_down(); });
+    LastingFaults faults(cluster, workload, calms_down);
+    run_for((LastingFaults::settling_leases + LastingFaults::watched_leases) * lease, [&] {
+      cluster.restart_what_is_down();
+      if (random.with_probability(1, 20)) snapshots.now_and_then();
+      if (const std::string broken = faults.check(); !broken.empty()) simulation.violate(broken);
+    });
   }
+  if (!simulation.violation().empty()) return simulation.violation();
   nemesis.heal();
   workload.stop();
   cluster.wait_until_all_up(up_limit);
@@ -261,7 +285,7 @@ RunReport run_at_pace(const RunOptions& options, int slowness) {
   std::unique_ptr<Workload> workload;
   if (options.workload != "tree") {
     workload = make_workload(options.workload, cluster);
-    workload->slow_down(slowness);
+    workload->slow_down(slowness * (options.trouble == Trouble::lasting ? 100 : 1));
     workload->prepare();
   }
   const std::unique_ptr<Nemesis> nemesis = make_nemesis(cluster, workload.get(), options.trouble);

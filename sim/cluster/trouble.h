@@ -41,6 +41,7 @@ enum class Trouble {
   mount_without_pool,          // Its requests arrive late, even if it has died meanwhile.
   stall,                       // A placement group does not answer.
   monitors,                    // They are away.
+  lasting,                     // After `all`, links break for good (sim/cluster/lasting_faults.h).
 };
 
 std::optional<Trouble> trouble_of(const std::string& name);

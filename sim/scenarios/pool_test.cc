@@ -78,15 +78,63 @@ TEST(PoolTest, CleanUnmountsLeaveNoBlocklistEntry) {
   EXPECT_EQ(cluster.pool_backend().pool().blocklist_entries(), 0u);
 }
 
-TEST(PoolTest, AMountThatHasLostThePoolHoldsOthersUpForLessThanThreeLeases) {
-  Cluster cluster({.store = StoreKind::pool, .lock_servers = 1, .lease = 10s});
-  cluster.start();
-  ASSERT_TRUE(put(cluster, 0, "file", filled(5000, 'a')));
-  cluster.pool_backend().pool().set_cut_off(cluster.node(0), true);
-  const Duration began = cluster.simulation().now();
+// Mount 0 has synced a file, and holds a flock on another. Then it loses the store, but not the
+// coordinator, and writes again.
+class WithoutStore : public testing::TestWithParam<StoreKind> {
+ protected:
+  WithoutStore() {
+    cluster.start();
+    EXPECT_TRUE(put(cluster, 0, "file", filled(5000, 'a')));
+    const Descriptor file = open(0, "file");
+    EXPECT_TRUE(flock(0, open(0, "locked"), /*wait=*/false));
+    locked = open(1, "locked");
+    cluster.simulation().run_for(5s);
+    if (GetParam() == StoreKind::pool)
+      cluster.pool_backend().pool().set_cut_off(cluster.node(0), true);
+    cluster.network().mute(cluster.node(0).name(), net::Channel::disk);
+    EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1u << 20, 'b'))));
+    began = cluster.simulation().now();
+  }
+  Descriptor open(std::size_t mount, const std::string& path) {
+    return cluster.run(mount, cluster.kernel(mount).open(path, losing::to_write(true), 0644))
+        .value();
+  }
+  Status flock(std::size_t mount, Descriptor file, bool wait) {
+    return cluster.run(mount, cluster.kernel(mount).flock(file, lock::Mode::exclusive, wait));
+  }
+  auto seconds() { return (cluster.simulation().now() - began) / 1s; }
+
+  Cluster cluster{{.store = GetParam(), .lock_servers = 1, .lease = 10s}};
+  Descriptor locked{};
+  Duration began{};
+  const testing::Matcher<long> about_a_lease = testing::AllOf(testing::Ge(7), testing::Le(12));
+};
+INSTANTIATE_TEST_SUITE_P(Stores, WithoutStore, testing::Values(StoreKind::disk, StoreKind::pool));
+
+TEST_P(WithoutStore, AReaderWaitsAsForADeadMount) {
   EXPECT_EQ(get(cluster, 1, "file"), filled(5000, 'a'));
-  EXPECT_THAT((cluster.simulation().now() - began) / 1s,
-              testing::AllOf(testing::Ge(10), testing::Lt(30)));
+  EXPECT_THAT(seconds(), about_a_lease);
+}
+
+TEST_P(WithoutStore, AFileLockWaitsAsForADeadMount) {
+  EXPECT_TRUE(flock(1, locked, /*wait=*/true));
+  EXPECT_THAT(seconds(), about_a_lease);
+}
+
+TEST_P(WithoutStore, AProgramThatKeepsTryingAFileLockGetsIt) {
+  while (seconds() < 60 && !flock(1, locked, /*wait=*/false)) cluster.simulation().run_for(100ms);
+  EXPECT_THAT(seconds(), about_a_lease);
+}
+
+TEST_P(WithoutStore, IfNobodyWaitsItPausesAndLosesNothing) {
+  cluster.simulation().run_for(100s);
+  EXPECT_TRUE(cluster.mount(0).status().clerk.suspended);
+  EXPECT_GT(cluster.mount(0).status().store_silence, 90s);
+  cluster.network().heal();
+  if (GetParam() == StoreKind::pool) cluster.pool_backend().pool().heal();
+  cluster.simulation().run_for(1s);
+  EXPECT_TRUE(get(cluster, 1, "file") == filled(1u << 20, 'b'));
+  EXPECT_FALSE(flock(1, locked, /*wait=*/false));
 }
 
 class PoolOverQuotaTest : public testing::Test {

@@ -140,6 +140,15 @@ bool Workload::is_quiet() const {
   });
 }
 
+Duration Workload::oldest_call(std::size_t mount) const {
+  Duration oldest = cluster_.simulation().now();
+  for (const auto& client : clients_) {
+    if (client->ended || client->mount != mount || client->life != cluster_.life(mount)) continue;
+    oldest = std::min(oldest, client->called_at);
+  }
+  return oldest;
+}
+
 std::string Workload::who_waits() const {
   std::string text;
   for (const auto& client : clients_) {
@@ -163,12 +172,14 @@ void Workload::spawn_client(std::size_t mount, Task<void> (*body)(Workload*, Cli
   clients_.push_back(std::make_unique<Client>());
   Client* client = clients_.back().get();
   client->mount = mount;
+  client->called_at = cluster_.simulation().now();
   client->life = cluster_.life(mount);
   cluster_.spawn(mount, run_client(body(this, client), &client->ended));
 }
 
 Task<void> Workload::pause_between_calls(const Client& client) {
   World world = cluster_.node(client.mount).world();
+  client.called_at = Duration::max();
   const Duration pause_max = disk_fails_ ? Duration(400ms) : Duration(4ms);
   co_await sleep_for(world, random_.between(Duration{0}, slowness_ * pause_max));
   // The kernel of a process that was stopped goes on serving what it has cached; applications that
@@ -177,6 +188,7 @@ Task<void> Workload::pause_between_calls(const Client& client) {
          cluster_.resumed_at(client.mount) > Duration{0}) {
     co_await sleep_for(world, 20ms);
   }
+  client.called_at = cluster_.simulation().now();
 }
 
 void Workload::violate(std::string what) {

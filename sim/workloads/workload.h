@@ -145,6 +145,8 @@ class Workload {
   bool is_quiet() const;
   // What the clients that have not ended are waiting for.
   std::string who_waits() const;
+  // When the longest of the calls that the clients of a mount are making began.
+  Duration oldest_call(std::size_t mount) const;
   std::uint64_t calls() const { return calls_; }
   // The first thing seen that can never be right; empty if there is none.
   const std::string& violation() const { return violation_; }
@@ -155,6 +157,7 @@ class Workload {
     std::uint64_t life = 0;
     bool ended = false;
     std::string doing;  // its latest call, for messages
+    mutable Duration called_at{};
   };
   // The number that stands for the mount's current life in the history.
   std::uint32_t identity(std::size_t mount) const {

@@ -269,6 +269,7 @@ void SimNetwork::cut_both(const std::string& a, const std::string& b) {
 }
 
 void SimNetwork::heal() {
+  muted_.clear();
   simulation_.trace("network", "healed");
   cuts_.clear();
   for (auto& [number, connection] : connections_) {
@@ -324,6 +325,8 @@ net::PeerId SimTransport::connect(std::string_view address) {
 }
 
 void SimTransport::send(net::PeerId to, net::Channel channel, Bytes head, SharedBytes payload) {
+  const auto muted = network_.muted_.find(node_.name());
+  if (muted != network_.muted_.end() && muted->second == channel) return;
   CHECK(head.size() + payload.size() <= net::message_size_max);
   if (!connected(to)) return;
   const Peer& peer = peers_.at(to);

@@ -64,6 +64,8 @@ class SimNetwork {
   // Blocks messages from `from` to `to`. The opposite direction needs a cut of its own.
   void cut(const std::string& from, const std::string& to);
   void cut_both(const std::string& a, const std::string& b);
+  // Loses what the node sends on one channel, until heal().
+  void mute(const std::string& node, net::Channel channel) { muted_[node] = channel; }
   // Removes all cuts. Messages that they held up are delivered.
   void heal();
   bool is_cut(const std::string& from, const std::string& to) const {
@@ -124,6 +126,7 @@ class SimNetwork {
   RandomStream random_;
   std::map<std::string, SimTransport*, std::less<>> transports_;
   std::map<std::pair<std::string, std::string>, std::uint64_t> cuts_;  // with the number of the cut
+  std::map<std::string, net::Channel> muted_;
   std::uint64_t last_cut_ = 0;
   std::map<std::string, Identity> identities_;
   std::map<std::uint64_t, Connection> connections_;

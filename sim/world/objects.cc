@@ -59,7 +59,17 @@ void SimPool::set_cut_off(const Node& node, bool is_cut_off) {
   for (Callback& arrive : cut.mapped().waiting) travel(node, std::move(arrive));
 }
 
+void SimPool::cut_from(const Node& node, std::uint32_t part) {
+  simulation_.trace(name_, absl::StrCat(node.name(), " is cut off from ",
+                                        part == monitors ? "the monitors"
+                                                         : absl::StrCat("placement group ", part)));
+  cut_from_[{node.index(), part}].node = &node;
+}
+
 void SimPool::heal() {
+  for (auto& [link, cut] : std::exchange(cut_from_, {})) {
+    for (Callback& arrive : cut.waiting) travel(*cut.node, std::move(arrive));
+  }
   for (std::uint32_t group = 0; group < placement_groups(); ++group) set_stalled(group, false);
   set_monitors_away(false);
   while (!cut_off_.empty()) set_cut_off(*cut_off_.begin()->second.node, false);
@@ -90,6 +100,15 @@ void SimPool::travel(const Node& node, Callback arrive, std::optional<Duration> 
                     });
 }
 
+Callback SimPool::unless_cut(const Node& node, std::uint32_t part, Callback arrive) {
+  if (cut_from_.empty()) return arrive;
+  return [this, &node, part, arrive = std::move(arrive)]() mutable {
+    const auto cut = cut_from_.find({node.index(), part});
+    if (cut == cut_from_.end()) return arrive();
+    cut->second.waiting.push_back(std::move(arrive));
+  };
+}
+
 void SimPool::to_placement_group(const Client& from, std::uint32_t placement_group,
                                  std::uint64_t bytes, Callback arrive) {
   PlacementGroup& group = placement_groups_[placement_group];
@@ -106,10 +125,11 @@ void SimPool::to_placement_group(const Client& from, std::uint32_t placement_gro
   if (options_.hardware != nullptr) {
     takes = options_.hardware->send_to_osd(from.node, placement_group, bytes);
   }
-  travel(from.node, std::move(serve_or_wait), takes);
+  travel(from.node, unless_cut(from.node, placement_group, std::move(serve_or_wait)), takes);
 }
 
 void SimPool::to_monitors(const Client& from, Callback arrive) {
+  arrive = unless_cut(from.node, monitors, std::move(arrive));
   travel(from.node, [this, arrive = std::move(arrive)]() mutable {
     if (waiting_for_monitors_) return waiting_for_monitors_->push_back(std::move(arrive));
     simulation_.after(random_.between(Duration{0}, options_.monitor_time_max), std::move(arrive));

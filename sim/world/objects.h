@@ -83,6 +83,9 @@ class SimPool {
   // While a node is cut off, its requests and their answers wait, also those in flight, and it
   // misses notifications. Requests that wait arrive afterwards even if the node has crashed.
   void set_cut_off(const Node& node, bool is_cut_off);
+  // Until heal(), the node's requests to one placement group, or to the monitors, wait.
+  static constexpr std::uint32_t monitors = ~0u;
+  void cut_from(const Node& node, std::uint32_t part);
   // Ends all stalls, absences and cuts.
   void heal();
   void set_quota(std::uint64_t bytes) { options_.quota = bytes; }
@@ -145,6 +148,7 @@ class SimPool {
   // Each calls `arrive` at the other end, when time and faults allow. `takes` stands in for the
   // usual time of a trip.
   void travel(const Node& node, Callback arrive, std::optional<Duration> takes = {});
+  Callback unless_cut(const Node& node, std::uint32_t part, Callback arrive);
   void to_placement_group(const Client& from, std::uint32_t placement_group, std::uint64_t bytes,
                           Callback arrive);
   void to_monitors(const Client& from, Callback arrive);
@@ -167,10 +171,11 @@ class SimPool {
   std::uint64_t last_snapshot_ = 0;
   std::vector<PlacementGroup> placement_groups_;
   Epoch epoch_ = 0;
-  std::map<std::string, Epoch> blocklist_;                     // by address: since when
-  std::map<std::string, std::shared_ptr<Client>> watches_;     // by address
-  std::map<std::uint64_t, Cut> cut_off_;                       // by Node::index()
-  std::optional<std::vector<Callback>> waiting_for_monitors_;  // nothing: they are there
+  std::map<std::string, Epoch> blocklist_;                           // by address: since when
+  std::map<std::string, std::shared_ptr<Client>> watches_;           // by address
+  std::map<std::uint64_t, Cut> cut_off_;                             // by Node::index()
+  std::optional<std::vector<Callback>> waiting_for_monitors_;        // nothing: they are there
+  std::map<std::pair<std::uint64_t, std::uint32_t>, Cut> cut_from_;  // by node and part
   bool has_figures_ = true;
   std::uint64_t last_instance_ = 0;
   std::size_t instances_ = 0;

@@ -18,6 +18,15 @@ constexpr Duration leave_again_after = 100ms;
 constexpr Duration wanted_for = 3s;  // longer than the pause between repetitions of a revoke
 constexpr std::size_t revokes_noted_max = 100'000;
 
+// A snapshot waits for every writer, also for one that has released its locks or has none yet.
+bool may_hold_snapshot_up(const ClerkCore& core) {
+  const auto is_of_snapshot = [](const stats::PendingLock& one) {
+    return one.name.lock_class == lock::LockClass::snapshot;
+  };
+  return core.held_shared() + core.held_exclusive() == 0 ||
+         std::ranges::any_of(core.pending_locks(), is_of_snapshot);
+}
+
 }  // namespace
 
 LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& servers,
@@ -193,7 +202,8 @@ void LeaseClient::send_renewal() {
   const Duration silence = options_.store_silence ? options_.store_silence() : Duration();
   if (silence > join_result_.lease_duration / 10) {
     if (!stall_) stall_ = Stall();
-    servers_.send(lock::Stalled{silence, now() < stall_->repeated_at + wanted_for});
+    servers_.send(lock::Stalled{
+        silence, now() < stall_->repeated_at + wanted_for || may_hold_snapshot_up(locks_.core())});
   } else {
     stall_.reset();
   }

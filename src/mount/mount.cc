@@ -252,6 +252,11 @@ Task<void> Mount::State::prepare_release(LockName name, Mode keep) {
     }
     co_await proxy.mapped_writes().wait_for_late(inode);
   }
+  // A mount that has lost the pool could not pause for the snapshot. It is found out here, while
+  // the others still write.
+  if (name == fs::preparation_lock && disk.traits().is_write_through) {
+    (void)co_await disk.read_register(disk::restore_register);
+  }
   if (!knows_file_system()) co_return;
   co_await scope->file_system->prepare_release(name, keep);
   if (name.lock_class == LockClass::inode && kernel.keeps_write(fs::InodeNumber{name.number})) {

@@ -38,6 +38,8 @@ Task<Result<SnapshotMade>> make_snapshot(World world, clerk::Clerk& clerk, disk:
   const TimePoint begun = world.clock.now();
   CO_TRY(const clerk::Pin preparation,
          co_await clerk.acquire(fs::preparation_lock, Mode::exclusive));
+  // Another maker may have come between. A freeze must never wait for Ceph's monitors.
+  CO_TRY_STATUS(co_await disk.prepare_snapshot());
   if (write_back) co_await write_back(fs::preparation_lock);
   CO_TRY_STATUS(co_await disk.flush());  // Otherwise this flush would lengthen the freeze.
   const TimePoint prepared = world.clock.now();

@@ -8,9 +8,9 @@ add_program_test(NAME lock.election COMMAND election_test VARIANTS release asan 
   BUILDS election_test)
 
 # The test of a rule must fail when the fault that breaks that rule is planted.
-set(rules 01 02 03 05)
+set(rules 01 02 03 05 11 14)
 set(faults renewal_answered_from_memory live_logs_replayed neighbour_expired_at_once
-  replay_before_fence)
+  replay_before_fence coordinator_never_challenged stalled_mount_renewed)
 foreach(rule fault IN ZIP_LISTS rules faults)
   set(run "$<TARGET_FILE:election_test> --plant ${fault} --gtest_filter='*.Rule${rule}_*'")
   add_program_test(NAME planted.election.${fault} LABELS planted BUILDS election_test

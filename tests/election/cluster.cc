@@ -117,6 +117,10 @@ void Cluster::start_provisional(const std::string& starter, const serve::Vacancy
     options.is_provisional = true;
     options.stalled_version = vacancy.stalled_version;
     options.challenged_term = vacancy.challenged_term;
+    options.on_stuck = [this, name = options.address] {
+      sim::Node& node = std::ranges::find(lockds, name, &Lockd::name)->node;
+      simulation.after(1ms, [&node] { node.crash(); });
+    };
     // It is on the starter's machine, so the same mounts cannot reach it.
     for (const Mount& mount : mounts) {
       if (network.is_cut(mount.name, starter)) network.cut(mount.name, options.address);

@@ -1,71 +1,147 @@
-// Machines that half work, and never heal (docs/protocol.md, "Election", rules 11 and 14).
-#include <absl/strings/str_cat.h>
+// Machines that half work or leave (docs/protocol.md, "The ballot" and "Handing over"). Random
+// partitions of whole clusters are in sim/cluster/lasting_faults.h.
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
-
-#include <cstdlib>
 
 #include "cluster.h"
 
 namespace plumeria::election_test {
 namespace {
 
-// The machines below `sick` get broken links, one way or both, and may miss parts of the disk.
-void break_links(Cluster& cluster, const std::vector<Mount*>& mounts, std::size_t sick,
-                 sim::RandomStream& random) {
-  std::vector<std::pair<std::string, bool>> without_disk;  // and whether without all of it
-  for (std::size_t i = 0; i < sick; ++i) {
-    for (std::size_t other = i + 1; other < mounts.size(); ++other) {
-      const std::uint64_t ways = random.between(1, 3);
-      if ((ways & 1) != 0) cluster.cut_machines(mounts[i]->name, mounts[other]->name);
-      if ((ways & 2) != 0) cluster.cut_machines(mounts[other]->name, mounts[i]->name);
-    }
-    if (random.with_probability(1, 3)) {
-      without_disk.emplace_back(mounts[i]->name, random.with_probability(1, 2));
-    }
-  }
-  cluster.gate.holds = [without_disk](const Call& call) {
-    return std::ranges::any_of(without_disk, [&](const auto& one) {
-      return machine_of(call.by) == one.first &&
-             (one.second || call.kind == Call::probe || call.kind == Call::fence);
-    });
-  };
-}
-
-void expect_progress_of_the_majority(std::uint64_t seed) {
-  SCOPED_TRACE(absl::StrCat("seed ", seed));
-  Cluster cluster(seed);
-  sim::RandomStream random = cluster.simulation.stream("partition");
-  std::vector<Mount*> mounts(random.between(3, 7));
-  const std::size_t sick = random.between(1, (mounts.size() - 1) / 2);
-  const std::size_t first = random.below(sick + 1);  // Its machine has the coordinator.
-  for (std::size_t i = 0; i < mounts.size(); ++i) {
-    const std::size_t at = (first + i) % mounts.size();
-    mounts[at] = &cluster.add_mount(absl::StrCat("m", at), {.starts_candidates = true});
-    cluster.run_for(random.between(1ms, 1000ms));
-  }
-  cluster.acquire(*mounts[0], contested);
-  const LeaseNumber term = cluster.view().coordinator.lease;
-  break_links(cluster, mounts, sick, random);
-  cluster.acquire(*mounts.back(), contested, (2 + sick) * lease_time);
-  const LeaseNumber last_term = cluster.view().coordinator.lease;
-  EXPECT_EQ(last_term == term, first == sick) << "only a sick coordinator is to be replaced";
-  cluster.run_for(3 * lease_time);
-  EXPECT_EQ(cluster.view().coordinator.lease, last_term);
-  for (std::size_t i = sick; i < mounts.size(); ++i) cluster.acquire(*mounts[i], contested, 1s);
-}
-
-TEST(Partition, TheMajorityGoesOnAndKeepsItsLeases) {
-  const std::uint64_t seeds = std::getenv("PLUMERIA_LONG") != nullptr ? 2000 : 40;
-  for (std::uint64_t seed = 1; seed <= seeds && !HasFailure(); ++seed) {
-    expect_progress_of_the_majority(seed);
-  }
-}
-
 TEST(Partition, ANewcomerReplacesACoordinatorThatServesNobody) {
   Cluster cluster;
   cluster.add_coordinator("first");
   cluster.network.cut_both("first", "a");
   cluster.add_mount("a", {.starts_candidates = true});
+}
+
+// The provisional coordinator is on the machine of `a`, which holds the contested lock.
+class Machines : public testing::Test {
+ protected:
+  Machines() { cluster.acquire(a, contested); }
+  Mount& add(const std::string& name) {
+    return cluster.add_mount(name, {.starts_candidates = true});
+  }
+  std::string machine() const { return machine_of(cluster.view().coordinator.address); }
+  bool moves_to(const std::string& name, Duration limit) {
+    return cluster.run_until([&] { return machine() == name; }, limit);
+  }
+  void unmount(Mount& mount) {
+    EXPECT_TRUE(cluster.simulation.run(mount.node, mount.clerk->leave()).has_value());
+    cluster.simulation.run(mount.node,
+                           dynamic_cast<serve::CoordinatorFinder&>(*mount.route).leave());
+    mount.node.crash();
+  }
+  void expect_calm_on(const std::string& name) {
+    EXPECT_EQ(machine(), name);
+    const LeaseNumber term = cluster.view().coordinator.lease;
+    cluster.run_for(10 * lease_time);
+    EXPECT_EQ(cluster.view().coordinator.lease, term);
+    EXPECT_FALSE(a.is_lost || b.is_lost);
+  }
+
+  Cluster cluster;
+  Mount& a = add("a");
+  Mount& b = add("b");
+  Lockd& first = cluster.lockds.front();
+};
+
+TEST_F(Machines, Rule11_ANewcomerThatEverybodyReachesTakesOver) {
+  cluster.network.cut_both(first.name, "c");  // A firewall admits no new connections.
+  add("c");
+  expect_calm_on("c");
+}
+
+TEST_F(Machines, Rule11_OneMachineWithManyMountsDeposesNobody) {
+  for (const char* name : {"c-1", "c-2", "c-3"}) {
+    add(name);
+    for (const char* other : {"a", "b"}) cluster.cut_machines(name, other);
+  }
+  expect_calm_on("a");
+  EXPECT_GT(cluster.lockds.size(), 1u) << "it was meant to challenge";
+}
+
+TEST_F(Machines, Rule11_OnATieTheCoordinatorStays) {
+  unmount(b);
+  add("c");
+  cluster.cut_machines("c", "a");
+  expect_calm_on("a");
+}
+
+TEST_F(Machines, Rule11_ReadersHaveNoVote) {
+  Identity reader = Identity::trusted();
+  reader.role = PeerRole::read_only;
+  cluster.network.set_identity("c", reader);
+  cluster.network.cut_both(first.name, "c");
+  cluster.start_mount("c", {.starts_candidates = true});
+  expect_calm_on("a");
+}
+
+TEST_F(Machines, TheLastUnmountOfAMachineHandsOverBeforeItReturns) {
+  Mount& neighbour = add("a-second");
+  unmount(a);
+  expect_calm_on("a");
+  unmount(neighbour);
+  EXPECT_EQ(machine(), "b");
+  cluster.acquire(b, contested, 100ms);
+}
+
+TEST_F(Machines, ACoordinatorThatIsStoppedServesUntilItsSuccessorIsReady) {
+  first.candidate.stop();
+  for (int i = 0; i < 100; ++i) {
+    cluster.acquire(i % 2 == 0 ? b : a, contested, process_start_time / 2);
+    cluster.run_for(20ms);
+  }
+  EXPECT_TRUE(first.ended.value().has_value());
+  expect_calm_on("b");
+}
+
+TEST_F(Machines, ACoordinatorRecoversItsKilledStarterAndThenLeavesThatMachine) {
+  a.node.crash();
+  cluster.acquire(b, contested, lease_time + 100ms);
+  EXPECT_TRUE(moves_to("b", lease_time));
+}
+
+TEST_F(Machines, AnAdministratorMovesTheOfficeButNotOutOfReach) {
+  add("c");
+  add("d");
+  EXPECT_THAT(first.candidate.hand_over("e").error().what, testing::HasSubstr("c:/mnt"));
+  cluster.cut_machines("b", "d");
+  ASSERT_TRUE(first.candidate.hand_over("d").has_value());
+  expect_calm_on("a");
+  ASSERT_TRUE(first.candidate.hand_over("c").has_value());
+  EXPECT_TRUE(moves_to("c", 2s));
+  expect_calm_on("c");
+}
+
+TEST_F(Machines, ALockdThatHasHandedOverDoesNotTakeTheOfficeBack) {
+  Lockd& lockd = cluster.add_coordinator("lockd");
+  cluster.run_for(1s);
+  ASSERT_TRUE(lockd.candidate.hand_over("b").has_value());
+  ASSERT_TRUE(moves_to("b", 2s));
+  expect_calm_on("b");
+  ASSERT_TRUE(cluster.lockds.back().candidate.hand_over("lockd").has_value());
+  EXPECT_TRUE(moves_to("lockd", 2s));
+}
+
+TEST_F(Machines, ACoordinatorEndsWhenItsMountsAndItsStoreAreGone) {
+  cluster.gate.holds = [](const Call&) { return true; };
+  cluster.run_for(10 * lease_time);
+  EXPECT_TRUE(first.node.alive());
+  a.node.crash();
+  b.node.crash();
+  cluster.run_for(4 * lease_time);
+  EXPECT_EQ(cluster.running_candidates(), 0u);
+}
+
+TEST(Partition, ProgramsWithAListOfAddressesGetTheLockdThatTheyReach) {
+  Cluster cluster;
+  cluster.add_coordinator("first");
+  cluster.add_member("second");
+  Mount& program = cluster.add_mount("program", {.addresses = {"first", "second"}});
+  for (const char* other : {"second", "program"}) cluster.network.cut_both("first", other);
+  cluster.run_for(2 * lease_time);
+  cluster.acquire(program, contested, 1s);
 }
 
 class HalfADisk : public testing::Test {
@@ -91,13 +167,13 @@ TEST_F(HalfADisk, Rule11_ACoordinatorThatCannotFenceIsReplaced) {
   EXPECT_NE(cluster.view().coordinator.address, first.name);
 }
 
-TEST_F(HalfADisk, Rule14_AMountThatMissesTheDiskIsEvicted) {
+TEST_F(HalfADisk, Rule14_AMountThatMissesTheDiskLosesItsLease) {
   a.can_write_back = false;
   a.is_stalled = true;
-  cluster.acquire(b, contested, 2 * lease_time);
+  cluster.acquire(b, contested, lease_time + 100ms);
 }
 
-TEST_F(HalfADisk, Rule14_ASuccessorGivesAMountTimeToConnectAgain) {
+TEST_F(HalfADisk, Rule14_ItKeepsItsLeaseIfNobodyWaits) {
   a.is_stalled = true;
   first.node.crash();
   cluster.run_for(2 * lease_time);
@@ -113,7 +189,7 @@ TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {
   b.want(contested);
   cluster.run_for(10 * lease_time);
   cluster.gate.holds = nullptr;
-  cluster.run_for(2 * lease_time);  // The mount is slow to connect again.
+  cluster.run_for(lease_time * 3 / 2);  // The mount is slow to connect again.
   a.can_write_back = true;
   a.is_stalled = false;
   cluster.run_for(2 * lease_time);

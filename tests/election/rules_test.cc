@@ -19,6 +19,7 @@ class Election : public testing::Test {
   bool wins(const Lockd& lockd) {
     return cluster.run_until([&] { return lockd.coordinates(); }, lease_time);
   }
+  bool has_claimed(const std::string& name) const { return cluster.calls(Call::admit, name) > 0; }
   void expect_no_lease_lost() {
     EXPECT_FALSE(a.is_lost);
     EXPECT_FALSE(b.is_lost);
@@ -78,7 +79,9 @@ TEST_F(Election, Rule03_AClaimEndsNoLeaseOfAMount) {
 
 TEST_F(Election, Rule04_ALateClaimDeposesNobody) {
   Lockd& third = cluster.add_member("third");
-  hold([](const Call& call) { return call.by == "second" && call.kind == Call::write_view; });
+  hold([&](const Call& call) {
+    return call.kind == Call::write_view && (call.by == "second" || !has_claimed("second"));
+  });
   first.node.crash();
   ASSERT_TRUE(wins(third));
   const LeaseNumber winner = cluster.view().coordinator.lease;
@@ -93,7 +96,9 @@ TEST_F(Election, Rule04_ALateClaimDeposesNobody) {
 
 TEST_F(Election, Rule04_ACandidateOutlivesTheFenceOfTheNumberThatItTried) {
   Lockd& third = cluster.add_member("third");
-  hold([](const Call& call) { return call.by == "second" && call.kind == Call::admit; });
+  hold([&](const Call& call) {
+    return call.kind == Call::admit && (call.by == "second" || !has_claimed("second"));
+  });
   first.node.crash();
   ASSERT_TRUE(wins(third));
   const LeaseNumber tried = cluster.view().coordinator.lease;
@@ -152,8 +157,8 @@ TEST_F(Election, Rule08_ACoordinatorThatWasCutOffExpiresNobody) {
   cluster.network.cut_both("first", "a");
   cluster.network.cut_both("first", "b");
   cluster.run_for(3 * lease_time);
-  let_go();  // The disk is back before the clerks are.
-  cluster.run_for(lease_time / 4);
+  let_go();                         // The disk is back before the clerks are.
+  cluster.run_for(lease_time / 8);  // too short for a ballot
   cluster.network.heal();
   cluster.acquire(b, contested);
   EXPECT_EQ(cluster.view().coordinator.lease, first_lease);
@@ -226,6 +231,7 @@ TEST_F(Election, Rule12_AMemberForgetsADeathThatWasNeverRecorded) {
   Lockd& third = cluster.add_member("third");
   const auto time_left = [&] { return first.candidate.status().locks.leases.at(0).left; };
   cluster.network.cut_both("first", "a");
+  cluster.network.cut_both("b", "a");  // So its challenger loses.
   ASSERT_TRUE(cluster.run_until([&] { return time_left() < 100ms; }, 2 * lease_time));
   hold([](const Call& call) { return call.by == "first"; });
   cluster.run_for(200ms);

@@ -3,7 +3,7 @@
 
     check.py MODEL [--only NAME] [--trail]
 
-MODEL is one of election, groups, locks, lease, rebuild, transfer and view.
+MODEL is one of ballot, election, groups, locks, lease, rebuild, transfer and view.
 
 Each model is searched exhaustively, without and with a planted fault. Without one nothing may be
 found, and with one something must be. Prints for each search what it found, how many states there
@@ -175,6 +175,16 @@ MODELS = {
         ]),
         Search("gainer_does_not_wait", "-DCRASHES_MAX=0 -DFAULT_GAINER_DOES_NOT_WAIT", "holds",
                long=True),
+    ],
+    "ballot": [
+        Search("3 machines, any broken links", ""),
+        *faults("", [
+            ("tie_wins", "term"),
+            ("count_published_early", "fences|term"),
+            ("challenger_does_not_probe", "fences"),
+            ("claim_of_any_term", "fences"),
+            ("fence_is_no_cause", "fences"),
+        ]),
     ],
     "election": [
         Search("2 clerks, 2 coordinators, 2 changes", "-DMODS=2"),

@@ -34,6 +34,8 @@ PoolSnapshots::PoolSnapshots(World world, const ControlObject& control)
       refresh_(world.executor, [this] { return refresh_list(); }) {}
 
 Task<Status> PoolSnapshots::prepare() {
+  CO_TRY(const std::optional<SnapshotList> list, co_await records_.read_unless_frozen());
+  if (list && prepared_ > list->sequence) co_return Status();
   CO_TRY_STATUS(co_await finish_deletions());
   CO_TRY(prepared_, co_await control_.store().create_snapshot_id());
   co_return Status();

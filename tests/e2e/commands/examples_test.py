@@ -32,6 +32,8 @@ BEFORE = {
     "mkfs": [],
     "destroy": [],
     "upgrade": [],
+    "coordinator": [],
+    "coordinator move": [],
     "mount": [STORE, "plumeria umount /mnt\nrm -r /srv/store" + SERVED],
     "umount": [MOUNTED],
     "sync": [MOUNTED],

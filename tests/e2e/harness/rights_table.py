@@ -33,6 +33,7 @@ COMMANDS = [
     ("snapshot create", "{at} " + SERIES, "a", "a"),
     ("snapshot create", "{at} hourly --keep 1", "a", "a"),
     ("snapshot delete", "{at} s", "a", "a"),
+    ("coordinator move", "{at}", None, "a"),
     ("evict", "{lease} --store {at} --now", "a", "a"),
     ("cert revoke", "{at} {revoked}", "a", "a"),
 ]
@@ -52,7 +53,7 @@ DIRECT_COMMANDS = [
 ]
 # These ask nothing of a store.
 LOCAL_COMMANDS = {"bench", "cert", "cert init", "cert list", "discover", "help", "snapshot", "sync",
-                  "umount", "version"}
+                  "umount", "version", "coordinator"}
 REFUSAL = "(?i)not permitted|permission denied|lacks the cap|read-only|administrator's|is for root"
 
 INODE, PROGRAM, SHARED, EXCLUSIVE = 3, 7, 1, 2
@@ -121,7 +122,7 @@ DISK_OPERATIONS = [
 # What lock servers answer. Any other question is only for administrators.
 QUESTIONS = {"status": "urwa", "locks": "urwa", "cluster": "rwa", "parties": "rwa", "evict": "a",
              "end": "a"}
-OTHER_QUESTIONS = ("cert revoke", "ceph", "snapshot delete", "one of a later version")
+OTHER_QUESTIONS = ("cert revoke", "ceph", "hand over", "snapshot delete", "one of a later version")
 NO_SUCH_LEASE = 1 << 40  # Rights are checked first, so what is allowed has no effect.
 
 

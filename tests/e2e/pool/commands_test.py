@@ -130,6 +130,9 @@ class Commands(StoreCase):
                 words = [store if "rados://" in word else self.point if word[0] == "/" else word
                          for word in example.split("#")[0].split()[1:]]
                 logs = ["--log", self.log] if words[0] in ("mount", "lockd", "dashboard") else []
+                if words[0] == "coordinator":
+                    self.world.mount(store, command.split()[-1])
+                    words[-1] = os.uname().nodename
                 subprocess.run([PLUMERIA, *words, *logs], input="yes\n", text=True, check=True,
                                stdout=subprocess.DEVNULL, timeout=TIMEOUT)
                 if words[0] == "mount":
