@@ -73,6 +73,7 @@ class Store:
             mount.popen.kill()
         for mount in victims:
             mount.kill()
+        for mount in victims:
             mount.detach()
         self.mounts[:count] = [self._mount(0)]
 

@@ -22,7 +22,7 @@ add_layer(cli
     observe/slow_calls.cc observe/who_path.cc output/chain_report.cc output/lock_report.cc
     output/log_report.cc output/pool_report.cc output/snapshot_report.cc output/status_report.cc
     output/top_report.cc pool/candidate_starter.cc pool/ceph_access.cc pool/pool_lockd.cc
-    pool/pool_source.cc pool/pool_status.cc pool/pool_store.cc pool/pool_trust.cc
+    pool/pool_source.cc pool/pool_status.cc pool/pool_store.cc pool/pool_trust.cc dead_daemon.cc
   LINKS backup base bench fsck clerk daemon disk diskd format fuse lock lockd mount net object_disk
     os rados_store serve stats store wal absl::str_format absl::strings absl::time CLI11::CLI11
     nlohmann_json::nlohmann_json)

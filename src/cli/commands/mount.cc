@@ -17,6 +17,7 @@
 #include "cli/admin/contact.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/command.h"
+#include "cli/dead_daemon.h"
 #include "cli/discovery/discovery.h"
 #include "cli/in_process_snapshots.h"
 #include "cli/launch.h"
@@ -161,6 +162,7 @@ struct Mounted {
   void begins_to_end() {
     if (!losses_before_end) losses_before_end = mount->status().losses_of_changes;
   }
+  bool shares_locks() const { return target.is_shared() && snapshot.empty(); }
   std::string what() const {
     return snapshot.empty() ? target.text
                             : absl::StrCat("snapshot ", snapshot, " of ", target.text);
@@ -178,6 +180,7 @@ struct Mounted {
   os::AsioTransport transport;
   AdminServer admin;
   std::unique_ptr<os::SocketNote> certificate_note, id_note;
+  std::unique_ptr<os::LifeNote> life_note;
   std::unique_ptr<MountSource> source;
   std::unique_ptr<InProcessSnapshots> snapshots;
   std::unique_ptr<fuse::Session> session;
@@ -261,6 +264,11 @@ Task<Status> enter_subdirectory(Mounted& mounted) {
 Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& tell) {
   CO_TRY(const bool holds_store, open_source(mounted));
   CO_TRY_STATUS(co_await mounted.source->start(options.join_timeout, tell));
+  const DaemonName name{options.label, options.daemon_id};
+  if (mounted.shares_locks()) {
+    mounted.life_note = succeed_dead_daemon(mounted.runtime.world(), *mounted.source,
+                                            mounted.target, name, mounted.tasks);
+  }
   fuse::SessionOptions session;
   session.mount_point = mounted.point;
   // A store that is only mounted read-only can be remounted, so it still needs syncfs.
@@ -274,13 +282,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
     return to_json_text(status);
   };
   session.poll_before_sleeping = true;
-  session.is_alone = !mounted.target.is_shared() || !mounted.snapshot.empty();
+  session.is_alone = !mounted.shares_locks();
   mounted.snapshots = snapshots_of(mounted, options);
   session.snapshots = mounted.snapshots.get();
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.watchdog.watch(mounted.session->connection());
-  const auto daemon_id = static_cast<std::uint32_t>(mounted.runtime.random.next() | 1);
-  options.daemon_id = daemon_id;
   options.seen_position = mounted.source->seen_position();
   mounted.observer =
       std::make_unique<MountObserver>(mounted.runtime, *mounted.session, *mounted.source);
@@ -293,8 +299,11 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   mounted.space_watch.emplace(mounted.runtime.world(), mounted.source->disk(), mounted.target.text);
   mounted.source->on_store_gone(
       [&mounted](const Error& error) { mounted.mount->store_is_gone(error.what); });
-  const Duration margin =
-      lock::lease_margin({.duration = mounted.mount->status().clerk.join_result.lease_duration});
+  const Duration lease = mounted.mount->status().clerk.join_result.lease_duration;
+  if (mounted.shares_locks()) {
+    mounted.watchdog.arm(std::chrono::ceil<std::chrono::seconds>(lease));
+  }
+  const Duration margin = lock::lease_margin({.duration = lease});
   mounted.session->start(mounted.mount->operations(), margin, [&mounted] {
     mounted.begins_to_end();
     mounted.ended = true;
@@ -309,7 +318,7 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   take_over(address);
   AdminServer::listen_for(mounted.transport, mounted.point.directory, address);
   mounted.certificate_note = publish_own_certificate(address);
-  mounted.id_note = publish_daemon_id(address, daemon_id);
+  mounted.id_note = publish_daemon_id(address, name.id);
   mounted.admin.answer_with("sync", Right::read,
                             [&mounted](nlohmann::json) { return answer_sync(mounted); });
   mounted.admin.answer_with("syncfs", Right::read, [&mounted](nlohmann::json question) {
@@ -367,6 +376,7 @@ void exit_at_second_signal(Mounted& mounted) {
     return;
   }
   log_error(absl::StrCat(mounted.point.directory, ": gave up; not everything was written"));
+  mounted.watchdog.disarm();
   std::_Exit(static_cast<int>(Exit::failed));
 }
 
@@ -377,6 +387,7 @@ Task<void> exit_if_server_is_away(Mounted& mounted, Launch& launch) {
   while (!mounted.has_left) {
     if (!mounted.source->is_connected() || mounted.mount->status().clerk.suspended) {
       const char* const why = " does not answer; all is durable, and the lease is left to expire";
+      mounted.watchdog.disarm();
       launch.die(Error(Errc::unavailable, mounted.what() + why));
     }
     co_await sleep_for(mounted.runtime.world(), 100ms);
@@ -393,6 +404,7 @@ Task<Status> stop(Mounted& mounted, Launch& launch) {
   }
   const Status left = co_await mounted.mount->stop();
   mounted.has_left = true;
+  mounted.watchdog.disarm();
   CO_TRY_STATUS(left);
   const std::uint64_t losses = mounted.mount->status().losses_of_changes;
   CO_TRY_STATUS(co_await mounted.source->stop());
@@ -534,7 +546,10 @@ Exit run_mount(MountArguments arguments) {
   options.cache_size = arguments.cache_size;
   options.transfers = !arguments.no_transfer;
   options.join_timeout = duration_of(arguments.timeout_seconds);
-  auto watchdog = fuse::Watchdog::start();
+  options.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
+  auto watchdog = fuse::Watchdog::start([&] {
+    abandon_leases_and_exit(*target, {options.label, options.daemon_id});
+  });
   if (!watchdog) return launch.failed(watchdog.error());
   Runtime runtime;
   Mounted mounted(runtime, *watchdog, std::move(*target), *std::move(place),

@@ -28,6 +28,7 @@ CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url,
     : executor_(executor), url_(std::move(url)), options_(std::move(options)) {}
 
 void CandidateStarter::start(const serve::Vacancy& vacancy) {
+  if (!options_.starts_candidates) return;
   const bool is_same = vacancy.stalled_version == latest_vacancy_.stalled_version &&
                        vacancy.challenged_term == latest_vacancy_.challenged_term;
   if (is_same && !candidates_.empty()) {

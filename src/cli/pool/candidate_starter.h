@@ -21,6 +21,7 @@ struct StarterOptions {
   std::string listen;          // as for `lockd --listen`; empty: its default
   std::string log = "syslog";  // as for --log
   std::string label;           // as in serve::FinderOptions
+  bool starts_candidates = true;
 };
 
 // The arguments of `plumeria` that run a provisional candidate.

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/prctl.h>
+#include <syslog.h>
 #include <unistd.h>
 
 #include <array>
@@ -17,6 +18,7 @@
 #include "fuse/timeouts.h"
 #include "os/net/local_sockets.h"
 #include "os/process/pidfd.h"
+#include "os/process/signals.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -37,6 +39,7 @@ bool is_stuck(pid_t process) {
 void detach_from_daemon(int pidfd, int pipe) {
   ::setsid();
   for (const int signal : {SIGINT, SIGTERM, SIGHUP}) ::signal(signal, SIG_IGN);
+  ::closelog();
   ::prctl(PR_SET_NAME, "plumeria-guard");
   const int high_pidfd = ::fcntl(pidfd, F_DUPFD, 5), high_pipe = ::fcntl(pipe, F_DUPFD, 5);
   if (::dup2(high_pidfd, 3) < 0 || ::dup2(high_pipe, 4) < 0 || ::chdir("/") != 0) std::_Exit(1);
@@ -57,13 +60,25 @@ void watch_daemon(pid_t daemon, const os::FileDescriptor& pidfd, const os::FileD
   }
 }
 
+// The pipe has the timeouts of Watchdog::arm(), of which the last one counts.
+void clean_up_if_armed(const os::FileDescriptor& pidfd, const os::FileDescriptor& pipe,
+                       const std::function<void()>& clean_up) {
+  ::fcntl(pipe.get(), F_SETFL, O_NONBLOCK);
+  std::uint32_t seconds = 0;
+  for (std::uint32_t word = 0; ::read(pipe.get(), &word, sizeof word) == sizeof word;)
+    seconds = word;
+  if (seconds == 0) return;
+  os::raise_after(SIGKILL, std::chrono::seconds(seconds));
+  if (os::wait_for_end(pidfd, std::chrono::seconds(seconds))) clean_up();
+}
+
 Error watchdog_error(const char* what) {
   return fail_because(Errc::io, std::string(what) + ": " + std::strerror(errno)).value();
 }
 
 }  // namespace
 
-Result<Watchdog> Watchdog::start() {
+Result<Watchdog> Watchdog::start(const std::function<void()>& clean_up) {
   std::array<int, 2> ends{};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0) return fail(watchdog_error("cannot make a pipe"));
   os::FileDescriptor from_daemon(ends[0]), to_child(ends[1]);
@@ -74,12 +89,20 @@ Result<Watchdog> Watchdog::start() {
   if (child < 0) return fail(watchdog_error("cannot fork"));
   if (child > 0) return Watchdog(std::move(to_child));
   detach_from_daemon(pidfd.get(), from_daemon.get());
-  watch_daemon(daemon, os::FileDescriptor(3), os::FileDescriptor(4));
+  const os::FileDescriptor kept_pidfd(3), kept_pipe(4);
+  watch_daemon(daemon, kept_pidfd, kept_pipe);
+  clean_up_if_armed(kept_pidfd, kept_pipe, clean_up);
   std::_Exit(0);
 }
 
-void Watchdog::watch(std::uint32_t connection) {
-  if (::write(to_child_.get(), &connection, sizeof connection) < 0) std::perror("watchdog");
+void Watchdog::watch(std::uint32_t connection) { send(connection); }
+
+void Watchdog::arm(std::chrono::seconds timeout) {
+  send(static_cast<std::uint32_t>(timeout.count()));
+}
+
+void Watchdog::send(std::uint32_t word) {
+  if (::write(to_child_.get(), &word, sizeof word) < 0) std::perror("watchdog");
 }
 
 }  // namespace plumeria::fuse

@@ -191,6 +191,14 @@ void take_priority(std::optional<int> nice) {
   log_info(absl::StrCat("runs at nice level ", now, ", not ", wanted, ": ", std::strerror(errno)));
 }
 
+// All users of the store depend on the daemon, so other processes are to die first when memory runs
+// out. This needs CAP_SYS_RESOURCE, and a value that somebody has set stays.
+void avoid_oom_killer() {
+  const char* const path = "/proc/self/oom_score_adj";
+  int present = 0;
+  if (std::ifstream(path) >> present && present == 0) std::ofstream(path) << -999;
+}
+
 // By default glibc returns the memory of a few large messages to the kernel as soon as they are
 // sent, and has it cleared and mapped again for the next ones. That took more than half of a
 // server's time in a sequential read.
@@ -302,6 +310,7 @@ Daemon::Daemon(DaemonOptions options, Complain complain)
   }
   open_log(options_);
   if (options_.nice || options_.raises_priority) take_priority(options_.nice);
+  if (options_.raises_priority) avoid_oom_killer();
   keep_memory_of_messages();
   if (wrong.empty()) wrong = write_pid_file(options_.pid_file);
   if (!wrong.empty()) {

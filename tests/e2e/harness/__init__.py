@@ -369,6 +369,7 @@ class Mount(Process):
     def __init__(self, world, target, name, *options):
         self.path = world.directory / name
         self.connection = None
+        self.watchdogs, self.life_notes = [], []
         if str(self.path) not in mount_table():  # else a dead one is still there
             self.path.mkdir(exist_ok=True)
         if CONTAINED:
@@ -377,6 +378,35 @@ class Mount(Process):
             super().__init__(world, f"mount-{name}", "mount", target, self.path, "--foreground",
                              *world.mount_options, *options)
         self.wait_usable()
+        self.find_survivors(self.popen.pid)
+
+    def find_survivors(self, pid):
+        """Notes what outlives the daemon, but not its machine. `pid` may be a confining program."""
+        process = pathlib.Path(f"/proc/{pid}")
+        with contextlib.suppress(OSError):
+            if (process / "comm").read_text() == "plumeria-guard\n":
+                self.watchdogs.append(os.pidfd_open(pid))
+            for fd in (process / "fd").iterdir():
+                with contextlib.suppress(OSError):
+                    if fd.readlink().suffix == ".life":
+                        self.life_notes.append(fd.readlink())
+            for child in (process / f"task/{pid}/children").read_text().split():
+                self.find_survivors(int(child))
+
+    def kill_watchdog(self):
+        while self.watchdogs:
+            watchdog = self.watchdogs.pop()
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(watchdog, signal.SIGKILL)
+            os.close(watchdog)
+
+    def kill(self):
+        """As the death of its machine would, so that its lease has to run out. The watchdog comes
+        second, because the daemon may need it in order to end."""
+        super().kill()
+        self.kill_watchdog()
+        while self.life_notes:
+            self.life_notes.pop().unlink(missing_ok=True)
 
     def wait_usable(self):
         def usable():
@@ -484,6 +514,7 @@ class World:
         for process in reversed(self.processes):
             if isinstance(process, Mount):
                 process.abort()
+                process.kill_watchdog()
             if process.alive():
                 process.popen.send_signal(signal.SIGCONT)
                 process.popen.kill()

@@ -31,6 +31,17 @@ class Coherence:
     def become_caller(self):
         """Runs in each process that is going to use the mounts."""
 
+    def restart_container(self, mount):
+        """Follows the death of a daemon, if it has a container."""
+
+    @harness.slow
+    def test_a_killed_daemon_gives_its_lease_up(self):
+        a, _ = self.pair()
+        harness.Process.kill(a)
+        self.restart_container(a)
+        self.eventually(lambda: any("its daemon has died" in process.messages()
+                                    for process in self.world.processes), 30, "the lease ends")
+
     def as_callers(self, work, count=1):
         """Runs work(side, a, b) in `count` processes. No invalidation may fail meanwhile."""
         mounts = self.pair()

@@ -32,6 +32,8 @@ foreach(program coherence/model coherence/names coherence/order crash/crash cras
   add_on_a_pool(memstore ${program} TIER full SAMPLE)
 endforeach()
 add_on_a_pool(memstore commands/snapshot_directory TIER full SAMPLE)
+add_on_a_pool(memstore crash/dead_daemon TIER full SAMPLE
+  DeadDaemon.test_the_coordinator_dies_with_it)
 add_on_a_pool(memstore commands/observe TIER full SAMPLE)
 
 # All but those that are about the host's disk or about `serve` from beginning to end: in crash/,

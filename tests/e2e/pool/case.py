@@ -111,6 +111,7 @@ class BusyCase(PoolCase):
             os.kill(pid, signal.SIGKILL)
         for worker in workers:
             worker.mount.kill()
+        for worker in workers:
             worker.stop_loads()
             worker.mount.detach()
 

@@ -64,6 +64,13 @@ class DaemonInAContainer(Coherence, harness.Case):
         server = self.world.serve(self.world.mkfs())
         return self.mount(server.address, "a"), self.mount(server.address, "b")
 
+    def restart_container(self, mount):
+        """The daemon is the container's first process, and takes all others with it."""
+        self.eventually(lambda: run("stat", "-f", mount.path, check=False).returncode, 30,
+                        "the daemon has ended")
+        target = mount.popen.args[len(mount.command) + 1]
+        ConfinedMount(mount.command, self.world, target, mount.path.name)
+
     def test_a_former_owner_cannot_change_the_mode(self):
         a, b = self.pair()
         fd = self.open(a / "f", os.O_RDONLY | os.O_CREAT)
