@@ -1,5 +1,6 @@
 // The fence of a disk on a pool is a barrier, and costs nothing where nobody has crashed.
 #include "base/run_all.h"
+#include "disk/object/lease_records.h"
 #include "sim/pool/test_pool.h"
 
 namespace plumeria::sim {
@@ -56,6 +57,79 @@ TEST(PoolFence, WithoutTheBarrierWritesLandAfterIt) {
   std::uint64_t late = 0;
   for (std::uint64_t seed = 1; seed <= 5; ++seed) late += late_writes(seed, Victim::is_cut_off);
   EXPECT_GT(late, 0u);
+}
+
+// Fences a process that is cut off during a write, and overwrites the same place with 3.
+class ClearedBlocklist : public testing::Test {
+ protected:
+  ClearedBlocklist() {
+    CHECK(victim.write({file, 0}, 1));
+    store.pool.set_cut_off(victim.node, true);
+    victim.start(victim.writing({file, 0}, 2), late);
+    store.simulation.run_for(10s);
+    CHECK(fencer.run(fencer.disk->fence(victim.lease)));
+    CHECK(fencer.write({file, 0}, 3));
+  }
+  void heal() {
+    store.pool.heal();
+    store.simulation.run_for(10s);
+  }
+
+  PoolWithStore store{1, {.map_delay_max = 1000s}};
+  Process &victim = store.add_process(), &fencer = store.add_process();
+  std::optional<Status> late;
+};
+
+TEST_F(ClearedBlocklist, IsRestoredByAnyProcess) {
+  Process& successor = store.add_process();
+  EXPECT_EQ(successor.run(successor.disk->restore_blocklist())->size(), 0u);
+  store.pool.clear_blocklist();
+  EXPECT_EQ(successor.run(successor.disk->restore_blocklist())->size(), 1u);
+  heal();
+  EXPECT_EQ(error_of(late.value()), Errc::fenced);
+  EXPECT_EQ(fencer.read({file, 0}), 3u);
+}
+
+TEST_F(ClearedBlocklist, WriteThatSlipsThroughIsReportedAndIsTheLast) {
+  store.pool.clear_blocklist();
+  testing::internal::CaptureStderr();
+  heal();
+  EXPECT_THAT(testing::internal::GetCapturedStderr(), testing::HasSubstr("S may be damaged"));
+  EXPECT_EQ(error_of(late.value()), Errc::fenced);
+  EXPECT_EQ(error_of(victim.write({file, 0}, 4)), Errc::fenced);
+  EXPECT_EQ(fencer.read({file, 0}), 2u);
+}
+
+TEST(PoolFence, OnlyTheLatestEntriesAreRemembered) {
+  constexpr std::size_t limit = disk::object::LeaseRecords::remembered_entries_max;
+  PoolWithStore store;
+  Process &oldest_lease = store.add_process(), &fencer = store.add_process();
+  ASSERT_TRUE(oldest_lease.write({file, 0}, 1));
+  for (std::size_t i = 1; i <= limit; ++i) {
+    store.pool.peek("control")
+        ->keys[absl::StrCat("was-writer/", disk::object::sortable(i), "/dead:", i)];
+  }
+  ASSERT_TRUE(fencer.run(fencer.disk->fence(oldest_lease.lease)));
+  store.pool.clear_blocklist();
+  const std::vector<std::string> restored = fencer.run(fencer.disk->restore_blocklist()).value();
+  ASSERT_EQ(restored.size(), limit);
+  EXPECT_EQ(restored.front(), "dead:2");
+  EXPECT_THAT(restored.back(), testing::StartsWith("process1:"));
+}
+
+TEST(PoolFence, FollowsAWriterToItsNewAddress) {
+  PoolWithStore store;
+  Process &victim = store.add_process(), &fencer = store.add_process();
+  ASSERT_TRUE(victim.write({file, 0}, 1));
+  store.pool.reconnect_writers();
+  ASSERT_TRUE(victim.write({file, 0}, 2));
+  EXPECT_TRUE(fencer.run(fencer.making_snapshot("it-still-pauses")));
+  ASSERT_TRUE(fencer.run(fencer.disk->fence(victim.lease)));
+  EXPECT_EQ(store.pool.blocklist_entries(), 1u);
+  EXPECT_EQ(error_of(victim.write({file, 0}, 3)), Errc::fenced);
+  store.pool.reconnect_writers();
+  EXPECT_EQ(error_of(victim.write({file, 0}, 4)), Errc::fenced);
+  EXPECT_EQ(fencer.read({file, 0}), 2u);
 }
 
 TEST(PoolFence, AnInterruptedOneIsFinishedByTheNext) {
@@ -169,7 +243,7 @@ TEST(PoolFence, ManyAtOnceShareTheirUpdatesAndTheirProbes) {
   }
   const std::uint64_t requests = store.requests_of(
       [&] { EXPECT_TRUE(fencer.run(run_all(fencer.node.world().executor, std::move(fences)))); });
-  // Each fence lists its writer, blocklists it, and removes its record.
+  // Each fence lists its writer and blocklists it.
   EXPECT_LT(requests, 3 * victim_count + 8 * groups);
   for (Process* victim : victims) {
     EXPECT_EQ(error_of(victim->write({inodes, raw(victim->lease) * object_size}, 2)), Errc::fenced);

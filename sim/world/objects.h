@@ -102,6 +102,11 @@ class SimPool {
     on_change_ = std::move(callback);
   }
 
+  void clear_blocklist() { blocklist_.clear(); }  // as an operator may
+  // Each instance that has a recorder gets a new address before its next change. Requires: none
+  // then has another call in flight.
+  void reconnect_writers() { ++reconnections_; }
+
   // For tests and checkers: outside of time, without effect on the trace.
   std::vector<std::string> objects(std::string_view space = default_namespace) const;  // sorted
   // Null if the object does not exist. Changing it is damage.
@@ -171,6 +176,7 @@ class SimPool {
   std::uint64_t last_snapshot_ = 0;
   std::vector<PlacementGroup> placement_groups_;
   Epoch epoch_ = 0;
+  std::uint64_t reconnections_ = 0;
   std::map<std::string, Epoch> blocklist_;                           // by address: since when
   std::map<std::string, std::shared_ptr<Client>> watches_;           // by address
   std::map<std::uint64_t, Cut> cut_off_;                             // by Node::index()

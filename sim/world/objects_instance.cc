@@ -88,6 +88,9 @@ class SimPool::Instance final : public disk::ObjectStore {
   }
 
   Task<Status> change(std::string object, disk::ObjectChange change) override {
+    if (recorder_ && reconnections_ != pool_.reconnections_) {
+      return change_from_new_address(std::move(object), std::move(change));
+    }
     const std::uint64_t written = bytes_in_change(change);
     Serve<void> serve = [object, change = std::move(change)](SimPool& pool, Client& from) {
       return pool.apply(from, object, change);
@@ -113,6 +116,7 @@ class SimPool::Instance final : public disk::ObjectStore {
   }
 
   std::string address() const override { return client_->address; }
+  void on_new_address(Recorder recorder) override { recorder_ = std::move(recorder); }
 
   Task<Status> blocklist(std::string address) override {
     const Hardware* const hardware = pool_.options_.hardware;
@@ -124,6 +128,13 @@ class SimPool::Instance final : public disk::ObjectStore {
       return Status();
     };
     co_return co_await ask_monitors<void>(std::move(add));
+  }
+
+  Task<Result<Names>> not_blocklisted(Names addresses) override {
+    return ask_monitors<Names>([addresses](SimPool& pool, Client&) mutable {
+      std::erase_if(addresses, [&](const auto& one) { return pool.blocklist_.contains(one); });
+      return addresses;
+    });
   }
 
   Task<Status> probe() override {
@@ -206,6 +217,15 @@ class SimPool::Instance final : public disk::ObjectStore {
     std::size_t awaited = 0;
     bool has_ended = false;
   };
+
+  Task<Status> change_from_new_address(std::string object, disk::ObjectChange wanted) {
+    const std::string next = absl::StrCat(client_->node.name(), ":", ++pool_.last_instance_);
+    CO_TRY_STATUS(co_await recorder_(next, /*was_blocklisted=*/false));
+    if (pool_.watches_.erase(client_->address) > 0) pool_.watches_[next] = client_;
+    client_->address = next;
+    reconnections_ = pool_.reconnections_;
+    co_return co_await change(std::move(object), std::move(wanted));
+  }
 
   std::uint32_t group_of(const std::string& object) const {
     return pool_.placement_group_of(object, client_->space);
@@ -296,6 +316,8 @@ class SimPool::Instance final : public disk::ObjectStore {
   SimPool& pool_;
   Executor& executor_;
   std::shared_ptr<Client> client_;
+  Recorder recorder_;
+  std::uint64_t reconnections_ = pool_.reconnections_;
   Watcher watcher_;
   bool is_watching_ = false;
   Event watcher_ended_;

@@ -68,6 +68,87 @@ TEST_F(Connect, DocumentedCapabilitiesSufficeAndTheirCheckLeavesNothing) {
   }
 }
 
+TEST_F(Connect, SettingsOfTheClusterOverrideOurTimeouts) {
+  const CephOptions user = user_with("allow r", only_this_store());
+  ceph_command(
+      "config set",
+      R"("name": "ms_connection_idle_timeout", "value": "77", "who": "client.)" + user.user + "\"");
+  const SharedClient client = must(CephClient::configure(url, user));
+  must(client->connect());
+  std::string idle, ready;
+  client->cluster().conf_get("ms_connection_idle_timeout", idle);
+  client->cluster().conf_get("ms_connection_ready_timeout", ready);
+  EXPECT_EQ(idle, "77");
+  EXPECT_EQ(ready, "3");
+}
+
+TEST_F(Connect, FurtherInstancesAndHeirsNeedNoFiles) {
+  CephOptions user = user_with(may_blocklist, only_this_store());
+  const auto store = must(try_to_connect(user));
+  std::filesystem::remove(user.keyring);
+  must(wait(store->connect_another()));
+  const os::FileDescriptor pipe = must(hand_down_access(*store));
+  for (char c = 0; ::read(pipe.get(), &c, 1) == 1;) user.inherited += c;
+  user.encrypts = true;
+  for (const std::string& config : {std::string("/no/such/file"), file_with("[unclosed"),
+                                    file_with("[global]\nmon_host = v2:127.0.0.1:1\n")}) {
+    user.config = config;
+    EXPECT_EQ(key_of(*must(try_to_connect(user))).secret, key_of(*store).secret);
+  }
+}
+
+// A writer whose user gets a new key.
+class Rotation : public Connect {
+ protected:
+  Rotation() {
+    must(wait(other->admit(lease)));
+    must(wait(write("1")));
+  }
+  ~Rotation() override { (void)wait(writer->close()); }
+
+  Task<Status> write(std::string_view text) {
+    return writer->write(place, SharedBytes(to_bytes(as_bytes(text))), lease,
+                         disk::Durability::retain);
+  }
+  Task<void> write_successfully(std::string_view text) { must(co_await write(text)); }
+  void rotate() {
+    const auto former = key_of(writer->store()).secret;
+    const std::string entity = R"("entity": "client.)" + user.user + "\"";
+    ceph_command("auth rm", entity);
+    std::ofstream(user.keyring) << ceph_command(
+        "auth get-or-create", entity + R"(, "caps": ["mon", "profile rbd", "osd", "allow rw"])");
+    EXPECT_TRUE(eventually([&] { return key_of(writer->store()).secret != former; }));
+  }
+
+  const disk::LeaseNumber lease{1};
+  const disk::Address place{disk::Segment{2}, 0};
+  const CephOptions user = user_with(may_blocklist, only_this_store());
+  const std::unique_ptr<disk::ObjectDisk> other = create_disk();
+  const std::unique_ptr<disk::ObjectDisk> writer =
+      must(wait(disk::ObjectDisk::open(world(), must(try_to_connect(user)), url.text())));
+};
+
+TEST_F(Rotation, WriteInFlightIsShutOutAndRepeated) {
+  const std::string blocklist = ceph_command("osd blocklist ls");
+  TaskScope writing;
+  {
+    const StoppedDaemon stopped("osd.0");
+    writing.spawn(write_successfully("2"));
+    EXPECT_TRUE(eventually(
+        [&] { return awaited_daemons(writer->store()).starts_with("osd.0 at 127.0.0.1:"); }));
+    rotate();
+    EXPECT_TRUE(eventually([&] { return ceph_command("osd blocklist ls") != blocklist; }));
+  }
+  ASSERT_TRUE(eventually([&] { return writing.running() == 0; }));
+  must(wait(other->create_snapshot("the-new-instance-pauses", WallTime{1}, lease)));
+  must(wait(other->fence(lease)));
+  EXPECT_THAT(must(wait(other->restore_blocklist())), testing::IsEmpty());
+  ceph_command("osd blocklist clear");
+  EXPECT_THAT(must(wait(other->restore_blocklist())), testing::SizeIs(2));
+  EXPECT_EQ(error_of(wait(write("3"))), Errc::fenced);
+  EXPECT_EQ(as_text(must(wait(other->read(place, 1)))), "2");
+}
+
 TEST_F(Connect, CephArgsNamesUserKeyringAndConfigurationButOptionsWin) {
   const CephOptions user = user_with("allow r", only_this_store());
   const std::string configuration = cluster_directory() / "ceph.conf";

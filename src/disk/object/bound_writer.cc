@@ -1,21 +1,38 @@
 #include "disk/object/bound_writer.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <utility>
 
+#include "base/log.h"
+#include "base/number.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {
+namespace {
+
+// In less time no lease expires, is fenced, and has its blocklist entry removed.
+constexpr Duration late_answer = 2s;
+
+}  // namespace
 
 BoundWriter::BoundWriter(World world, const ControlObject& control, LeaseNumber lease,
                          std::unique_ptr<ObjectStore> instance)
     : world_(world),
       leases_(control),
       snapshots_(world.clock, control),
+      store_name_(control.store_name()),
+      lease_(lease),
       key_(LeaseRecords::writer_key(lease, instance->address())),
       woken_(world.executor),
       poll_(world.executor, [this] { woken_.notify_all(); }),
       resumption_(world.executor, [this] { return resume(); }),
-      instance_(std::move(instance)) {}
+      escape_check_(world.executor, [this] { return check_for_escape(); }),
+      instance_(std::move(instance)) {
+  instance_->on_new_address([this](std::string address, bool was_blocklisted) {
+    return record(std::move(address), was_blocklisted);
+  });
+}
 
 Task<Result<std::unique_ptr<BoundWriter>>> BoundWriter::bind(World world,
                                                              const ControlObject& control,
@@ -44,6 +61,8 @@ Task<Status> BoundWriter::unbind() {
 
 Task<Status> BoundWriter::change(std::string object, ObjectChange change) {
   while (is_paused_) CO_TRY_STATUS(co_await resumption_.sync());
+  CO_TRY_STATUS(standing_);
+  const TimePoint sent = world_.clock.now();
   change.context = context_;
   change.checks_context = true;
   ++in_flight_;
@@ -52,7 +71,29 @@ Task<Status> BoundWriter::change(std::string object, ObjectChange change) {
   if (!done && done.error().code == Errc::stale) {
     co_return fail(Errc::io, "object " + object + " is in a snapshot that this writer has missed");
   }
+  if (done && world_.clock.now() - sent >= late_answer) co_return co_await escape_check_.sync();
   co_return done;
+}
+
+Task<Status> BoundWriter::record(std::string address, bool was_blocklisted) {
+  CO_TRY_STATUS(co_await leases_.move_writer(lease_, key_, address, was_blocklisted));
+  key_ = LeaseRecords::writer_key(lease_, address);
+  co_return Status();
+}
+
+// A late answer alone means nothing: the change has landed before the fence, if that still holds.
+Task<Status> BoundWriter::check_for_escape() {
+  CO_TRY_STATUS(standing_);
+  const std::string key = key_;
+  const bool has_escaped = co_await LeaseRecords::has_escaped(*instance_, lease_, key);
+  if (!has_escaped || key != key_) co_return Status();
+  log_error(absl::StrCat(store_name_, " may be damaged: a write was answered after lease ",
+                         raw(lease_), " had been fenced, and somebody has removed ",
+                         instance_->address(),
+                         " from Ceph's blocklist; unmount everywhere, run `plumeria fsck`, and "
+                         "check the files that this machine wrote last"));
+  standing_ = fail(Errc::fenced, absl::StrCat("lease ", raw(lease_)));
+  co_return standing_;
 }
 
 Task<Bytes> BoundWriter::pause() {

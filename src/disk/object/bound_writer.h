@@ -43,18 +43,23 @@ class BoundWriter {
               std::unique_ptr<ObjectStore> instance);
   Task<Bytes> pause();
   Task<Status> resume();
+  Task<Status> record(std::string address, bool was_blocklisted);
+  Task<Status> check_for_escape();
 
   World world_;
   const LeaseRecords leases_;
   SnapshotRecords snapshots_;
-  const std::string key_;
+  const std::string& store_name_;
+  const LeaseNumber lease_;
+  std::string key_;
+  Status standing_;  // An error once the instance has been answered in spite of its fence.
   bool is_paused_ = true;
   std::uint64_t notifications_ = 0;
   std::size_t in_flight_ = 0;  // changes
   SnapshotContext context_;
   Event woken_;  // by a notification, by the alarm, or when the last change in flight ends
   Alarm poll_;
-  SharedSync resumption_;
+  SharedSync resumption_, escape_check_;
   std::unique_ptr<ObjectStore> instance_;  // Last, because its watcher uses the other members.
 };
 

@@ -8,6 +8,7 @@
 // Errors     Those of LeaseRecords. The fences that share a step also share its error.
 #pragma once
 
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -21,24 +22,28 @@ class Fencer {
   Fencer(Executor& executor, const ControlObject& control)
       : leases_(control),
         endings_(executor, [this] { return leases_.end_admission(std::exchange(ending_, {})); }),
-        probes_(executor, [&control] { return control.store().probe(); }) {}
+        retirements_(executor, [this] { return leases_.retire(std::exchange(retiring_, {})); }) {}
   Fencer(const Fencer&) = delete;
   Fencer& operator=(const Fencer&) = delete;
 
-  // The two halves of a fence, as in LeaseRecords. All first halves replace one value by
+  // The two halves of a fence (see LeaseRecords). All first halves replace one value by
   // compare-and-swap, so side by side they would make each other fail again and again.
   Task<Status> end_admission(LeaseNumber lease) {
     ending_.push_back(lease);
     co_return co_await endings_.sync();
   }
   Task<Status> shut_out_writers(LeaseNumber lease) {
-    return leases_.shut_out_writers(lease, &probes_);
+    CO_TRY(const std::vector<std::string> keys, co_await leases_.blocklist_writers(lease));
+    if (keys.empty()) co_return Status();
+    retiring_.insert(retiring_.end(), keys.begin(), keys.end());
+    co_return co_await retirements_.sync();
   }
 
  private:
   const LeaseRecords leases_;
-  std::vector<LeaseNumber> ending_;  // for the next round of `endings_`
-  SharedSync endings_, probes_;
+  std::vector<LeaseNumber> ending_;    // for the next round of `endings_`
+  std::vector<std::string> retiring_;  // for the next round of `retirements_`
+  SharedSync endings_, retirements_;
 };
 
 }  // namespace plumeria::disk::object

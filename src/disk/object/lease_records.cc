@@ -2,10 +2,12 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <charconv>
 #include <utility>
 
 #include "base/fault.h"
 #include "base/number.h"
+#include "base/run_all.h"
 #include "disk/admission.h"
 #include "disk/object/object_id.h"
 
@@ -15,6 +17,14 @@ namespace {
 constexpr char fenced_key[] = "fenced";
 // These keys sort last, so that listing them never fetches the value of a register.
 constexpr char writer_prefix[] = "writer/";
+constexpr char former_prefix[] = "was-writer/";
+constexpr std::size_t restored_together = 32;
+
+// The keys with either prefix go on with a number, a slash and an address. Empty if one does not.
+std::string address_in(const std::string& key) {
+  const std::size_t slash = key.find('/', key.find('/') + 1);
+  return slash == std::string::npos ? "" : key.substr(slash + 1);
+}
 
 std::string lease_key(LeaseNumber lease) { return absl::StrCat("lease/", sortable(raw(lease))); }
 
@@ -94,27 +104,80 @@ Task<Status> LeaseRecords::end_admission(std::vector<LeaseNumber> leases) const 
   }
 }
 
-Task<Status> LeaseRecords::shut_out_writers(LeaseNumber lease, SharedSync* probes) const {
-  return shut_out(writer_key(lease, ""), probes);
+Task<Result<std::vector<std::string>>> LeaseRecords::blocklist_writers(LeaseNumber lease) const {
+  return blocklist(writer_key(lease, ""));
 }
 
-Task<Status> LeaseRecords::shut_out_all_writers() const { return shut_out(writer_prefix, nullptr); }
-
-Task<Status> LeaseRecords::shut_out(std::string prefix, SharedSync* probes) const {
-  CO_TRY(const std::vector<std::string> keys, co_await control_.list(std::move(prefix)));
+Task<Status> LeaseRecords::shut_out_all_writers() const {
+  CO_TRY(std::vector<std::string> keys, co_await blocklist(writer_prefix));
   if (keys.empty()) co_return Status();
-  const std::size_t address_offset = writer_key(LeaseNumber::none, "").size();
+  co_return co_await retire(std::move(keys));
+}
+
+Task<Result<std::vector<std::string>>> LeaseRecords::blocklist(std::string prefix) const {
+  CO_TRY(const std::vector<std::string> keys, co_await control_.list(std::move(prefix)));
   for (const std::string& key : keys) {
-    if (key.size() <= address_offset) co_return control_.damaged(key);
-    CO_TRY_STATUS(co_await control_.store().blocklist(key.substr(address_offset)));
+    if (address_in(key).empty()) co_return control_.damaged(key);
+    CO_TRY_STATUS(co_await control_.store().blocklist(address_in(key)));
   }
+  co_return keys;
+}
+
+Task<Status> LeaseRecords::retire(std::vector<std::string> keys) const {
   // A placement group that has not heard of the entries yet would still accept the writes.
-  if (!planted(Fault::fence_without_barrier)) {
-    Task<Status> probing = probes != nullptr ? probes->sync() : control_.store().probe();
-    CO_TRY_STATUS(co_await probing);
-  }
-  for (const std::string& key : keys) CO_TRY_STATUS(co_await remove_writer(key));
+  if (!planted(Fault::fence_without_barrier)) CO_TRY_STATUS(co_await control_.store().probe());
+  CO_TRY(ControlUpdate update, co_await retirement_of(keys));
+  // The update has no effect only if the store is being removed, and then so are the records.
+  CO_TRY_STATUS(co_await control_.update(std::move(update)));
   co_return Status();
+}
+
+// The numbers only tell which records are the oldest, so concurrent fences may choose the same.
+Task<Result<ControlUpdate>> LeaseRecords::retirement_of(std::vector<std::string> keys) const {
+  CO_TRY(const std::vector<std::string> former, co_await control_.list(former_prefix));
+  std::uint64_t last = 0;
+  if (!former.empty()) {
+    const std::string rest = former.back().substr(std::string_view(former_prefix).size());
+    std::from_chars(rest.data(), rest.data() + rest.size(), last, 16);
+  }
+  ControlUpdate update;
+  for (const std::string& key : keys) {
+    update.desired[key] = std::nullopt;
+    update.desired[absl::StrCat(former_prefix, sortable(last + 1), "/", address_in(key))] = Bytes();
+  }
+  std::size_t count = former.size() + keys.size();
+  for (const std::string& key : former) {
+    if (count-- > remembered_entries_max) update.desired[key] = std::nullopt;
+  }
+  co_return update;
+}
+
+Task<Result<std::vector<std::string>>> LeaseRecords::restore_blocklist(Executor& executor) const {
+  CO_TRY(std::vector<std::string> addresses, co_await control_.list(former_prefix));
+  if (addresses.empty()) co_return addresses;
+  for (std::string& key : addresses) key = address_in(key);
+  ObjectStore& store = control_.store();
+  CO_TRY(const std::vector<std::string> missing,
+         co_await store.not_blocklisted(std::move(addresses)));
+  // The newest come first, because their processes are the most likely to live.
+  for (std::size_t left = missing.size(); left > 0;) {
+    std::vector<Task<Status>> additions;
+    while (left > 0 && additions.size() < restored_together) {
+      additions.push_back(store.blocklist(missing[--left]));
+    }
+    CO_TRY_STATUS(co_await run_all(executor, std::move(additions)));
+    CO_TRY_STATUS(co_await store.probe());
+  }
+  co_return missing;
+}
+
+Task<bool> LeaseRecords::has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key) {
+  ObjectRead question;
+  question.keys.push_back(lease_key(lease));
+  question.keys.push_back(std::move(key));
+  const Result<ObjectContent> found =
+      co_await instance.read(std::string(control_name), std::move(question));
+  co_return found.has_value() && found->keys.empty();
 }
 
 std::string LeaseRecords::writer_key(LeaseNumber lease, const std::string& address) {
@@ -126,6 +189,20 @@ Task<Status> LeaseRecords::add_writer(LeaseNumber lease, std::string address) co
   update.desired[writer_key(lease, address)] = Bytes();
   CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
   if (!is_done) co_return refused(lease);  // It was admitted only afterwards.
+  co_return Status();
+}
+
+Task<Status> LeaseRecords::move_writer(LeaseNumber lease, std::string key, std::string address,
+                                       bool was_blocklisted) const {
+  ControlUpdate update;
+  if (was_blocklisted) {
+    std::vector<std::string> only_this(1, key);
+    CO_TRY(update, co_await retirement_of(std::move(only_this)));
+  }
+  update.desired[key] = std::nullopt;
+  update.desired[writer_key(lease, address)] = Bytes();
+  CO_TRY(const bool is_done, co_await update_as(lease, std::move(update)));
+  if (!is_done) co_return refused(lease);
   co_return Status();
 }
 

@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "base/shared_sync.h"
+#include "base/world.h"
 #include "disk/object/control_object.h"
 
 namespace plumeria::disk::object {
@@ -23,6 +23,8 @@ tl::unexpected<Error> as_error_of_change(const Error& error);
 
 class LeaseRecords {
  public:
+  static constexpr std::size_t remembered_entries_max = 1000;
+
   explicit LeaseRecords(const ControlObject& control) : control_(control) {}
 
   Task<Status> admit(LeaseNumber lease) const;
@@ -30,22 +32,32 @@ class LeaseRecords {
   // ControlObject::update(), but only while `lease` is admitted.
   Task<Result<bool>> update_as(LeaseNumber lease, ControlUpdate update) const;
 
-  // The two halves of a fence. The first ends the admission for ever, so that no writer is added.
-  // The second returns when no request of the lease's writers can land any more. Anybody may repeat
-  // either. `probes` calls ObjectStore::probe() of the control object's instance.
+  // The three steps of a fence. The first ends the admission for ever, so that no writer is added.
+  // The second returns the keys of the lease's writers. The third takes those, and returns when
+  // none of their requests can land any more. Anybody may repeat the steps.
   Task<Status> end_admission(std::vector<LeaseNumber> leases) const;
-  Task<Status> shut_out_writers(LeaseNumber lease, SharedSync* probes) const;
+  Task<Result<std::vector<std::string>>> blocklist_writers(LeaseNumber lease) const;
+  Task<Status> retire(std::vector<std::string> keys) const;
   Task<Status> shut_out_all_writers() const;
+  // See ObjectDisk::restore_blocklist().
+  Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
+  // Whether `instance` can still read although the writer `key` has been shut out.
+  static Task<bool> has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key);
 
   // Identifies the instance with that address as a writer of `lease`.
   static std::string writer_key(LeaseNumber lease, const std::string& address);
   Task<Status> add_writer(LeaseNumber lease, std::string address) const;
+  // Gives the writer `key` a new address. Requires: no request from the former one can land.
+  Task<Status> move_writer(LeaseNumber lease, std::string key, std::string address,
+                           bool was_blocklisted) const;
   // Requires: the writer has no request in flight, and will send none.
   Task<Status> remove_writer(std::string key) const;
   Task<Result<std::vector<std::string>>> writers() const;  // their keys
 
  private:
-  Task<Status> shut_out(std::string prefix, SharedSync* probes) const;  // null: it probes by itself
+  Task<Result<std::vector<std::string>>> blocklist(std::string prefix) const;
+  // The update that turns the records of writers into records of their blocklist entries.
+  Task<Result<ControlUpdate>> retirement_of(std::vector<std::string> keys) const;
 
   const ControlObject& control_;
 };

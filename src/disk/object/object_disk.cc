@@ -96,6 +96,9 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
     CO_TRY_STATUS(co_await bindings_.unbind(lease));  // A writer of our own needs no blocklist.
     co_return co_await fencer_.shut_out_writers(lease);
   }
+  Task<Result<std::vector<std::string>>> restore_blocklist() override {
+    return leases_.restore_blocklist(world_.executor);
+  }
   Task<Status> unbind(LeaseNumber lease) override { return bindings_.unbind(lease); }
   void forget(LeaseNumber lease) override { bindings_.unbind_in_background(lease); }
   Task<Status> probe() override { return store_->probe(); }

@@ -9,6 +9,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "base/result.h"
 #include "base/task.h"
@@ -45,7 +46,11 @@ class ObjectDisk : public VirtualDisk, public FlushesWrites {
   // Unbinds all leases, and ends the background work. No call may follow.
   virtual Task<Status> close() = 0;
 
-  // The instance for reads and registers, which is never blocklisted.
+  // Blocklists again the writers of fenced leases whose entries somebody has removed, whichever
+  // process has fenced them. Returns their addresses. Only the latest thousand are remembered.
+  virtual Task<Result<std::vector<std::string>>> restore_blocklist() = 0;
+
+  // The instance for reads and registers, which no fence blocklists.
   virtual ObjectStore& store() = 0;
 
   // Settings are small values that need no lease, such as the certificate authorities. Replaces the

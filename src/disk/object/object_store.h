@@ -18,7 +18,8 @@
 //             Errc::no_space   the pool is full or over its quota
 //             Errc::stale      the object has a clone that is newer than the snapshot context
 //             Errc::access     a capability is missing; the message names it
-//             Errc::io         anything else, but Errc::not_a_store if the pool has been deleted
+//             Errc::io         anything else, but Errc::not_a_store if the pool has been deleted;
+//                              a change may have taken effect, but will not do so later
 #pragma once
 
 #include <absl/functional/any_invocable.h>
@@ -112,6 +113,8 @@ class ObjectStore {
  public:
   // Receives the message of a notify(), and returns the answer to it.
   using Watcher = absl::AnyInvocable<Task<Bytes>(Bytes message)>;
+  // See on_new_address(). `was_blocklisted` is about the former address.
+  using Recorder = absl::AnyInvocable<Task<Status>(std::string address, bool was_blocklisted)>;
 
   virtual ~ObjectStore() = default;
 
@@ -133,10 +136,17 @@ class ObjectStore {
   virtual Task<Result<std::unique_ptr<ObjectStore>>> connect_another() = 0;
   // Names this instance for blocklist(). No other instance, past or future, has the same address.
   virtual std::string address() const = 0;
+  // An instance gets a new address if it has to connect anew. It calls `recorder` within its next
+  // read() or change(), when no change from the former address can land any more. Until `recorder`
+  // has succeeded, those two calls fail with its error, and address() is the former one.
+  virtual void on_new_address(Recorder recorder) = 0;
   // Blocklists an instance for years, and waits until this instance knows of it. A placement group
   // refuses the victim only once it has learned of the entry, which probe() then ensures. Waits
   // while the monitors are away.
   virtual Task<Status> blocklist(std::string address) = 0;
+  // Returns those of `addresses` that have no entry. Waits while the monitors are away.
+  virtual Task<Result<std::vector<std::string>>> not_blocklisted(
+      std::vector<std::string> addresses) = 0;
   // Reads in every placement group. Each has then learned of all the blocklist entries that this
   // instance knew of at the call, and has finished the changes that it accepted before.
   virtual Task<Status> probe() = 0;

@@ -13,8 +13,8 @@ add_unit_tests(without_librados SOURCES without_librados_test.cc)
 if(PLUMERIA_RADOS AND RADOS_INCLUDE_DIR AND RADOS_LIBRARY)
   set(PLUMERIA_HAS_RADOS ON CACHE INTERNAL "Whether stores on Ceph RADOS work")
   find_package(nlohmann_json REQUIRED)
-  target_sources(rados_store PRIVATE bridge.cc ceph_client.cc monitor_requests.cc object_watch.cc
-    operations.cc rados_store.cc)
+  target_sources(rados_store PRIVATE bridge.cc ceph_client.cc ceph_link.cc monitor_requests.cc
+    object_watch.cc operations.cc rados_store.cc)
   target_include_directories(rados_store SYSTEM PRIVATE ${RADOS_INCLUDE_DIR})
   target_link_libraries(rados_store PRIVATE ${RADOS_LIBRARY} nlohmann_json::nlohmann_json)
 else()

@@ -20,7 +20,7 @@ void finish_request(PendingRequest* request, int code) {
   const std::unique_ptr<PendingRequest> finished(request);
   finished->completion->release();
   finished->inbox->post([promise = finished->promise, owned = std::move(finished->owned), code] {
-    promise.set(code);
+    if (!promise.is_set()) promise.set(code);
   });
 }
 
@@ -67,13 +67,11 @@ Bridge::~Bridge() {
   inbox_->executor_ = nullptr;
 }
 
-Future<int> Bridge::submit(std::shared_ptr<void> owned,
-                           absl::FunctionRef<int(librados::AioCompletion*)> start) {
-  const Promise<int> promise(executor_);
+void Bridge::submit(Promise<int> promise, std::shared_ptr<void> owned,
+                    absl::FunctionRef<int(librados::AioCompletion*)> start) {
   auto* const request = new PendingRequest{inbox_, promise, std::move(owned)};
   request->completion = librados::Rados::aio_create_completion(request, on_completion);
   if (const int refused = start(request->completion); refused < 0) finish_request(request, refused);
-  return promise.future();
 }
 
 }  // namespace plumeria::stores

@@ -46,17 +46,19 @@ class Bridge {
   os::RealExecutor& executor() const { return executor_; }
   std::shared_ptr<Inbox> inbox() const { return inbox_; }
 
-  // Calls `start`, which begins an asynchronous request, and yields the request's return code.
-  // `owned` stays alive until librados has finished with the request.
-  Future<int> submit(std::shared_ptr<void> owned,
-                     absl::FunctionRef<int(librados::AioCompletion*)> start);
+  // Calls `start`, which begins an asynchronous request. Its return code goes to `promise`, unless
+  // that is set by then. `owned` stays alive until librados has finished with the request.
+  void submit(Promise<int> promise, std::shared_ptr<void> owned,
+              absl::FunctionRef<int(librados::AioCompletion*)> start);
 
-  // Runs `work`, which blocks, on a thread of its own.
-  template <class Work, class T = std::invoke_result_t<Work&>>
-  Future<T> run(Work work) {
-    const Promise<T> promise(executor_);
-    start_thread(promise, std::move(work));
-    return promise.future();
+  // Runs `work`, which blocks, on a thread of its own. Its result goes to `promise` likewise.
+  template <class T, class Work>
+  void run(Promise<T> promise, Work work) {
+    run_detached([inbox = inbox_, promise, work = std::move(work)]() mutable {
+      inbox->post([promise, result = work()]() mutable {
+        if (!promise.is_set()) promise.set(std::move(result));
+      });
+    });
   }
   // Like run(), but yields what `late` returns if the work takes longer than `timeout`.
   template <class Work, class Late, class T = std::invoke_result_t<Work&>>
@@ -67,20 +69,11 @@ class Bridge {
         if (!promise.is_set()) promise.set(late());
       });
     });
-    start_thread(promise, std::move(work));
+    run(promise, std::move(work));
     return promise.future();
   }
 
  private:
-  template <class T, class Work>
-  void start_thread(Promise<T> promise, Work work) {
-    run_detached([inbox = inbox_, promise, work = std::move(work)]() mutable {
-      inbox->post([promise, result = work()]() mutable {
-        if (!promise.is_set()) promise.set(std::move(result));
-      });
-    });
-  }
-
   os::RealExecutor& executor_;
   const std::shared_ptr<Inbox> inbox_;
 };

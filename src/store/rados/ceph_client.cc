@@ -4,6 +4,8 @@
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
+#include <netdb.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,6 +18,7 @@
 #include "os/file/host_file.h"
 #include "store/rados/bridge.h"
 #include "store/rados/ceph_arguments.h"
+#include "store/rados/monitor_requests.h"
 
 namespace plumeria::stores {
 namespace {
@@ -23,6 +26,35 @@ namespace {
 // Ceph's own meanings of two codes.
 constexpr int blocklisted = -ESHUTDOWN;
 constexpr int old_snapshot_context = -ERESTART;
+
+// Of a KnownAccess, besides the cluster's id, the monitors and the key.
+constexpr const char* known_options[] = {"auth_client_required",
+                                         "ms_client_mode",
+                                         "ms_mon_client_mode",
+                                         "ms_bind_ipv4",
+                                         "ms_bind_ipv6",
+                                         "keyring",
+                                         "keyfile"};
+constexpr Duration monitors_refresh_interval = std::chrono::minutes(5);
+// librados renews its tickets by the wall clock, by default a quarter of an hour before they end.
+constexpr Duration clock_step_max = 60s;
+
+Duration wall_clock_offset() {
+  return std::chrono::system_clock::now().time_since_epoch() -
+         std::chrono::steady_clock::now().time_since_epoch();
+}
+
+// True if it cannot be determined.
+bool is_own_address(const std::string& ip) {
+  const addrinfo hints{.ai_flags = AI_NUMERICHOST};
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(ip.c_str(), nullptr, &hints, &found) != 0) return true;
+  const os::FileDescriptor trial(::socket(found->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  const bool is_own =
+      ::bind(trial.get(), found->ai_addr, found->ai_addrlen) == 0 || errno != EADDRNOTAVAIL;
+  ::freeaddrinfo(found);
+  return is_own;
+}
 
 std::string variable(const char* name) {
   const char* const value = std::getenv(name);
@@ -35,15 +67,15 @@ bool is_refusal(int code) { return code == -EPERM || code == -EACCES; }
 
 }  // namespace
 
-std::shared_ptr<CephClient> CephClient::make(RadosUrl url) {
-  return {new CephClient(std::move(url)),
+SharedClient CephClient::make(RadosUrl url, CephOptions options) {
+  return {new CephClient(std::move(url), std::move(options)),
           [](CephClient* client) { run_detached([client] { delete client; }); }};
 }
 
-Result<std::shared_ptr<CephClient>> CephClient::configure(RadosUrl url,
-                                                          const CephOptions& options) {
+Result<SharedClient> CephClient::configure(RadosUrl url, const CephOptions& options,
+                                           const KnownAccess& known) {
   const CephArguments arguments = parse_ceph_arguments(variable("CEPH_ARGS"));
-  const std::shared_ptr<CephClient> client = make(std::move(url));
+  const SharedClient client = make(std::move(url), options);
   client->user_ = arguments.name.empty() ? "client.admin" : arguments.name;
   if (!options.user.empty()) {
     client->user_ = options.user.starts_with("client.") ? options.user : "client." + options.user;
@@ -54,9 +86,104 @@ Result<std::shared_ptr<CephClient>> CephClient::configure(RadosUrl url,
   }
   std::string file = options.config.empty() ? arguments.config : options.config;
   if (file.empty()) file = variable("CEPH_CONF");
-  TRY_STATUS(client->read_configuration(file));
+  const Status read = client->read_configuration(file);
+  if (known.empty()) TRY_STATUS(read);
+  client->configured_key_ = client->setting("key");
+  for (const auto& [name, value] : known) {
+    // The configuration may name a new place for the key.
+    if (read && (name == "keyring" || name == "keyfile")) continue;
+    (void)client->cluster_.conf_set(name.c_str(), value.c_str());
+  }
+  if (known.contains("mon_host")) client->monitors_ = "the monitors at " + known.at("mon_host");
   client->apply(options);
   return client;
+}
+
+Result<SharedClient> CephClient::reconnect(const RadosUrl& url, const CephOptions& options,
+                                           KnownAccess known) {
+  const Result<SharedClient> first = connect_with_either_key(url, options, known);
+  if (first || known.erase("mon_host") == 0) return first;
+  const Result<SharedClient> second = connect_with_either_key(url, options, known);
+  return second ? second : first;
+}
+
+Result<SharedClient> CephClient::connect_with_either_key(const RadosUrl& url,
+                                                         const CephOptions& options,
+                                                         const KnownAccess& known) {
+  const auto connect_soon = [](CephClient& client) {
+    const std::string usual = client.setting("client_mount_timeout");
+    client.set("client_mount_timeout", "2");  // librados tries ten times.
+    const Status connected = client.connect();
+    (void)client.cluster_.conf_set("client_mount_timeout", usual.c_str());
+    return connected;
+  };
+  KnownAccess keyless = known;
+  const bool knows_key = keyless.erase("key") > 0;
+  TRY(SharedClient client, configure(url, options, keyless));
+  const std::string in_files = client->secret_.value_or("");
+  Status connected = knows_key && in_files.empty() ? fail(Errc::access, "") : connect_soon(*client);
+  if (!connected && connected.error().code == Errc::access && knows_key &&
+      in_files != known.at("key")) {
+    TRY(client, configure(url, options, known));
+    connected = connect_soon(*client);
+  }
+  TRY_STATUS(connected);
+  std::string id;
+  (void)client->cluster_.cluster_fsid(&id);
+  if (known.contains("fsid") && id == known.at("fsid")) return client;
+  return fail_because(Errc::invalid,
+                      absl::StrCat(url.text(), ": ", client->monitors_,
+                                   " belong to another cluster (check mon_host in ceph.conf)"));
+}
+
+Result<SharedClient> CephClient::connect_successor() {
+  TRY(const SharedClient other, reconnect(url_, options_, known_access()));
+  TRY_STATUS(other->open_pool());
+  if (other->pool_.get_id() == pool_.get_id()) return other;
+  return fail_because(Errc::not_a_store, url_.text() + ": another pool has that name now");
+}
+
+KnownAccess CephClient::known_access() {
+  KnownAccess known;
+  for (const char* name : known_options) known[name] = setting(name);
+  (void)cluster_.cluster_fsid(&known["fsid"]);
+  if (!secret_.value_or("").empty()) known["key"] = *secret_;
+  refresh_monitors().wait_for(1s);
+  const std::lock_guard lock(mutex_);
+  known["mon_host"] = present_monitors_.empty() ? setting("mon_host") : present_monitors_;
+  return known;
+}
+
+// Only one request waits while the monitors are away.
+std::shared_future<void> CephClient::refresh_monitors() {
+  const std::lock_guard lock(mutex_);
+  if (monitors_refreshed_.valid() &&
+      monitors_refreshed_.wait_for(0s) != std::future_status::ready) {
+    return monitors_refreshed_;
+  }
+  const auto done = std::make_shared<std::promise<void>>();
+  monitors_refreshed_ = done->get_future();
+  run_detached([self = shared_from_this(), done] {
+    const std::string found = ask_monitor_addresses(*self);
+    const std::lock_guard answered(self->mutex_);
+    if (!found.empty()) self->present_monitors_ = found;
+    done->set_value();
+  });
+  return monitors_refreshed_;
+}
+
+std::string CephClient::why_outdated() {
+  if (const auto now = std::chrono::steady_clock::now(); now >= monitors_due_) {
+    monitors_due_ = now + monitors_refresh_interval;
+    refresh_monitors();  // in case they are slow just when known_access() asks
+  }
+  if (had_own_address_ && !is_own_address(ip_address())) {
+    return "this machine no longer has the address " + ip_address();
+  }
+  clock_offset_max_ = std::max(clock_offset_max_, wall_clock_offset());
+  if (clock_offset_max_ - wall_clock_offset() > clock_step_max) return "the clock was set back";
+  if (secret_.value_or("").empty()) return "";
+  return read_secret().value_or(*secret_) != *secret_ ? key_has_changed : "";
 }
 
 Status CephClient::read_configuration(const std::string& named_file) {
@@ -86,20 +213,21 @@ void CephClient::apply(const CephOptions& options) {
   set("objecter_inflight_ops", "0");
   set("objecter_inflight_op_bytes", "0");
   // With Ceph's defaults a connection that an outage has killed is kept for longer than a lease.
-  const auto replace_default = [this](const char* name, double of_ceph, const char* value) {
-    if (std::strtod(setting(name).c_str(), nullptr) == of_ceph) set(name, value);
-  };
-  replace_default("ms_connection_idle_timeout", 900, "8");
-  replace_default("ms_connection_ready_timeout", 10, "3");
-  replace_default("ms_max_backoff", 15, "1");
+  // As defaults, these yield to ceph.conf, CEPH_ARGS and `ceph config set`.
+  const char* defaults[] = {"plumeria", "--default-ms_connection_idle_timeout=8",
+                            "--default-ms_connection_ready_timeout=3",
+                            "--default-ms_max_backoff=1"};
+  CHECK(cluster_.conf_parse_argv(std::size(defaults), defaults) == 0);
   set("client_mount_timeout", absl::StrCat(seconds));
   if (!options.keyring.empty()) set("keyring", options.keyring);
+  // From now on neither this instance nor those that it connects need the key's file.
+  if (has_key()) secret_ = setting("key").empty() ? read_secret() : setting("key");
+  if (secret_) set("key", *secret_);
   // Without a key nothing can be encrypted, and librados would keep trying instead of saying so. A
   // cluster that then lets the client in has no secrets from anybody.
   if (options.encrypts && has_key()) {
     set("ms_client_mode", "secure");
     set("ms_mon_client_mode", "secure");
-    secret_ = read_secret();
   } else if (options.encrypts) {
     set("auth_client_required", "none");  // A key that appears just now must not let it in.
     secret_ = "";
@@ -125,7 +253,7 @@ std::optional<std::string> CephClient::read_secret() {
     constexpr std::size_t size_max = 16u << 20;
     return std::string(as_text(os::read_file(path, size_max).value_or(Bytes())));
   };
-  std::string secret = setting("key");
+  std::string secret = configured_key_;
   if (secret.empty()) secret = text_in(setting("keyfile"));
   if (secret.empty()) secret = key_in_keyring(text_in(readable_keyring()), user_);
   absl::StripAsciiWhitespace(&secret);
@@ -181,13 +309,27 @@ Status CephClient::open_pool() {
   }
   pool_.set_namespace(url_.name);
   pool_.set_pool_full_try();  // Otherwise a change waits for as long as the pool is full.
+  address_ = cluster_.get_addrs();
+  had_own_address_ = is_own_address(ip_address());
+  clock_offset_max_ = wall_clock_offset();
+  monitors_due_ = std::chrono::steady_clock::now() + monitors_refresh_interval;
   return {};
 }
 
-// The instances share the configuration and the network threads. Each draws a random nonce for its
-// address, so addresses also differ between containers that have the same process ids.
-Result<std::shared_ptr<CephClient>> CephClient::connect_another() {
-  const std::shared_ptr<CephClient> other = make(url_);
+// An address is IP:0/NONCE. An IPv6 address is in brackets.
+std::string CephClient::ip_address() const {
+  std::string ip = without_protocol(address_);
+  ip.erase(ip.rfind(':'));
+  return ip.starts_with('[') ? ip.substr(1, ip.size() - 2) : ip;
+}
+
+// The instances share the configuration, the present addresses of the monitors and the network
+// threads. Each draws a random nonce for its address, so addresses also differ between containers
+// that have the same process ids.
+Result<SharedClient> CephClient::connect_another() {
+  const SharedClient other = make(url_, options_);
+  other->configured_key_ = configured_key_;
+  other->secret_ = secret_;
   other->user_ = user_;
   other->monitors_ = monitors_;
   CHECK(other->cluster_.init_with_context(cluster_.cct()) == 0);

@@ -6,7 +6,10 @@
 // Threads    Any. What is marked "Blocks" must not be called on the executor.
 #pragma once
 
+#include <future>
+#include <map>
 #include <memory>
+#include <mutex>
 #include <rados/librados.hpp>
 #include <string>
 
@@ -17,23 +20,47 @@
 
 namespace plumeria::stores {
 
-class CephClient {
+class CephClient;
+using SharedClient = std::shared_ptr<CephClient>;
+// What a connected instance knows of how to reach its cluster, the key included: values of Ceph's
+// options, by name.
+using KnownAccess = std::map<std::string, std::string>;
+
+class CephClient : public std::enable_shared_from_this<CephClient> {
  public:
-  // Reads the configuration and the key, but contacts nobody. Blocks.
-  static Result<std::shared_ptr<CephClient>> configure(RadosUrl url, const CephOptions& options);
+  static constexpr const char* key_has_changed = "the key has changed";
+
+  // Reads the configuration and the key, but contacts nobody. `known` overrides the configuration,
+  // which then need not exist. Blocks.
+  static Result<SharedClient> configure(RadosUrl url, const CephOptions& options,
+                                        const KnownAccess& known = {});
+  // Connects to the cluster of `known`. It prefers the known monitors to those in the files, and
+  // the key in the files to the known one. Errors as for connect(). Blocks.
+  static Result<SharedClient> reconnect(const RadosUrl& url, const CephOptions& options,
+                                        KnownAccess known);
   // Authenticates at the monitors. Errc::unavailable: they did not answer, and it may be called
   // again. Blocks.
   Status connect();
   // Makes pool() usable. Blocks.
   Status open_pool();
   // Returns another instance, with its pool open. Blocks, for as long as the monitors are away.
-  Result<std::shared_ptr<CephClient>> connect_another();
+  Result<SharedClient> connect_another();
+  // Returns another instance by reconnect(), with its pool open. Blocks.
+  Result<SharedClient> connect_successor();
+  // Blocks for up to a second, in which the monitors can tell their present addresses.
+  KnownAccess known_access();
+  // Names a change on this machine that librados does not follow; empty if there is none. To be
+  // called often, by one thread at a time. Blocks.
+  std::string why_outdated();
 
   librados::Rados& cluster() { return cluster_; }
   librados::IoCtx& pool() { return pool_; }
   const RadosUrl& url() const { return url_; }
   const std::string& user() const { return user_; }          // such as "client.admin"
   const std::string& monitors() const { return monitors_; }  // for messages
+  // Both require open_pool().
+  const std::string& address() const { return address_; }
+  std::string ip_address() const;
 
   CephKey key() const { return {user_, secret_}; }
   // Tells where the client's current OSD map puts a name.
@@ -41,19 +68,24 @@ class CephClient {
 
   // Only for the executor.
   LentBuffers& lent_buffers() { return lent_buffers_; }
-  // Keeps the receiver of notifications, which librados may call until it has shut down.
-  void keep(std::unique_ptr<librados::WatchCtx2> listener) { listener_ = std::move(listener); }
+  // Holds the receiver of notifications, which librados may call until it has shut down.
+  std::unique_ptr<librados::WatchCtx2>& listener() { return listener_; }
 
   // The errors of disk/object/object_store.h for a negative return code of an OSD, or of a monitor.
   Error osd_error(int code, const std::string& object);
   Error monitor_error(int code, const std::string& request) const;
 
  private:
-  explicit CephClient(RadosUrl url) : url_(std::move(url)) {}
-  static std::shared_ptr<CephClient> make(RadosUrl url);
+  CephClient(RadosUrl url, CephOptions options)
+      : url_(std::move(url)), options_(std::move(options)) {}
+  static SharedClient make(RadosUrl url, CephOptions options);
+  static Result<SharedClient> connect_with_either_key(const RadosUrl& url,
+                                                      const CephOptions& options,
+                                                      const KnownAccess& known);
 
   Status read_configuration(const std::string& named_file);
   void apply(const CephOptions& options);
+  std::shared_future<void> refresh_monitors();
   // Whether the configuration names a key, or a keyring that can be read, and lets cephx use it.
   bool has_key();
   // The first keyring of the configuration that can be read; empty if there is none.
@@ -64,8 +96,18 @@ class CephClient {
   Error lacks_capability(const std::string& action) const;
 
   const RadosUrl url_;
-  std::string user_, monitors_;
+  const CephOptions options_;
+  std::string user_, monitors_, address_;
+  std::string configured_key_;  // the option `key`, as the user has set it
   std::optional<std::string> secret_;
+  // For why_outdated().
+  bool had_own_address_ = false;  // not behind NAT
+  Duration clock_offset_max_{};
+  std::chrono::steady_clock::time_point monitors_due_;
+
+  std::mutex mutex_;              // guards the next two
+  std::string present_monitors_;  // as for mon_host
+  std::shared_future<void> monitors_refreshed_;
   // The first two are destroyed after librados has shut down.
   LentBuffers lent_buffers_;
   std::unique_ptr<librados::WatchCtx2> listener_;

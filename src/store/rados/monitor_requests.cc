@@ -2,10 +2,13 @@
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_join.h>
+#include <absl/strings/str_split.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <nlohmann/json.hpp>
+#include <set>
 
 namespace plumeria::stores {
 namespace {
@@ -31,16 +34,27 @@ std::string text(const Json& object, const char* name) {
   return value.is_string() ? value.get<std::string>() : "";
 }
 
-Result<Json> ask_in_detail(CephClient& client, const std::string& command) {
-  const std::string request =
-      absl::StrCat(R"({"prefix": ")", command, R"(", "detail": "detail", "format": "json"})");
+Result<std::string> ask_for_text(CephClient& client, const std::string& command,
+                                 Json request = {}) {
+  request["prefix"] = command;
+  const std::string sent = request.dump(-1, ' ', false, Json::error_handler_t::replace);
   librados::bufferlist answer;
-  if (const int code = client.cluster().mon_command(request, {}, &answer, nullptr); code < 0) {
+  if (const int code = client.cluster().mon_command(sent, {}, &answer, nullptr); code < 0) {
     return fail(client.monitor_error(code, "ask the monitors for `" + command + "`"));
   }
-  Json parsed = Json::parse(answer.to_str(), nullptr, /*allow_exceptions=*/false);
+  return answer.to_str();
+}
+
+Result<Json> ask(CephClient& client, const std::string& command, Json request = {}) {
+  request["format"] = "json";
+  TRY(const std::string answer, ask_for_text(client, command, std::move(request)));
+  Json parsed = Json::parse(answer, nullptr, /*allow_exceptions=*/false);
   if (parsed.is_discarded()) return fail(Errc::io, "the monitors' answer to `" + command + "`");
   return parsed;
+}
+
+Result<Json> ask_in_detail(CephClient& client, const std::string& command) {
+  return ask(client, command, {{"detail", "detail"}});
 }
 
 // Returns the pool's entry in the OSD map.
@@ -117,6 +131,18 @@ Status add_to_blocklist(CephClient& client, const std::string& address) {
   return {};
 }
 
+// It asks for text, because Ceph 16 answers this command with malformed JSON.
+Result<std::vector<std::string>> ask_not_blocklisted(CephClient& client,
+                                                     std::vector<std::string> addresses) {
+  TRY(const std::string answer, ask_for_text(client, "osd blocklist ls"));
+  std::set<std::string> listed;
+  for (const auto& line : absl::StrSplit(answer, '\n')) {
+    listed.insert(without_protocol(std::string(line.substr(0, line.find(' ')))));
+  }
+  std::erase_if(addresses, [&](const auto& one) { return listed.contains(without_protocol(one)); });
+  return addresses;
+}
+
 // A monitor checks the capability before it parses the address. So a request for a malformed
 // address tells, without leaving an entry. The address has the form that `profile rbd` allows.
 Status check_may_blocklist(CephClient& client) {
@@ -124,6 +150,37 @@ Status check_may_blocklist(CephClient& client) {
   const int code = client.cluster().mon_command(request, {}, nullptr, nullptr);
   if (code >= 0 || code == -EINVAL) return {};
   return fail(client.monitor_error(code, "blocklist a dead mount"));
+}
+
+std::string ask_monitor_addresses(CephClient& client) {
+  const Json map = ask(client, "mon dump").value_or(Json());
+  std::vector<std::string> monitors;
+  for (const Json& monitor : member(map, "mons")) {
+    std::vector<std::string> addresses;
+    for (const Json& one : member(member(monitor, "public_addrs"), "addrvec")) {
+      addresses.push_back(text(one, "type") + ":" + text(one, "addr"));
+    }
+    monitors.push_back(absl::StrCat("[", absl::StrJoin(addresses, ","), "]"));
+  }
+  return absl::StrJoin(monitors, " ");
+}
+
+std::string ask_primary_osd(CephClient& client, const std::string& object) {
+  const RadosUrl& url = client.url();
+  const Result<Json> place =
+      ask(client, "osd map", {{"pool", url.pool}, {"object", object}, {"nspace", url.name}});
+  if (!place) return "";
+  const Json& id = member(*place, "acting_primary");
+  if (!id.is_number_unsigned()) return "an OSD for placement group " + text(*place, "pgid");
+  const Json osd = ask(client, "osd find", {{"id", id}}).value_or(Json());
+  const Json& addresses = member(member(osd, "addrs"), "addrvec");
+  return absl::StrCat("osd.", id.dump(),
+                      addresses.empty() ? "" : " at " + text(addresses.front(), "addr"));
+}
+
+std::string without_protocol(std::string address) {
+  if (address.starts_with("v1:") || address.starts_with("v2:")) address.erase(0, 3);
+  return address;
 }
 
 }  // namespace plumeria::stores

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "base/result.h"
 #include "disk/disk.h"
@@ -17,7 +18,17 @@ Status check_pool(CephClient& client);
 Result<disk::Usage> ask_usage(CephClient& client);
 // See disk::ObjectStore::blocklist().
 Status add_to_blocklist(CephClient& client, const std::string& address);
+// See disk::ObjectStore::not_blocklisted().
+Result<std::vector<std::string>> ask_not_blocklisted(CephClient& client,
+                                                     std::vector<std::string> addresses);
 // Errc::access unless the user may blocklist. Changes nothing.
 Status check_may_blocklist(CephClient& client);
+// A value for mon_host; empty after an error.
+std::string ask_monitor_addresses(CephClient& client);
+// Names the OSD to which requests for `object` go; empty after an error.
+std::string ask_primary_osd(CephClient& client, const std::string& object);
+
+// Ceph prints an address with "v1:" or "v2:" in some places. Does not block.
+std::string without_protocol(std::string address);
 
 }  // namespace plumeria::stores

@@ -9,7 +9,7 @@ namespace plumeria::stores {
 // librados calls it on its own threads. It may outlive the watch, but its posts then do not run.
 class ObjectWatch::Listener final : public librados::WatchCtx2 {
  public:
-  explicit Listener(ObjectWatch* watch) : watch_(watch), inbox_(watch->bridge_.inbox()) {}
+  explicit Listener(ObjectWatch* watch) : watch_(watch), inbox_(watch->link_.bridge().inbox()) {}
 
   void handle_notify(std::uint64_t notification, std::uint64_t cookie, std::uint64_t,
                      librados::bufferlist& message) override {
@@ -18,9 +18,7 @@ class ObjectWatch::Listener final : public librados::WatchCtx2 {
     });
   }
   void handle_error(std::uint64_t cookie, int) override {
-    inbox_->post([watch = watch_, cookie] {
-      if (watch->is_wanted_) watch->tasks_.spawn(watch->register_again(cookie));
-    });
+    inbox_->post([watch = watch_, cookie] { watch->renew(cookie); });
   }
 
  private:
@@ -28,15 +26,11 @@ class ObjectWatch::Listener final : public librados::WatchCtx2 {
   const std::shared_ptr<Bridge::Inbox> inbox_;
 };
 
-ObjectWatch::ObjectWatch(Bridge& bridge, std::shared_ptr<CephClient> client)
-    : bridge_(bridge),
-      client_(std::move(client)),
-      registering_(bridge.executor()),
-      task_ends_(bridge.executor()) {
-  auto listener = std::make_unique<Listener>(this);
-  listener_ = listener.get();
-  client_->keep(std::move(listener));
-}
+ObjectWatch::ObjectWatch(CephLink& link)
+    : link_(link),
+      registering_(link.bridge().executor()),
+      task_ends_(link.bridge().executor()),
+      retry_(link.bridge().executor(), [this] { renew(); }) {}
 
 Task<Status> ObjectWatch::start(std::string object, disk::ObjectStore::Watcher watcher) {
   const Mutex::Guard guard = co_await registering_.lock();
@@ -57,11 +51,14 @@ Task<void> ObjectWatch::stop() {
 }
 
 Task<Status> ObjectWatch::register_at_osd() {
+  client_ = link_.client();
+  if (!client_->listener()) client_->listener() = std::make_unique<Listener>(this);
   std::uint64_t cookie = 0;  // Set before aio_watch() returns.
-  Future<int> done = bridge_.submit(client_, [&](librados::AioCompletion* completion) {
-    return client_->pool().aio_watch(object_, completion, &cookie, listener_);
+  Future<int> done = link_.submit(object_, client_, [&](librados::AioCompletion* completion) {
+    return client_->pool().aio_watch(object_, completion, &cookie, client_->listener().get());
   });
   const int code = co_await done;
+  if (code == CephLink::abandoned) co_return co_await register_at_osd();
   if (code < 0) co_return fail(client_->osd_error(code, object_));
   cookie_ = cookie;
   co_return Status();
@@ -70,9 +67,14 @@ Task<Status> ObjectWatch::register_at_osd() {
 Task<void> ObjectWatch::unregister() {
   if (!cookie_) co_return;
   const std::uint64_t cookie = *std::exchange(cookie_, std::nullopt);
-  Future<int> done = bridge_.submit(client_, [&](librados::AioCompletion* completion) {
+  const auto unwatch = [&](librados::AioCompletion* completion) {
     return client_->pool().aio_unwatch(cookie, completion);
-  });
+  };
+  if (client_ != link_.client()) {  // A former instance may never answer.
+    link_.bridge().submit(Promise<int>(link_.bridge().executor()), client_, unwatch);
+    co_return;
+  }
+  Future<int> done = link_.submit(object_, client_, unwatch);
   (void)co_await done;  // If the OSD refuses, it has dropped the watch already.
 }
 
@@ -83,13 +85,20 @@ Task<void> ObjectWatch::answer(std::uint64_t notification, std::uint64_t cookie,
   task_ends_.notify_all();
 }
 
-Task<void> ObjectWatch::register_again(std::uint64_t broken_cookie) {
+void ObjectWatch::renew(std::optional<std::uint64_t> broken) {
+  if (is_wanted_) tasks_.spawn(register_again(broken));
+}
+
+Task<void> ObjectWatch::register_again(std::optional<std::uint64_t> broken) {
   const Mutex::Guard guard = co_await registering_.lock();
-  if (is_wanted_ && cookie_ == broken_cookie) {
+  if (is_wanted_ && (cookie_ == broken || client_ != link_.client())) {
     co_await unregister();
-    // A request waits through outages, so an error is final.
+    // A request waits through outages, so an error is final. But an operator may have blocklisted
+    // the whole machine for a while.
     const Status registered = co_await register_at_osd();
-    if (!registered && registered.error().code != Errc::fenced) {
+    if (!registered && registered.error().code == Errc::fenced) {
+      retry_.set(link_.bridge().executor().now() + 2s);
+    } else if (!registered) {
       log_warning("a watch has ended: " + registered.error().message());
     }
   }

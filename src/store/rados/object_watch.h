@@ -1,7 +1,8 @@
-// The watch of one client instance: it answers notifications, and registers again when an OSD has
-// dropped it, as happens to a process that was stopped for half a minute.
+// The watch of one store: it answers notifications, and registers again when an OSD has
+// dropped it, as happens to a process that was stopped for half a minute, or when the link has
+// replaced its instance.
 //
-// Ownership  Borrows the bridge. After start() it may be destroyed only once stop() has returned,
+// Ownership  Borrows the link. After start() it may be destroyed only once stop() has returned,
 //            or when the executor has stopped.
 // Threads    The executor's.
 #pragma once
@@ -13,18 +14,19 @@
 
 #include "base/async.h"
 #include "disk/object/object_store.h"
-#include "store/rados/bridge.h"
-#include "store/rados/ceph_client.h"
+#include "store/rados/ceph_link.h"
 
 namespace plumeria::stores {
 
 class ObjectWatch {
  public:
-  ObjectWatch(Bridge& bridge, std::shared_ptr<CephClient> client);
+  explicit ObjectWatch(CephLink& link);
 
   // See disk::ObjectStore::watch() and unwatch().
   Task<Status> start(std::string object, disk::ObjectStore::Watcher watcher);
   Task<void> stop();
+  // Registers again, unless the link's current instance has a registration other than `broken`.
+  void renew(std::optional<std::uint64_t> broken = {});
 
  private:
   class Listener;
@@ -32,11 +34,10 @@ class ObjectWatch {
   Task<Status> register_at_osd();
   Task<void> unregister();
   Task<void> answer(std::uint64_t notification, std::uint64_t cookie, Bytes message);
-  Task<void> register_again(std::uint64_t broken_cookie);
+  Task<void> register_again(std::optional<std::uint64_t> broken);
 
-  Bridge& bridge_;
-  const std::shared_ptr<CephClient> client_;
-  librados::WatchCtx2* listener_;  // The client owns it.
+  CephLink& link_;
+  SharedClient client_;  // that has registered last
   std::string object_;
   disk::ObjectStore::Watcher watcher_;
   bool is_wanted_ = false;
@@ -44,6 +45,7 @@ class ObjectWatch {
   Mutex registering_;
   TaskScope tasks_;
   Event task_ends_;
+  Alarm retry_;
 };
 
 }  // namespace plumeria::stores

@@ -1,16 +1,19 @@
 #include "store/rados/rados_store.h"
 
 #include <absl/strings/str_cat.h>
+#include <fcntl.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <limits>
 #include <mutex>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "base/run_all.h"
-#include "store/rados/bridge.h"
-#include "store/rados/ceph_client.h"
+#include "base/shared_sync.h"
+#include "store/rados/ceph_link.h"
 #include "store/rados/group_names.h"
 #include "store/rados/monitor_requests.h"
 #include "store/rados/object_watch.h"
@@ -21,13 +24,13 @@ namespace {
 
 using disk::Extent;
 using disk::PoolSnapshot;
-using SharedClient = std::shared_ptr<CephClient>;
 
 // The object on which capabilities are tried. It need not exist. Every use of a store needs this
 // one, so the trial does not wait for a placement group that the caller could do without.
 constexpr const char* trial_object = "control";
 // librados can map extents only by a blocking call, so each call in flight takes a thread.
 constexpr std::uint64_t extent_threads_max = 32;
+constexpr Duration retry_pause = 1s;
 
 librados::IoCtx view_of(CephClient& client, PoolSnapshot snapshot) {
   if (snapshot == PoolSnapshot::head) return client.pool();
@@ -83,37 +86,22 @@ bool are_served_alike(const librados::snap_set_t& versions, PoolSnapshot older,
 
 class RadosStore final : public disk::ObjectStore {
  public:
-  RadosStore(os::RealExecutor& executor, SharedClient client, Duration timeout)
-      : bridge_(executor),
-        client_(std::move(client)),
-        address_(client_->cluster().get_addrs()),
-        timeout_(timeout),
-        extent_threads_(executor, extent_threads_max),
-        watch_(bridge_, client_) {}
+  RadosStore(os::RealExecutor& executor, SharedClient client, Duration timeout,
+             const CephLink* parent)
+      : executor_(executor),
+        link_(executor, std::move(client), parent, [this] { watch_.renew(); }),
+        is_base_(parent == nullptr),
+        timeout_(timeout) {}
 
   Task<Result<disk::ObjectContent>> read(std::string object, disk::ObjectRead question) override {
-    struct Request {
-      SharedClient client;
-      librados::IoCtx view;
-      ReadAnswers answers;
-    };
-    const auto request = std::make_shared<Request>();
-    request->client = client_;
-    request->view = view_of(*client_, question.snapshot);
-    Future<int> done = bridge_.submit(request, [&](librados::AioCompletion* completion) {
-      librados::ObjectReadOperation operation = request->answers.operation_for(question);
-      return request->view.aio_operate(object, completion, &operation, 0, nullptr);
-    });
-    const int code = co_await done;
-    if (code < 0) co_return fail(client_->osd_error(code, object));
-    co_return request->answers.content();
+    return ask(std::move(object), std::move(question), /*must_be_recorded=*/bool(recorder_));
   }
 
   Task<Result<std::vector<Extent>>> extents(std::string object, Extent range,
                                             PoolSnapshot snapshot) override {
     co_await extent_threads_.acquire();
-    auto done = bridge_.run([client = client_, object, range, snapshot] {
-      return map_extents(*client, object, range, snapshot);
+    auto done = link_.run([object, range, snapshot](CephClient& client) {
+      return map_extents(client, object, range, snapshot);
     });
     Result<std::vector<Extent>> found = co_await done;
     extent_threads_.release();
@@ -131,12 +119,13 @@ class RadosStore final : public disk::ObjectStore {
     const auto request = std::make_shared<Request>();
     request->client = client_;
     request->view = view_of(*client_, PoolSnapshot{librados::SNAP_DIR});
-    Future<int> done = bridge_.submit(request, [&](librados::AioCompletion* completion) {
+    Future<int> done = link_.submit(object, request, [&](librados::AioCompletion* completion) {
       librados::ObjectReadOperation operation;
       operation.list_snaps(&request->versions, &request->decoded);
       return request->view.aio_operate(object, completion, &operation, 0, nullptr);
     });
     const int code = co_await done;
+    if (code == CephLink::abandoned) co_return co_await may_differ(object, older, newer);
     if (code == -ENOENT) co_return false;  // It has neither a head nor a clone.
     const int worse = std::min(code, request->decoded);
     if (worse < 0) co_return fail(client_->osd_error(worse, object));
@@ -147,48 +136,74 @@ class RadosStore final : public disk::ObjectStore {
     if (change.steps.empty() && change.existence == disk::ObjectChange::Existence::any) {
       co_return Status();
     }
-    Future<int> done = bridge_.submit(client_, [&](librados::AioCompletion* completion) {
-      librados::ObjectWriteOperation operation = operation_for(change, client_->lent_buffers());
-      std::vector<librados::snap_t> snapshots;
-      for (const PoolSnapshot id : change.context.snapshots) {
-        snapshots.push_back(static_cast<librados::snap_t>(id));
+    for (bool is_repeated = false;; is_repeated = true) {
+      while (address_ != client_->address()) CO_TRY_STATUS(co_await succession_.sync());
+      ++changes_in_flight_;
+      Future<int> done = send(object, change);
+      const int code = co_await done;
+      if (--changes_in_flight_ == 0) changes_ended_.notify_all();
+      client_->lent_buffers().reclaim();
+      if (code >= 0) co_return Status();
+      if (code == CephLink::abandoned) {
+        strays_ = Strays::may_land;
+        continue;
       }
-      return client_->pool().aio_operate(object, completion, &operation,
-                                         static_cast<librados::snap_t>(change.context.sequence),
-                                         snapshots, flags_for(change), nullptr);
-    });
-    const int code = co_await done;
-    client_->lent_buffers().reclaim();
-    if (code < 0) co_return fail(client_->osd_error(code, object));
-    co_return Status();
+      const Error error = error_for(code, object);
+      if (!is_repeated || (error.code != Errc::mismatch && error.code != Errc::exist)) {
+        co_return fail(error);
+      }
+      // The first attempt may be what has made the condition false.
+      co_return fail(Errc::io, error.what + " (the outcome of a change is not known)");
+    }
   }
 
   Task<Result<std::vector<std::string>>> list_objects(std::size_t limit) override {
-    return on_thread([limit](CephClient& client) { return list_names(client, limit); });
+    return link_.run([limit](CephClient& client) { return list_names(client, limit); });
   }
 
   Task<Result<std::unique_ptr<ObjectStore>>> connect_another() override {
-    auto done = bridge_.run([client = client_] { return client->connect_another(); });
-    CO_TRY(SharedClient other, co_await done);
-    co_return std::make_unique<RadosStore>(bridge_.executor(), std::move(other), timeout_);
+    while (true) {
+      auto connecting = link_.run([](CephClient& client) { return client.connect_another(); });
+      const Result<SharedClient> other = co_await connecting;
+      if (other) co_return std::make_unique<RadosStore>(executor_, *other, timeout_, &link_);
+      if (other.error().code != Errc::access) co_return fail(other.error());
+      co_await pause_after(other.error());  // until the link has found a new key
+    }
   }
 
   std::string address() const override { return address_; }
+  void on_new_address(Recorder recorder) override { recorder_ = std::move(recorder); }
 
   Task<Status> blocklist(std::string address) override {
-    return on_thread([address](CephClient& client) { return add_to_blocklist(client, address); });
+    return link_.run([address](CephClient& client) { return add_to_blocklist(client, address); });
+  }
+
+  Task<Result<std::vector<std::string>>> not_blocklisted(
+      std::vector<std::string> addresses) override {
+    return link_.run(
+        [addresses](CephClient& client) { return ask_not_blocklisted(client, addresses); });
   }
 
   // A request carries the epoch of the sender's OSD map, and a placement group holds it back until
   // it has that map too. If groups split or merge meanwhile, the reads may have missed one.
   Task<Status> probe() override {
     while (true) {
+      const std::string prober = client_->address();
+      if (prober != informed_) {
+        auto asking =
+            link_.run([](CephClient& one) { return one.cluster().wait_for_latest_osdmap(); });
+        const int code = co_await asking;
+        if (code < 0) co_return fail(client_->monitor_error(code, "get the OSD map"));
+        informed_ = prober;
+      }
       const GroupNames groups = groups_;
       std::vector<Task<Status>> reads;
       for (const std::string& name : groups.names()) reads.push_back(touch(name));
-      CO_TRY_STATUS(co_await run_all(bridge_.executor(), std::move(reads)));
+      CO_TRY_STATUS(co_await run_all(executor_, std::move(reads)));
+      if (prober != client_->address()) continue;
       if (groups.are_current(client_->placement())) co_return Status();
-      auto done = bridge_.run([client = client_] { return GroupNames::find(client->placement()); });
+      auto done =
+          link_.run([](CephClient& client) { return GroupNames::find(client.placement()); });
       std::optional<GroupNames> found = co_await done;
       if (!found) co_return fail(client_->osd_error(-ENOENT, trial_object));
       groups_ = *std::move(found);
@@ -210,18 +225,19 @@ class RadosStore final : public disk::ObjectStore {
     request->client = client_;
     // An OSD counts whole seconds, and takes 0 for its default of 30.
     const Duration rounded = std::chrono::ceil<std::chrono::seconds>(std::max(timeout, 1ns));
-    Future<int> done = bridge_.submit(request, [&](librados::AioCompletion* completion) {
+    Future<int> done = link_.submit(object, request, [&](librados::AioCompletion* completion) {
       librados::bufferlist buffer = copy_to_buffer(message);
       return client_->pool().aio_notify(object, completion, buffer, whole_milliseconds(rounded),
                                         &request->reply);
     });
     const int code = co_await done;
+    if (code == CephLink::abandoned) co_return std::vector<Bytes>();
     if (code < 0 && code != -ETIMEDOUT) co_return fail(client_->osd_error(code, object));
     co_return answers_in(request->reply);
   }
 
   Task<Result<PoolSnapshot>> create_snapshot_id() override {
-    return on_thread([](CephClient& client) -> Result<PoolSnapshot> {
+    return link_.run([](CephClient& client) -> Result<PoolSnapshot> {
       std::uint64_t id = 0;
       const int code = client.pool().selfmanaged_snap_create(&id);
       if (code < 0) return fail(client.monitor_error(code, "create a snapshot"));
@@ -230,19 +246,19 @@ class RadosStore final : public disk::ObjectStore {
   }
 
   Task<Status> remove_snapshot_id(PoolSnapshot id) override {
-    return on_thread([id](CephClient& client) -> Status {
+    return link_.run([id](CephClient& client) -> Status {
       const int code = client.pool().selfmanaged_snap_remove(static_cast<std::uint64_t>(id));
       if (code < 0 && code != -ENOENT) return fail(client.monitor_error(code, "remove a snapshot"));
       return {};
     });
   }
 
-  Task<Result<disk::Usage>> usage() override { return on_thread(ask_usage); }
+  Task<Result<disk::Usage>> usage() override { return link_.run(ask_usage); }
 
-  CephKey key() const { return client_->key(); }
+  const CephLink& link() const { return link_; }
 
   Task<Status> check_may_fence() {
-    Future<Status> done = bridge_.run_within(
+    Future<Status> done = link_.bridge().run_within(
         timeout_,
         [client = client_]() -> Status {
           TRY_STATUS(check_may_write(*client));
@@ -256,16 +272,89 @@ class RadosStore final : public disk::ObjectStore {
   }
 
  private:
-  template <class Work, class T = std::invoke_result_t<Work&, CephClient&>>
-  Task<T> on_thread(Work work) {
-    Future<T> done = bridge_.run([client = client_, work] { return work(*client); });
-    co_return co_await done;
+  // The abandoned changes of the instance at `address_`.
+  enum class Strays { none, may_land, shut_out };
+
+  Task<Result<disk::ObjectContent>> ask(std::string object, disk::ObjectRead question,
+                                        bool must_be_recorded) {
+    struct Request {
+      SharedClient client;
+      librados::IoCtx view;
+      ReadAnswers answers;
+    };
+    while (true) {
+      while (must_be_recorded && address_ != client_->address()) {
+        CO_TRY_STATUS(co_await succession_.sync());
+      }
+      const auto request = std::make_shared<Request>();
+      request->client = client_;
+      request->view = view_of(*client_, question.snapshot);
+      Future<int> done = link_.submit(object, request, [&](librados::AioCompletion* completion) {
+        librados::ObjectReadOperation operation = request->answers.operation_for(question);
+        return request->view.aio_operate(object, completion, &operation, 0, nullptr);
+      });
+      const int code = co_await done;
+      if (code >= 0) co_return request->answers.content();
+      if (code != CephLink::abandoned) co_return fail(error_for(code, object));
+    }
+  }
+
+  Future<int> send(const std::string& object, const disk::ObjectChange& change) {
+    return link_.submit(object, client_, [&](librados::AioCompletion* completion) {
+      librados::ObjectWriteOperation operation = operation_for(change, client_->lent_buffers());
+      std::vector<librados::snap_t> snapshots;
+      for (const PoolSnapshot id : change.context.snapshots) {
+        snapshots.push_back(static_cast<librados::snap_t>(id));
+      }
+      return client_->pool().aio_operate(object, completion, &operation,
+                                         static_cast<librados::snap_t>(change.context.sequence),
+                                         snapshots, flags_for(change), nullptr);
+    });
+  }
+
+  // Lets the link's current instance make changes, once those of the former one cannot land.
+  Task<Status> succeed() {
+    if (address_ == client_->address()) co_return Status();
+    while (changes_in_flight_ > 0) co_await changes_ended_.next();
+    // An error must not end this, because a change that has failed must not land afterwards.
+    while (strays_ == Strays::may_land) {
+      Status barred = co_await blocklist(address_);
+      if (barred) barred = co_await probe();
+      if (barred || barred.error().code == Errc::not_a_store) {
+        strays_ = Strays::shut_out;
+      } else {
+        co_await pause_after(barred.error());
+      }
+    }
+    const std::string next = client_->address();
+    if (recorder_) CO_TRY_STATUS(co_await recorder_(next, strays_ == Strays::shut_out));
+    address_ = next;
+    strays_ = Strays::none;
+    co_return Status();
+  }
+
+  Task<void> pause_after(const Error& error) {
+    link_.complain(error.what);
+    return sleep_until(executor_, executor_.now() + retry_pause);
+  }
+
+  Error error_for(int code, const std::string& object) {
+    Error error = client_->osd_error(code, object);
+    if (error.code == Errc::fenced && is_base_) {
+      link_.complain(absl::StrCat(client_->url().text(),
+                                  ": an operator has blocklisted this machine (",
+                                  client_->ip_address(),
+                                  ") in Ceph; `ceph osd blocklist ls` shows the entry, and `ceph "
+                                  "osd blocklist rm` ends it"));
+    }
+    return error;
   }
 
   // Reads an object that need not exist.
   Task<Status> touch(std::string object) {
     const disk::ObjectRead nothing;
-    const Result<disk::ObjectContent> answer = co_await read(std::move(object), nothing);
+    const Result<disk::ObjectContent> answer =
+        co_await ask(std::move(object), nothing, /*must_be_recorded=*/false);
     if (!answer && answer.error().code != Errc::no_entry) co_return fail(answer.error());
     co_return Status();
   }
@@ -292,13 +381,22 @@ class RadosStore final : public disk::ObjectStore {
     return {};
   }
 
-  Bridge bridge_;
-  const SharedClient client_;
-  const std::string address_;
+  os::RealExecutor& executor_;
+  CephLink link_;
+  const SharedClient& client_ = link_.client();  // It may be another one after each co_await.
+  const bool is_base_;                           // No fence blocklists it.
   const Duration timeout_;
-  Semaphore extent_threads_;
+  std::string address_ = client_->address();  // of the only instance that may send changes
+  // Of the instance whose OSD map has all entries that blocklist() has made.
+  std::string informed_ = address_;
+  std::size_t changes_in_flight_ = 0;
+  Event changes_ended_{executor_};
+  Strays strays_ = Strays::none;
+  Recorder recorder_;
+  SharedSync succession_{executor_, [this] { return succeed(); }};
+  Semaphore extent_threads_{executor_, extent_threads_max};
   GroupNames groups_;
-  ObjectWatch watch_;
+  ObjectWatch watch_{link_};
 };
 
 // The steps of connect_to_pool(), and what to say if one of them is still waiting at the timeout.
@@ -309,10 +407,7 @@ class Connecting {
 
   // Blocks.
   Result<SharedClient> run() {
-    TRY(const SharedClient client, CephClient::configure(url_, options_));
-    wait_for(client->monitors(),
-             "check mon_host in ceph.conf, the network, and that `ceph status` works here");
-    TRY_STATUS(client->connect());
+    TRY(const SharedClient client, options_.inherited.empty() ? connect() : connect_as_heir());
     TRY_STATUS(check_pool(*client));
     TRY_STATUS(client->open_pool());
     wait_for("the OSDs", "`ceph health detail` shows what is down; also check the network");
@@ -330,6 +425,26 @@ class Connecting {
   }
 
  private:
+  Result<SharedClient> connect() {
+    TRY(const SharedClient client, CephClient::configure(url_, options_));
+    wait_for(client->monitors(),
+             "check mon_host in ceph.conf, the network, and that `ceph status` works here");
+    TRY_STATUS(client->connect());
+    return client;
+  }
+
+  Result<SharedClient> connect_as_heir() {
+    const auto parsed =
+        nlohmann::json::parse(options_.inherited, nullptr, /*allow_exceptions=*/false);
+    if (!parsed.is_object()) return connect();
+    KnownAccess known;
+    for (const auto& [name, value] : parsed.items()) {
+      if (value.is_string()) known[name] = value.get<std::string>();
+    }
+    wait_for("the monitors", "check the network, and that `ceph status` works here");
+    return CephClient::reconnect(url_, options_, std::move(known));
+  }
+
   void wait_for(std::string awaited, std::string advice) {
     const std::lock_guard lock(mutex_);
     awaited_ = std::move(awaited);
@@ -342,6 +457,10 @@ class Connecting {
   std::string awaited_ = "the file system that has ceph.conf";
   std::string advice_ = "check that it can be read";
 };
+
+const CephLink& link_of(const disk::ObjectStore& store) {
+  return dynamic_cast<const RadosStore&>(store).link();
+}
 
 }  // namespace
 
@@ -356,23 +475,33 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
       options.timeout, [connecting] { return connecting->run(); },
       [connecting] { return fail(connecting->timeout_error()); });
   CO_TRY(SharedClient client, co_await done);
-  co_return std::make_unique<RadosStore>(executor, std::move(client), options.timeout);
+  co_return std::make_unique<RadosStore>(executor, std::move(client), options.timeout, nullptr);
 }
 
 Task<Status> check_may_fence(disk::ObjectStore& store) {
   return dynamic_cast<RadosStore&>(store).check_may_fence();
 }
 
-CephKey key_of(const disk::ObjectStore& store) {
-  return dynamic_cast<const RadosStore&>(store).key();
+CephKey key_of(const disk::ObjectStore& store) { return link_of(store).client()->key(); }
+
+std::string local_ip_address(const disk::ObjectStore& store) {
+  return link_of(store).client()->ip_address();
 }
 
-// An address is IP:0/NONCE. An IPv6 address is in brackets, and the protocol may come first.
-std::string local_ip_address(const disk::ObjectStore& store) {
-  std::string ip = store.address();
-  ip.erase(ip.rfind(':'));
-  if (ip.starts_with("v1:") || ip.starts_with("v2:")) ip.erase(0, 3);
-  return ip.starts_with('[') ? ip.substr(1, ip.size() - 2) : ip;
+std::string awaited_daemons(disk::ObjectStore& store) { return link_of(store).awaited_daemons(); }
+
+Result<os::FileDescriptor> hand_down_access(const disk::ObjectStore& store) {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return fail(os::host_error(errno, "make", "a pipe"));
+  run_detached([client = link_of(store).client(), end = ends[1]] {
+    const os::FileDescriptor pipe(end);
+    const nlohmann::json known = client->known_access();
+    const std::string line =
+        known.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+    // It fails only if the reader has ended.
+    [[maybe_unused]] const ssize_t written = ::write(pipe.get(), line.data(), line.size());
+  });
+  return os::FileDescriptor(ends[0]);
 }
 
 }  // namespace plumeria::stores

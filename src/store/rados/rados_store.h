@@ -17,6 +17,7 @@
 #include "base/task.h"
 #include "base/time.h"
 #include "disk/object/object_store.h"
+#include "os/file/host_file.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::stores {
@@ -38,6 +39,8 @@ struct CephOptions {
   std::string keyring;     // path
   Duration timeout = 30s;  // for connect_to_pool() and check_may_fence()
   bool encrypts = false;   // Requires encrypted connections, unless the user has no key.
+  // From hand_down_access(), or empty. With it the files may be out of date, or gone.
+  std::string inherited;
 };
 
 // Makes the paths in CEPH_CONF, CEPH_KEYRING and CEPH_ARGS absolute, so that they still hold for a
@@ -63,12 +66,22 @@ struct CephKey {
   // As in a keyring. Empty if the cluster lets everybody in, and nothing if it was not found.
   std::optional<std::string> secret;
 };
-// The key with which `store` has authenticated.
-// Requires: `store` came from connect_to_pool(), with CephOptions::encrypts.
+// The key with which `store` has authenticated last. It is empty only with CephOptions::encrypts.
+// Requires: `store` came from connect_to_pool().
 CephKey key_of(const disk::ObjectStore& store);
 
 // The IP address from which `store` reaches the cluster, without brackets.
 // Requires: `store` came from connect_to_pool().
 std::string local_ip_address(const disk::ObjectStore& store);
+
+// Whom the oldest requests of `store`, and of the instances that it has connected, have awaited for
+// some seconds, such as "osd.1 at 10.0.0.3:6801" or "the monitors". An OSD may in turn wait for a
+// replica. Empty if nothing waits, or if that is not known yet. Does not block.
+// Requires: `store` came from connect_to_pool().
+std::string awaited_daemons(disk::ObjectStore& store);
+
+// Returns a pipe on which one line arrives within a second: CephOptions::inherited for another
+// process. The line contains the key. Requires: `store` came from connect_to_pool().
+Result<os::FileDescriptor> hand_down_access(const disk::ObjectStore& store);
 
 }  // namespace plumeria::stores

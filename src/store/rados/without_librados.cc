@@ -19,5 +19,7 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> connect_to_pool(os::RealExecuto
 Task<Status> check_may_fence(disk::ObjectStore&) { std::abort(); }
 CephKey key_of(const disk::ObjectStore&) { std::abort(); }
 std::string local_ip_address(const disk::ObjectStore&) { std::abort(); }
+std::string awaited_daemons(disk::ObjectStore&) { std::abort(); }
+Result<os::FileDescriptor> hand_down_access(const disk::ObjectStore&) { std::abort(); }
 
 }  // namespace plumeria::stores
