@@ -182,7 +182,8 @@ void add_lockd(CLI::App& app, Exit& exit) {
       ->transform(seconds_between(1, 1e9))
       ->type_name("DURATION");
   add_metrics_option(*command, arguments->metrics);
-  // These three are not for people: see candidate_arguments().
+  // These are not for people: see candidate_arguments().
+  command->add_flag_callback("--inherit-access", inherit_ceph_access)->group("");
   command->add_flag("--provisional", arguments->is_provisional)->group("");
   command->add_option("--stalled-version", arguments->vacancy.stalled_version)->group("");
   command->add_option("--challenged-term", arguments->vacancy.challenged_term)->group("");

@@ -19,6 +19,7 @@ std::vector<std::string> candidate_arguments(const std::string& url, const Start
   if (vacancy.challenged_term) {
     arguments.push_back(absl::StrCat("--challenged-term=", *vacancy.challenged_term));
   }
+  arguments.emplace_back("--inherit-access");
   for (std::string& argument : ceph_arguments()) arguments.push_back(std::move(argument));
   return arguments;
 }
@@ -27,7 +28,7 @@ CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url,
                                    StarterOptions options)
     : executor_(executor), url_(std::move(url)), options_(std::move(options)) {}
 
-void CandidateStarter::start(const serve::Vacancy& vacancy) {
+void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectStore& store) {
   if (!options_.starts_candidates) return;
   const bool is_same = vacancy.stalled_version == latest_vacancy_.stalled_version &&
                        vacancy.challenged_term == latest_vacancy_.challenged_term;
@@ -41,8 +42,10 @@ void CandidateStarter::start(const serve::Vacancy& vacancy) {
     log_warning(absl::StrCat("a provisional coordinator of ", url_, " has ended with status ",
                              exit_code, "; its log is ", options_.log));
   };
-  auto candidate =
-      os::DetachedProcess::start(executor_, candidate_arguments(url_, options_, vacancy), ended);
+  auto candidate = stores::hand_down_access(store).and_then([&](os::FileDescriptor access) {
+    return os::DetachedProcess::start(executor_, candidate_arguments(url_, options_, vacancy),
+                                      std::move(access), ended);
+  });
   if (!candidate) {
     return log_error(absl::StrCat(url_, " has no coordinator: ", candidate.error().message()));
   }

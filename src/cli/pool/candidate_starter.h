@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "disk/object/object_store.h"
 #include "os/process/detached_process.h"
 #include "serve/coordinator_finder.h"
 
@@ -34,7 +35,8 @@ class CandidateStarter {
 
   // Does nothing while an earlier candidate is still at work on the same vacancy. One that has won
   // and then fallen silent does not count, or a single mount would wait for it for ever.
-  void start(const serve::Vacancy& vacancy);
+  // The candidate reaches Ceph as `store` does, whatever has become of the files.
+  void start(const serve::Vacancy& vacancy, const disk::ObjectStore& store);
   // The candidates that have not ended.
   std::vector<pid_t> running() const;
 

@@ -81,6 +81,8 @@ bool apply_ceph_mount_option(std::string_view option) {
   return false;
 }
 
+void inherit_ceph_access() { process_ceph_options().inherited = os::read_line(); }
+
 const stores::CephOptions& ceph_options() { return process_ceph_options(); }
 
 std::vector<std::string> ceph_arguments() {

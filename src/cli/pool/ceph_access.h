@@ -21,6 +21,8 @@ namespace plumeria::cli {
 void add_ceph_options(CLI::App& command);
 // Applies a mount option such as "ceph_user=NAME". Returns false if it is none of the three.
 bool apply_ceph_mount_option(std::string_view option);
+// Reads from standard input what stores::hand_down_access() sends.
+void inherit_ceph_access();
 
 const stores::CephOptions& ceph_options();
 // The arguments that give another `plumeria` the same options.

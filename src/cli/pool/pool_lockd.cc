@@ -25,6 +25,7 @@ namespace {
 using Role = serve::Candidate::Role;
 
 constexpr Duration role_look_again = 20ms;
+constexpr Duration blocklist_look_again = 3s, address_look_again = 500ms;
 // A coordinator that cannot record its resignation in this time leaves as if it had crashed.
 constexpr Duration resign_timeout = 10s;
 
@@ -66,12 +67,17 @@ class PoolLockd {
     });
     metrics_.offer([this] { return metrics_sample(); });
     tasks_.spawn(announce());
+    tasks_.spawn(guard_blocklist());
+    if (published_own_host_) tasks_.spawn(follow_address());
     const Status ended = co_await candidate_->run();
     is_ending_ = true;
     if (space_watch_) space_watch_->stop();
     metrics_.stop();
     if (ended) log_info("ending");
     co_await store_.close();
+    if (has_moved_ && !options_.is_provisional) {
+      launch_.begin_again({Errc::unavailable, address_ + " (this machine has another address)"});
+    }
     co_return ended;
   }
 
@@ -84,6 +90,9 @@ class PoolLockd {
     CO_TRY(const os::Place named,
            os::parse_address(options_.address.empty() ? wanted : options_.address));
     const std::string host = os::is_any_host(named.host) ? own_host : named.host;
+    if (os::is_any_host(named.host) || (options_.listen.empty() && options_.address.empty())) {
+      published_own_host_ = own_host;
+    }
     std::vector<std::string> hosts(1, host);
     os::AsioTransport::Options secure;
     secure.retry_max = reconnect_pause_max;
@@ -134,9 +143,43 @@ class PoolLockd {
     launch_.ready(description());
   }
 
+  Task<void> guard_blocklist() {
+    std::string last_problem;
+    while (!is_ending_) {
+      if (candidate_->role() != Role::coordinator) {
+        co_await sleep_for(runtime_.world(), blocklist_look_again / 10);
+        continue;
+      }
+      const auto restored = co_await store_.disk().restore_blocklist();
+      if (restored && !restored->empty()) {
+        log_warning(absl::StrCat("somebody has removed fenced mounts of ", options_.url,
+                                 " from Ceph's blocklist; entries restored: ", restored->size(),
+                                 ", such as ", restored->back(),
+                                 ". If one of those mounts still ran, it may have damaged the "
+                                 "store: read its log, and run `plumeria fsck`"));
+      }
+      const std::string problem = restored ? "" : restored.error().message();
+      if (std::exchange(last_problem, problem) != problem && !restored) {
+        log_warning("Ceph's blocklist cannot be checked: " + problem);
+      }
+      co_await sleep_for(runtime_.world(), blocklist_look_again);
+    }
+  }
+
+  // Nobody reaches a candidate at an address that its machine has lost.
+  Task<void> follow_address() {
+    while (!is_ending_ && stores::local_ip_address(store_.disk().store()) == published_own_host_) {
+      co_await sleep_for(runtime_.world(), address_look_again);
+    }
+    if (is_ending_) co_return;
+    has_moved_ = true;
+    candidate_->stop();
+  }
+
   void signalled(int signal) {
     if (!launch_.take_signal(signal)) return;
     launch_.end_if_starting(signal);
+    has_moved_ = false;
     if (std::exchange(is_ending_, true)) return;
     candidate_->stop();
     runtime_.executor.at(runtime_.executor.now() + resign_timeout, [this] {
@@ -200,7 +243,9 @@ class PoolLockd {
   const PoolLockdOptions& options_;
   PoolStore store_;
   PoolTrust trust_{runtime_.world(), store_};
-  std::string address_;  // as published
+  std::string address_;                            // as published
+  std::optional<std::string> published_own_host_;  // unless the user has named a host
+  bool has_moved_ = false;
   std::optional<os::AsioTransport> transport_;
   std::optional<serve::Candidate> candidate_;
   std::optional<AdminServer> admin_;

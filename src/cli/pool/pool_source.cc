@@ -56,7 +56,9 @@ class PoolSource final : public MountSource {
     options.lease_duration = store_->lease_duration();
     options.machine = lock::MachineId{os::network_stack_id()};
     options.label = label_;
-    options.on_vacancy = [this](const serve::Vacancy& vacancy) { starter_.start(vacancy); };
+    options.on_vacancy = [this](const serve::Vacancy& vacancy) {
+      starter_.start(vacancy, store_->disk().store());
+    };
     options.on_store_gone = [this](const Error& error) {
       if (on_store_gone_) on_store_gone_(error);
     };

@@ -17,6 +17,7 @@ constexpr Duration server_reads_writers = 500ms, client_reads_writers = 60s;
 }  // namespace
 
 Task<Status> PoolTrust::load(PeerRole role) {
+  followed_key_ = stores::key_of(store_.disk().store()).secret;
   CO_TRY(const PoolStore::Secrets secrets, co_await store_.secrets());
   role_ = role;
   user_ = secrets.key.user;
@@ -40,11 +41,16 @@ Task<Status> PoolTrust::load(PeerRole role) {
                      " is not found in its keyring (write that anew with `ceph auth get ", user_,
                      "`)"));
   }
-  own_ = os::derive_authority(user_, secrets.of_store + *secrets.key.secret);
-  Change enter = [this](std::vector<std::string>& all) {
+  store_secret_ = secrets.of_store;
+  co_return co_await enter(*secrets.key.secret);
+}
+
+Task<Status> PoolTrust::enter(std::string key) {
+  own_ = os::derive_authority(user_, store_secret_ + key);
+  Change add = [this](std::vector<std::string>& all) {
     if (std::ranges::count(all, own_.certificate) == 0) all.push_back(own_.certificate);
   };
-  CO_TRY_STATUS(co_await change_writers(std::move(enter)));
+  CO_TRY_STATUS(co_await change_writers(std::move(add)));
   co_return Status();
 }
 
@@ -68,6 +74,7 @@ Result<std::shared_ptr<const os::TlsIdentity>> PoolTrust::identity(
     const std::vector<std::string>& hosts) {
   TRY(const os::Credentials credentials, issue(user_, hosts, std::nullopt, role_));
   TRY(identity_, os::TlsIdentity::of(credentials, readers_));
+  hosts_ = hosts;
   return identity_;
 }
 
@@ -104,12 +111,27 @@ void PoolTrust::follow_as_server(std::function<void()> on_revocation) {
   tasks_.spawn(follow(server_reads_writers, std::move(on_revocation)));
 }
 
+// Otherwise the revocation of a former key would shut out the processes that began with it.
+Task<Status> PoolTrust::follow_key() {
+  const std::optional<std::string> key = stores::key_of(store_.disk().store()).secret;
+  if (store_secret_.empty() || !key || key == followed_key_) co_return Status();
+  const std::string trusted = writers_;
+  const Status entered = co_await enter(*key);
+  writers_ = trusted;  // follow() must still notice what else has changed.
+  CO_TRY_STATUS(entered);
+  CO_TRY(const os::Credentials credentials, issue(user_, hosts_, std::nullopt, role_));
+  CO_TRY_STATUS(identity_->present(credentials));
+  followed_key_ = key;
+  co_return Status();
+}
+
 // The list stays as it is while the pool is away. Before an upgrade there is none.
 Task<void> PoolTrust::follow(Duration interval, std::function<void()> on_revocation) {
   for (;;) {
     alarm_.set(world_.clock.now() + interval);
     co_await woken_.next();
     if (!store_.is_open()) co_return;
+    (void)co_await follow_key();  // It is tried again in the next round.
     const Result<std::string> found = co_await read_writers();
     if (!found || found->empty() || *found == writers_) continue;
     const bool has_only_grown = found->starts_with(writers_);

@@ -37,8 +37,9 @@ class PoolTrust {
                                 std::optional<int> days, PeerRole role) const;
   // Issues a certificate for this process, which others reach at `hosts`; none for a client.
   Result<std::shared_ptr<const os::TlsIdentity>> identity(const std::vector<std::string>& hosts);
-  // Both keep that identity's list of writers up to date until the store is closed. Its sessions
-  // must run on the executor. `on_revocation` is called when a writer has left the list.
+  // Both keep that identity up to date with the list of writers and with a rotated Ceph key, until
+  // the store is closed. Its sessions must run on the executor. `on_revocation` is called when a
+  // writer has left the list.
   void follow_as_client();
   void follow_as_server(std::function<void()> on_revocation);
 
@@ -50,12 +51,16 @@ class PoolTrust {
   using Change = std::function<void(std::vector<std::string>& certificates)>;
   Task<Result<std::string>> read_writers();
   Task<Result<bool>> change_writers(Change change);
+  Task<Status> enter(std::string key);
+  Task<Status> follow_key();
   Task<void> follow(Duration interval, std::function<void()> on_revocation);
 
   World world_;
   PoolStore& store_;
   PeerRole role_ = PeerRole::none;
-  std::string user_;
+  std::string user_, store_secret_;
+  std::optional<std::string> followed_key_;  // that the store's connection had at the last look
+  std::vector<std::string> hosts_;           // of the identity
   bool awaits_upgrade_ = false;
   os::Authority own_;
   std::string writers_, readers_;  // certificates of authorities

@@ -148,11 +148,20 @@ Result<std::shared_ptr<const TlsIdentity>> TlsIdentity::load(const std::string& 
 Result<std::shared_ptr<TlsIdentity>> TlsIdentity::of(const Credentials& credentials,
                                                      const std::string& readers) {
   auto state = std::make_shared<State>();
-  TRY(state->context, context_of(credentials));
   state->readers = certificate_in(readers);
   std::shared_ptr<TlsIdentity> identity(new TlsIdentity(std::move(state)));
-  identity->trust(credentials.authority);
+  TRY_STATUS(identity->present(credentials));
   return identity;
+}
+
+Status TlsIdentity::present(const Credentials& credentials) {
+  TRY(TlsContext context, context_of(credentials));
+  {
+    const std::lock_guard lock(state_->mutex);
+    state_->context = std::move(context);
+  }
+  trust(credentials.authority);
+  return {};
 }
 
 void TlsIdentity::trust(const std::string& authorities) {

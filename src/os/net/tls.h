@@ -47,6 +47,8 @@ class TlsIdentity {
 
   // Replaces Credentials::authority, for the sessions that begin from now on.
   void trust(const std::string& authorities);
+  // Replaces all the credentials, for the sessions that begin from now on.
+  Status present(const Credentials& credentials);
   // `handler` is called whenever a session fails, on that session's thread.
   void on_failure(std::function<void()> handler);
 

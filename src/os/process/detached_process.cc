@@ -19,15 +19,16 @@ namespace {
 
 // Unlike fork(2), posix_spawn(3) does not copy the page tables of a process with a large cache.
 // Returns 0 or an error number.
-int spawn_this_program(std::vector<std::string> words, pid_t& pid) {
+int spawn_this_program(std::vector<std::string> words, int input, pid_t& pid) {
   std::vector<char*> word_pointers = {program_invocation_name};
   for (std::string& word : words) word_pointers.push_back(word.data());
   word_pointers.push_back(nullptr);
 
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, STDIN_FILENO);
-  for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; ++fd) {
+  ::posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
+  ::posix_spawn_file_actions_addclosefrom_np(&actions, STDOUT_FILENO);
+  for (int fd = STDOUT_FILENO; fd <= STDERR_FILENO; ++fd) {
     ::posix_spawn_file_actions_addopen(&actions, fd, "/dev/null", O_RDWR, 0);
   }
   ::posix_spawn_file_actions_addchdir_np(&actions, "/");
@@ -50,13 +51,13 @@ int spawn_this_program(std::vector<std::string> words, pid_t& pid) {
 
 Result<std::unique_ptr<DetachedProcess>> DetachedProcess::start(RealExecutor& executor,
                                                                 std::vector<std::string> arguments,
-                                                                Ended ended) {
+                                                                FileDescriptor input, Ended ended) {
   const auto cannot_start = [](int error) {
     return fail_because(Errc::io,
                         absl::StrCat("cannot start a process (", std::strerror(error), ")"));
   };
   pid_t pid = 0;
-  const int error = spawn_this_program(std::move(arguments), pid);
+  const int error = spawn_this_program(std::move(arguments), input.get(), pid);
   if (error != 0) return cannot_start(error);
   const int handle = ::pidfd_open(pid, 0);
   if (handle < 0) {

@@ -1,8 +1,8 @@
 // Runs this very program once more, as a process that is independent of its starter.
 //
-// The process has a session of its own, works in /, and inherits no descriptor: its standard ones
-// are /dev/null. So it outlives its starter however that ends, and keeps neither a mount nor a pipe
-// busy. It is the same version of the program even if the file has been replaced meanwhile.
+// The process has a session of its own, works in /, and inherits no descriptor but the one that it
+// is given as its input. So it outlives its starter however that ends, and keeps no mount busy. It
+// is the same version of the program even if the file has been replaced meanwhile.
 //
 // Ownership   Borrows the executor. The object collects the exit status, so no zombie is left.
 //             Destroying the object leaves the process running.
@@ -30,7 +30,7 @@ class DetachedProcess {
   // `arguments` do not include the name of the program. `ended` must not destroy the object.
   static Result<std::unique_ptr<DetachedProcess>> start(RealExecutor& executor,
                                                         std::vector<std::string> arguments,
-                                                        Ended ended);
+                                                        FileDescriptor input, Ended ended);
   ~DetachedProcess();
   DetachedProcess(const DetachedProcess&) = delete;
   DetachedProcess& operator=(const DetachedProcess&) = delete;
