@@ -18,12 +18,12 @@ constexpr Duration leave_again_after = 100ms;
 constexpr Duration wanted_for = 3s;  // longer than the pause between repetitions of a revoke
 constexpr std::size_t revokes_noted_max = 100'000;
 
-// A snapshot waits for every writer, also for one that has released its locks or has none yet.
-bool may_hold_snapshot_up(const ClerkCore& core) {
+// A snapshot waits for every writer, also for one that has released its locks, or is still starting.
+bool may_hold_snapshot_up(const ClerkCore& core, std::optional<LockName> presence) {
   const auto is_of_snapshot = [](const stats::PendingLock& one) {
     return one.name.lock_class == lock::LockClass::snapshot;
   };
-  return core.held_shared() + core.held_exclusive() == 0 ||
+  return (presence && core.held(*presence) == Mode::none) ||
          std::ranges::any_of(core.pending_locks(), is_of_snapshot);
 }
 
@@ -202,8 +202,9 @@ void LeaseClient::send_renewal() {
   const Duration silence = options_.store_silence ? options_.store_silence() : Duration();
   if (silence > join_result_.lease_duration / 10) {
     if (!stall_) stall_ = Stall();
-    servers_.send(lock::Stalled{
-        silence, now() < stall_->repeated_at + wanted_for || may_hold_snapshot_up(locks_.core())});
+    servers_.send(
+        lock::Stalled{silence, now() < stall_->repeated_at + wanted_for ||
+                                   may_hold_snapshot_up(locks_.core(), options_.presence)});
   } else {
     stall_.reset();
   }

@@ -3,7 +3,8 @@
 // A request may take long for good reasons, so a late one is only the occasion for a probe. On a
 // pool, which has no connection whose end would tell, an idle mount makes a request now and then.
 //
-// Ownership  Borrows the disk. After start() it may be destroyed only when the executor has stopped.
+// Ownership  Borrows the disk. After start() it may be destroyed only when the executor has
+//            stopped.
 // Threads    Every call comes from the executor.
 #pragma once
 

@@ -11,6 +11,7 @@
 #include "base/number.h"
 #include "disk/disk.h"
 #include "format/layout.h"
+#include "lock/view.h"
 
 namespace plumeria::election_test {
 
@@ -47,7 +48,7 @@ class GatedDisk final : public disk::VirtualDisk {
   }
   Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
                                              Bytes value, LeaseNumber lease) override {
-    return pass(Call::write_view, lease,
+    return pass(name == lock::view_register ? Call::write_view : Call::write, lease,
                 below_->write_register(name, expected, std::move(value), lease));
   }
   Task<Status> admit(LeaseNumber lease) override {

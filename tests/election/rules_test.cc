@@ -19,7 +19,6 @@ class Election : public testing::Test {
   bool wins(const Lockd& lockd) {
     return cluster.run_until([&] { return lockd.coordinates(); }, lease_time);
   }
-  bool has_claimed(const std::string& name) const { return cluster.calls(Call::admit, name) > 0; }
   void expect_no_lease_lost() {
     EXPECT_FALSE(a.is_lost);
     EXPECT_FALSE(b.is_lost);
@@ -79,9 +78,7 @@ TEST_F(Election, Rule03_AClaimEndsNoLeaseOfAMount) {
 
 TEST_F(Election, Rule04_ALateClaimDeposesNobody) {
   Lockd& third = cluster.add_member("third");
-  hold([&](const Call& call) {
-    return call.kind == Call::write_view && (call.by == "second" || !has_claimed("second"));
-  });
+  hold([](const Call& call) { return call.by == "second" && call.kind == Call::write_view; });
   first.node.crash();
   ASSERT_TRUE(wins(third));
   const LeaseNumber winner = cluster.view().coordinator.lease;
@@ -96,9 +93,7 @@ TEST_F(Election, Rule04_ALateClaimDeposesNobody) {
 
 TEST_F(Election, Rule04_ACandidateOutlivesTheFenceOfTheNumberThatItTried) {
   Lockd& third = cluster.add_member("third");
-  hold([&](const Call& call) {
-    return call.kind == Call::admit && (call.by == "second" || !has_claimed("second"));
-  });
+  hold([](const Call& call) { return call.by == "second" && call.kind == Call::admit; });
   first.node.crash();
   ASSERT_TRUE(wins(third));
   const LeaseNumber tried = cluster.view().coordinator.lease;
