@@ -70,6 +70,8 @@ void Leases::inherit() {
       groups_.add(record.lease, /*dying=*/false);
       groups_.set_owner(record.lease, record.owner, record.is_read_only);
       unadmitted_.insert(record.lease);
+      // The restart of a server has also ended the connections to its disk.
+      if (!term_.is_elected()) stalls_count_from_ = world_.clock.now() + grace;
     } else {
       rarely<"lock server: a death is continued after a restart">();
       table_.inherited_dying(record.lease);
@@ -273,6 +275,10 @@ void Leases::stalled(LeaseNumber lease, const lock::Stalled& stalled) {
   const auto [entry, is_new] = stalls_.try_emplace(lease);
   Stall& stall = entry->second;
   if (is_new) stall.earlier_conflicts = groups_.file_locks().conflicts_with(lease);
+  // A mount that was cut off altogether may take longer to reach the store than this server.
+  const Duration unheard =
+      is_new ? options_.lease_duration - left(lease) : world_.clock.now() - stall.told_at;
+  if (unheard > options_.lease_duration * 2 / 5) stall.counts_from = world_.clock.now() + grace;
   stall.told = stalled;
   stall.told_at = world_.clock.now();
   stall.precedes_renewal = true;
@@ -283,7 +289,7 @@ bool Leases::withholds_renewal(LeaseNumber lease) {
   const auto stall = stalls_.find(lease);
   if (stall == stalls_.end() || planted(Fault::stalled_mount_renewed)) return false;
   if (std::exchange(stall->second.precedes_renewal, false)) {
-    return world_.clock.now() >= stalls_count_from_;
+    return world_.clock.now() >= std::max(stalls_count_from_, stall->second.counts_from);
   }
   stalls_.erase(stall);
   return false;

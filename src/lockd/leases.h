@@ -132,7 +132,7 @@ class Leases {
   absl::btree_map<LeaseNumber, Late> late_;
   struct Stall {
     lock::Stalled told;
-    TimePoint told_at{};
+    TimePoint told_at{}, counts_from = TimePoint::min();
     bool precedes_renewal = false;
     std::uint64_t earlier_conflicts = 0;  // FileLockTable::conflicts_with() at its beginning
   };

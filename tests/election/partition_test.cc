@@ -182,6 +182,18 @@ TEST_F(HalfADisk, Rule14_ItKeepsItsLeaseIfNobodyWaits) {
   EXPECT_FALSE(a.is_lost);
 }
 
+TEST_F(HalfADisk, Rule14_AfterAShortPartitionItGetsTimeToConnectAgain) {
+  a.can_write_back = false;
+  a.is_stalled = true;
+  b.want(contested);
+  for (const char* other : {"first", "b"}) cluster.network.cut_both("a", other);
+  cluster.run_for(lease_time * 7 / 10);
+  cluster.network.heal();
+  cluster.run_for(lease_time);
+  EXPECT_FALSE(a.is_lost);
+  cluster.acquire(b, contested, lease_time * 11 / 10);
+}
+
 TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {
   miss_a_part("");
   a.can_write_back = false;
