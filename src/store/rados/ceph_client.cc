@@ -112,7 +112,7 @@ Result<SharedClient> CephClient::connect_with_either_key(const RadosUrl& url,
                                                          const KnownAccess& known) {
   const auto connect_soon = [](CephClient& client) {
     const std::string usual = client.setting("client_mount_timeout");
-    client.set("client_mount_timeout", "2");  // librados tries ten times.
+    client.set("client_mount_timeout", "5");  // so that other monitors get their turn
     const Status connected = client.connect();
     (void)client.cluster_.conf_set("client_mount_timeout", usual.c_str());
     return connected;

@@ -442,7 +442,12 @@ class Connecting {
       if (value.is_string()) known[name] = value.get<std::string>();
     }
     wait_for("the monitors", "check the network, and that `ceph status` works here");
-    return CephClient::reconnect(url_, options_, std::move(known));
+    const auto deadline = std::chrono::steady_clock::now() + options_.timeout;
+    while (true) {
+      Result<SharedClient> client = CephClient::reconnect(url_, options_, known);
+      if (client || client.error().code != Errc::unavailable) return client;
+      if (std::chrono::steady_clock::now() >= deadline) return client;
+    }
   }
 
   void wait_for(std::string awaited, std::string advice) {
