@@ -18,7 +18,7 @@ constexpr Duration leave_again_after = 100ms;
 constexpr Duration wanted_for = 3s;  // longer than the pause between repetitions of a revoke
 constexpr std::size_t revokes_noted_max = 100'000;
 
-// A snapshot waits for every writer, also for one that has released its locks, or is still starting.
+// A snapshot waits for every writer, even one that has released its locks or is still starting.
 bool may_hold_snapshot_up(const ClerkCore& core, std::optional<LockName> presence) {
   const auto is_of_snapshot = [](const stats::PendingLock& one) {
     return one.name.lock_class == lock::LockClass::snapshot;
