@@ -19,6 +19,46 @@ groups:
         annotations:
           summary: The mount at {{ $labels.instance }} has no live lease, so its calls wait or fail.
 
+      - alert: PlumeriaStoreUnreachable
+        expr: plumeria_outage{cause="store-unreachable"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            The mount at {{ $labels.instance }} cannot reach Ceph or its server;
+            check the network of that machine.
+
+      - alert: PlumeriaStoreDown
+        expr: plumeria_outage{cause="store-down"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            The store of {{ $labels.instance }} is down for all mounts;
+            see `ceph health detail`, or the server's disk.
+
+      - alert: PlumeriaCoordinatorUnreachable
+        expr: plumeria_outage{cause="coordinator-unreachable"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            The mount at {{ $labels.instance }} cannot reach a working coordinator;
+            `plumeria status` there has its address.
+
+      - alert: PlumeriaCoordinatorWithoutStore
+        expr: plumeria_store_silence_seconds > 5 and plumeria_coordinator == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            The coordinator at {{ $labels.instance }} cannot reach all of its store;
+            check its network, and `ceph health detail`.
+
       - alert: PlumeriaStoreRolledBack
         expr: plumeria_store_rolled_back == 1
         labels:

@@ -18,7 +18,8 @@ add_layer(cli
     discovery/announced_store.cc
     discovery/discovery.cc observe/chain_inquiry.cc observe/cluster_watcher.cc
     observe/entry_answer.cc observe/lock_server_answers.cc observe/lock_service_client.cc
-    observe/mount_figures_source.cc observe/mount_observer.cc observe/path_walk.cc
+    observe/mount_figures_source.cc observe/mount_observer.cc observe/outage_watch.cc
+    observe/path_walk.cc
     observe/slow_calls.cc observe/who_path.cc output/chain_report.cc output/lock_report.cc
     output/log_report.cc output/pool_report.cc output/snapshot_report.cc output/status_report.cc
     output/top_report.cc pool/candidate_starter.cc pool/ceph_access.cc pool/pool_lockd.cc

@@ -40,6 +40,9 @@ class MountSource : public LockSource {
   virtual lock::SeenPosition* seen_position() { return nullptr; }
   // False while the process that grants the lease is known to be out of reach.
   virtual bool is_connected() const { return true; }
+  virtual bool is_on_pool() const { return false; }
+  // The daemons of Ceph that unanswered requests wait for, if that is known. Never blocks.
+  virtual std::string awaited_daemons() { return ""; }
   // `handler` is called, perhaps repeatedly, if the store is removed while it is in use.
   virtual void on_store_gone(std::function<void(const Error&)> /*handler*/) {}
   // Lets other processes read the store's snapshots over `transport`, until stop().

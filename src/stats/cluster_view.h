@@ -17,6 +17,7 @@
 #include "stats/activity.h"
 #include "stats/death.h"
 #include "stats/mount_figures.h"
+#include "stats/outage.h"
 
 namespace plumeria::stats {
 
@@ -32,6 +33,7 @@ struct ClientView {
   Duration lease_left{};
   std::optional<MountFigures> figures;  // nothing until its first report to this coordinator
   Duration figures_age{};               // An idle mount rarely reports, so this may be large.
+  Duration store_silence{};             // as it has told with a recent renewal
 };
 
 struct ClusterView {
@@ -46,6 +48,9 @@ struct ClusterView {
   // coordinator, `trouble` says why, and the view has that mount alone.
   std::optional<lock::LeaseNumber> own_lease;
   std::string trouble;
+  std::optional<Outage> outage;  // of that mount
+  bool is_on_pool = false;
+  Duration store_silence{};  // the age of the coordinator's oldest unanswered request to the store
 
   const ClientView* find(lock::LeaseNumber lease) const;
 };

@@ -50,8 +50,10 @@ struct LockReport {
 struct WaitChain {
   // The lock that was asked about, and then those that holders wait for themselves.
   std::vector<LockReport> locks;
-  bool is_incomplete = false;  // A lock server is rebuilding, or a list was cut off.
-  std::string trouble;         // why a lock server could not be asked; usually empty
+  bool is_incomplete = false;         // A lock server is rebuilding, or a list was cut off.
+  std::string trouble;                // why a lock server could not be asked; usually empty
+  std::optional<Outage> outage;       // of the mount that has asked
+  std::vector<std::string> warnings;  // see outage_warnings()
 
   const LockReport* find(lock::LockName name) const;
 };

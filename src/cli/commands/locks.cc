@@ -51,11 +51,7 @@ Listing list_on_pool(const std::string& url, const LockChoice& choice) {
   if (!found) return {fail(found.error())};
   const std::string& address = found->view.coordinator.address;
   if (found->server) return list_at_servers(address, found->tls, choice);
-  if (found->has_coordinator && !address.empty()) {
-    return {fail(Errc::unavailable,
-                 absl::StrCat("the coordinator of ", url, " at ", address, " does not answer")),
-            true};
-  }
+  if (found->outage) return {fail(Errc::unavailable, url + ": " + found->outage->text), true};
   // Clerks that are alive are about to report their locks to a new coordinator.
   nlohmann::json report{{"locks", nlohmann::json::array()}};
   const bool may_have_clerks = std::ranges::any_of(found->view.leases, [](const auto& lease) {

@@ -147,6 +147,7 @@ struct Mounted {
                           {"expired_waits", cache.expired_waits}};
     }
     if (source) source->report_to(status);
+    if (observer) observer->report_to(status);
     report_space(space_watch, status);
     if (target.kind == Target::Kind::server) report_own_certificate(status);
     return status;
@@ -156,7 +157,8 @@ struct Mounted {
     return {.mount = MountSample{.status = mount->status(),
                                  .activity = figures.total,
                                  .waiting_calls = figures.waiting_count,
-                                 .slow_calls = figures.state.slow_calls},
+                                 .slow_calls = figures.state.slow_calls,
+                                 .outage = observer->outage()},
             .space = space_watch->space()};
   }
   void begins_to_end() {
@@ -405,6 +407,7 @@ Task<Status> stop(Mounted& mounted, Launch& launch) {
   const Status left = co_await mounted.mount->stop();
   mounted.has_left = true;
   mounted.watchdog.disarm();
+  mounted.observer->mount_has_left();
   CO_TRY_STATUS(left);
   const std::uint64_t losses = mounted.mount->status().losses_of_changes;
   CO_TRY_STATUS(co_await mounted.source->stop());

@@ -95,6 +95,7 @@ struct Service {
                           {"store", store_report},
                           {"server", report(server.status())}};
     report_space(space_watch, status);
+    report_warnings(server.locks(), status);
     return status;
   }
   DaemonSample metrics_sample() {

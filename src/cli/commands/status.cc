@@ -6,6 +6,8 @@
 
 #include "cli/admin/admin.h"
 #include "cli/command.h"
+#include "cli/observe/outage_watch.h"
+#include "cli/observe/stats_json.h"
 #include "cli/output/pool_report.h"
 #include "cli/output/status_report.h"
 #include "cli/pool/ceph_access.h"
@@ -25,6 +27,7 @@ struct StatusArguments {
 
 constexpr Duration status_timeout = 5s;
 constexpr Duration lookup_timeout = 1s;
+constexpr Duration warnings_timeout = 500ms;
 
 // Reads the status of an unused store from the store itself.
 Result<nlohmann::json> look_at_store(const std::string& path) {
@@ -45,7 +48,18 @@ Result<nlohmann::json> status_of_pool(const std::string& url) {
   if (found.space) status["space"] = report(*found.space);
   if (found.has_coordinator) status["coordinator"] = coordinator_report(found.view);
   if (found.server) status["server"] = *std::move(found.server);
+  if (found.outage) status["outage"] = codec::encode(*found.outage);
+  if (!found.warnings.empty()) status["warnings"] = found.warnings;
   return status;
+}
+
+// A healthy mount of a pool does not know which others miss Ceph, so it asks the coordinator.
+void add_warnings(const std::string& address, nlohmann::json& status) {
+  if (!status.contains("coordinator") || status.contains("outage")) return;
+  const auto view = ask(address, question_about_outages(), warnings_timeout);
+  if (!view) return;
+  const auto warnings = stats::outage_warnings(codec::decode<stats::ClusterView>(*view));
+  if (!warnings.empty()) status["warnings"] = warnings;
 }
 
 // The daemon's socket is only for the user who has mounted it. Other users ask through the mount.
@@ -53,6 +67,7 @@ Result<nlohmann::json> status_of_mount(const fuse::MountEntry& mount) {
   const std::string address = admin_address_of_connection(mount.connection);
   if (may_ask(address)) {
     auto answer = ask(address, "status", status_timeout);
+    if (answer) add_warnings(address, *answer);
     if (answer || answer.error().code != Errc::unavailable) return answer;
   } else if (const auto text = fuse::status_through_mount(mount.directory, status_timeout)) {
     nlohmann::json answer = nlohmann::json::parse(*text, nullptr, /*allow_exceptions=*/false);

@@ -1,5 +1,6 @@
 #include "cli/dashboard/health.h"
 
+#include <absl/strings/ascii.h>
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
@@ -58,6 +59,11 @@ void check_losses(const stats::ClientView& mount, Findings& findings) {
 // Causes come before their effects, so that the first of the worst findings explains the most.
 Findings find_trouble(const stats::ClusterView& view, const std::optional<disk::Space>& space) {
   Findings findings;
+  const Level of_outage = stats::is_store_down(view) ? Level::critical : Level::warning;
+  for (std::string& text : stats::outage_warnings(view)) {
+    text.front() = absl::ascii_toupper(static_cast<unsigned char>(text.front()));
+    findings.push_back({of_outage, text});
+  }
   if (!view.replay_error.empty()) {
     findings.push_back({Level::critical, "A dead mount cannot be recovered: " + view.replay_error});
   }

@@ -38,6 +38,16 @@ TEST_F(HealthTest, ItFollowsAMountFromSilenceToAFailedRecovery) {
   expect(Level::critical, "A dead mount cannot be recovered: log 1: damaged (and 1 more problem)");
 }
 
+TEST_F(HealthTest, AnOutageIsCriticalIfItHitsAll) {
+  view_.is_on_pool = true;
+  view_.clients[1].store_silence = 7s;
+  expect(Level::warning,
+         "The mount b:/mnt cannot reach Ceph (for 7 s); check that machine's network, and `ceph "
+         "health`");
+  view_.store_silence = view_.clients[0].store_silence = 6s;
+  EXPECT_EQ(assess(view_, space_).level, Level::critical);
+}
+
 TEST_F(HealthTest, OnlyALongWaitForTheFileSystemIsAProblem) {
   std::vector<stats::WaitingCall>& waiting = view_.clients[0].figures->waiting;
   waiting.push_back({.path = "/queue", .waited = 1h, .wants_file_lock = true});

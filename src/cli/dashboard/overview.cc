@@ -167,9 +167,13 @@ bool Overview::is_stale(TimePoint now) const {
 Health Overview::health(TimePoint now) const {
   if (!is_stale(now)) return assess(view_, space_);
   if (is_pool_silent(now)) {
-    return {Health::Level::critical,
-            absl::StrCat("The pool has not answered for ", (now - *pool_seen_at_) / 1s,
-                         " s; see `ceph status`")};
+    static_assert(view_fresh_for >= stats::outage_from);
+    const bool has_view =
+        view_error_.empty() && now - view_seen_at_ <= view_fresh_for && !view_.coordinator.empty();
+    const auto outage = stats::diagnose({.is_on_pool = true,
+                                         .store_silence = now - *pool_seen_at_,
+                                         .view = has_view ? &view_ : nullptr});
+    return {Health::Level::critical, "The pool has not answered: " + outage->text};
   }
   return {Health::Level::critical,
           absl::StrCat("The store has not answered for ", (now - view_seen_at_) / 1s, " s",

@@ -54,7 +54,10 @@ TEST_F(OverviewTest, ASilentPoolIsCriticalThoughTheCoordinatorAnswers) {
   overview_.saw_pool(TimePoint(1s));
   overview_.saw_view(TimePoint(8s), two_live_mounts());
   const nlohmann::json during = state_at(8s);
-  EXPECT_EQ(during["health"]["text"], "The pool has not answered for 7 s; see `ceph status`");
+  const std::string text = during["health"]["text"];
+  EXPECT_TRUE(
+      text.starts_with("The pool has not answered: this machine cannot reach Ceph (for 7 s)"))
+      << text;
   EXPECT_EQ(during["health"]["level"], "critical");
   EXPECT_EQ(during["stale"], true);
   overview_.saw_pool(TimePoint(9s));

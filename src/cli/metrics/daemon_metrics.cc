@@ -73,11 +73,25 @@ void add_log_and_cache(MetricFamilies& to, const mount::MountStatus& status) {
            status.dirty_blocks);
 }
 
+void add_store_silence(MetricFamilies& to, Duration silence) {
+  to.gauge("store_silence_seconds", "Age of the oldest unanswered request to the store.", silence);
+}
+
+void add_outage(MetricFamilies& to, const std::optional<stats::Outage>& outage) {
+  using enum stats::Outage::Cause;
+  for (const auto cause : {store_unreachable, store_down, coordinator_unreachable}) {
+    to.gauge("outage", "1 for the cause of the mount's present outage.",
+             outage && outage->cause == cause, {{"cause", stats::cause_name(cause)}});
+  }
+}
+
 void add_mount(MetricFamilies& to, const MountSample& mount) {
   const mount::MountStatus& status = mount.status;
   to.gauge("mount_info", "The mount's host and directory, and the label of its store.", 1,
            {{"mount", status.label}, {"store", status.store_label}});
   add_calls(to, mount);
+  add_outage(to, mount.outage);
+  add_store_silence(to, status.store_silence);
   add_lease_and_locks(to, status);
   add_log_and_cache(to, status);
   to.gauge("open_files", "Files that are open on the mount.", status.open_files);
@@ -139,12 +153,15 @@ void add_reports_of_mounts(MetricFamilies& to, const std::vector<stats::ClientVi
                activity->bytes_written, labels);
     to.counter("cluster_errors_total", "Calls of a mount that have failed with EIO or ENOSPC.",
                activity->io_errors + activity->no_space_errors, labels);
+    to.gauge("cluster_store_silence_seconds", "For how long the store has not answered a mount.",
+             client->store_silence, labels);
   }
 }
 
 void add_coordinator(MetricFamilies& to, const CoordinatorSample& coordinator) {
   const serve::ServerStatus& status = coordinator.status;
   add_lock_server(to, status.locks);
+  add_store_silence(to, status.locks.store_silence);
   to.gauge("lock_servers", "Lock servers of the store, including the coordinator.",
            status.locks.servers.size());
   add_leases(to, coordinator.clients);

@@ -20,6 +20,7 @@ struct MountSample {
   mount::MountStatus status;
   stats::Activity activity;
   std::uint64_t waiting_calls = 0, slow_calls = 0;
+  std::optional<stats::Outage> outage;
 };
 
 struct CoordinatorSample {

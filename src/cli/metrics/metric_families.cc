@@ -27,8 +27,8 @@ void MetricFamilies::gauge(std::string_view name, const char* help, std::uint64_
   add(name, help, MetricType::Gauge, std::move(labels)).gauge.value = static_cast<double>(value);
 }
 
-void MetricFamilies::gauge(std::string_view name, const char* help, Duration value) {
-  add(name, help, MetricType::Gauge, {}).gauge.value = in_seconds(value);
+void MetricFamilies::gauge(std::string_view name, const char* help, Duration value, Labels labels) {
+  add(name, help, MetricType::Gauge, std::move(labels)).gauge.value = in_seconds(value);
 }
 
 void MetricFamilies::histogram(std::string_view name, const char* help,

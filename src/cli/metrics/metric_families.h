@@ -25,7 +25,8 @@ class MetricFamilies {
   // of the family's other samples.
   void counter(std::string_view name, const char* help, std::uint64_t value, Labels labels = {});
   void gauge(std::string_view name, const char* help, std::uint64_t value, Labels labels = {});
-  void gauge(std::string_view name, const char* help, Duration value);  // in seconds
+  void gauge(std::string_view name, const char* help, Duration value,
+             Labels labels = {});  // seconds
   void histogram(std::string_view name, const char* help, const stats::Histogram& latencies,
                  Labels labels);
 

@@ -61,6 +61,7 @@ Task<Status> extend_chain(const ChainInquiry& inquiry, stats::WaitChain& chain, 
   const stats::LockReport report =
       stats::describe_lock(name, chain.locks[index].path, parties, view);
   chain.locks[index] = report;
+  chain.warnings = stats::outage_warnings(view);
   chain.is_incomplete = chain.is_incomplete || may_lack_somebody(parties);
   for (const stats::Party& holder : report.holders) {
     for (const lock::LockName next : holder.waits_for) {

@@ -48,9 +48,10 @@ Result<bool> ClusterWatcher::connect() {
   std::shared_ptr<const os::TlsIdentity> tls;
   if (kind_ == Kind::mount) address_ = admin_address_of_mount(mount_point_);
   if (kind_ == Kind::pool) {
-    TRY(const PoolStatus found, look_at_pool(store_, role_));
+    TRY(const PoolStatus found, look_at_pool(store_, role_, std::exchange(tell_, {})));
     const bool has_clients = !std::ranges::all_of(found.view.leases, &lock::LeaseRecord::is_server);
     if (!found.server && !has_clients) return false;
+    if (found.outage) return fail_because(Errc::again, store_ + ": " + found.outage->text);
     if (!found.server) {
       return fail_because(Errc::again, store_ + " has leases, but no coordinator that answers");
     }

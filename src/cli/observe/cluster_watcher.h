@@ -16,6 +16,7 @@
 
 #include "base/result.h"
 #include "cli/admin/admin.h"
+#include "cli/admin/contact.h"
 #include "stats/cluster_view.h"
 
 namespace plumeria::cli {
@@ -48,8 +49,9 @@ class ClusterWatcher {
 
   Kind kind_;
   std::string store_, address_;
-  std::string mount_point_;  // for Kind::mount
-  PeerRole role_{};          // for Kind::pool
+  std::string mount_point_;    // for Kind::mount
+  PeerRole role_{};            // for Kind::pool
+  Tell tell_ = tell_terminal;  // only until the first answer, after which a screen may be shown
   std::unique_ptr<AdminClient> client_;
   std::vector<stats::Death> deaths_;
 };

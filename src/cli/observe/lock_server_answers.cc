@@ -29,10 +29,14 @@ nlohmann::json error_in_reply_to(const nlohmann::json& question, Errc code, std:
   return in_reply_to(question, {{"error", std::move(why)}, {"code", static_cast<int>(code)}});
 }
 
-stats::ClusterView view_without_figures(const lockd::LockServerStatus& status,
+stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
                                         const LeaseSet& silent) {
-  stats::ClusterView view{
-      .epoch = status.epoch, .is_rebuilding = status.rebuilding, .deaths = status.deaths};
+  const lockd::LockServerStatus status = coordinator.status();
+  stats::ClusterView view{.epoch = status.epoch,
+                          .is_rebuilding = status.rebuilding,
+                          .deaths = status.deaths,
+                          .is_on_pool = !coordinator.view().coordinator.address.empty(),
+                          .store_silence = status.store_silence};
   for (const lockd::LeaseStatus& lease : status.leases) {
     const bool is_silent =
         lease.state == "live" && (lease.is_overdue || silent.contains(lease.lease));
@@ -43,7 +47,8 @@ stats::ClusterView view_without_figures(const lockd::LockServerStatus& status,
                             .state = lease.is_evicted ? "evicted"
                                      : is_silent      ? "silent"
                                                       : lease.state,
-                            .lease_left = lease.left});
+                            .lease_left = lease.left,
+                            .store_silence = lease.store_silence});
   }
   return view;
 }
@@ -67,7 +72,7 @@ Task<LeaseSet> refresh_figures(World world, RoleNow role, LeaseSet wanted, std::
   LeaseSet awaited;
   lockd::LockServer* coordinator = role().coordinator;
   if (coordinator == nullptr) co_return awaited;
-  const stats::ClusterView view = view_without_figures(coordinator->status(), awaited);
+  const stats::ClusterView view = view_without_figures(*coordinator, awaited);
   for (const stats::ClientView& client : view.clients) {
     const bool is_wanted = wanted.empty() || wanted.contains(client.lease);
     if (!is_wanted || !client.is_mount || client.state != "live") continue;
@@ -101,11 +106,10 @@ Task<nlohmann::json> answer_cluster(World world, RoleNow role, nlohmann::json qu
   if (now.coordinator == nullptr) {
     co_return error_in_reply_to(question, Errc::unavailable, not_the_coordinator);
   }
-  const serve::ServerStatus status = now.status();
-  stats::ClusterView view = view_without_figures(status.locks, silent);
+  stats::ClusterView view = view_without_figures(*now.coordinator, silent);
   // The status keeps the last error after a later attempt has succeeded.
   if (std::ranges::count(view.clients, std::string("recovering"), &stats::ClientView::state) > 0) {
-    view.replay_error = status.last_replay_error;
+    view.replay_error = now.status().last_replay_error;
   }
   co_return in_reply_to(question, view_to_json(view, *now.coordinator, wanted));
 }
@@ -150,8 +154,13 @@ void answer_about_cluster(AdminServer& admin, World world, std::function<LockSer
 }
 
 stats::ClusterView cluster_view_of(const lockd::LockServer& coordinator) {
-  const stats::ClusterView view = view_without_figures(coordinator.status(), {});
+  const stats::ClusterView view = view_without_figures(coordinator, {});
   return codec::decode<stats::ClusterView>(view_to_json(view, coordinator, {}));
+}
+
+void report_warnings(const lockd::LockServer& coordinator, nlohmann::json& status) {
+  const auto warnings = stats::outage_warnings(view_without_figures(coordinator, {}));
+  if (!warnings.empty()) status["warnings"] = warnings;
 }
 
 }  // namespace plumeria::cli

@@ -37,4 +37,7 @@ void answer_about_cluster(AdminServer& admin, World world, std::function<LockSer
 // of every mount.
 stats::ClusterView cluster_view_of(const lockd::LockServer& coordinator);
 
+// Adds stats::outage_warnings() to the coordinator's status report, if there are any.
+void report_warnings(const lockd::LockServer& coordinator, nlohmann::json& status);
+
 }  // namespace plumeria::cli

@@ -1,5 +1,7 @@
 #include "cli/observe/mount_observer.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -41,12 +43,13 @@ Bytes encode_within_limit(stats::MountFigures figures) {
 
 }  // namespace
 
-MountObserver::MountObserver(Runtime& runtime, fuse::Session& session, const MountSource& source)
-    : runtime_(runtime), session_(session), lock_service_(runtime, source) {}
+MountObserver::MountObserver(Runtime& runtime, fuse::Session& session, MountSource& source)
+    : runtime_(runtime), session_(session), mount_source_(source), lock_service_(runtime, source) {}
 
 void MountObserver::start(mount::Mount& mount, AdminServer& admin) {
   mount_ = &mount;
   source_.emplace(runtime_.executor, session_, mount);
+  outage_watch_.emplace(runtime_.executor, mount, mount_source_, lock_service_);
   slow_calls_.emplace(runtime_.world(), *source_, [this](lock::LockName name, std::string path) {
     return chain_of(name, std::move(path), /*refresh=*/false);
   });
@@ -95,10 +98,25 @@ stats::MountFigures MountObserver::figures() const {
   return figures;
 }
 
+std::optional<stats::Outage> MountObserver::outage() const {
+  return outage_watch_ ? outage_watch_->outage() : std::nullopt;
+}
+
+void MountObserver::report_to(nlohmann::json& status) const {
+  const std::optional<stats::Outage> present = outage();
+  if (!present) return;
+  status["outage"] = codec::encode(*present);
+  if (status.value("connection", "").ends_with(", connected")) {
+    status["connection"] = absl::StrReplaceAll(status.value("connection", ""),
+                                               {{", connected", ", stalled by the outage"}});
+  }
+}
+
 void MountObserver::tick() {
   const TimePoint now = runtime_.executor.now();
   next_tick_.set(now + stats::report_interval);
   source_->tick();
+  outage_watch_->tick();
   slow_calls_->look();
   if (!lock_service_.is_remote()) return;
   stats::MountFigures present = figures();
@@ -118,7 +136,8 @@ void MountObserver::report(stats::MountFigures figures) {
 stats::ClusterView MountObserver::own_view() const {
   const mount::MountStatus status = mount_->status();
   const clerk::ClerkStatus& clerk = status.clerk;
-  stats::ClusterView view{.epoch = clerk.epoch, .own_lease = clerk.join_result.lease};
+  stats::ClusterView view{
+      .epoch = clerk.epoch, .own_lease = clerk.join_result.lease, .outage = outage()};
   view.clients.push_back({.lease = clerk.join_result.lease,
                           .label = status.label,
                           .state = clerk.lost        ? "expired"
@@ -136,6 +155,7 @@ Task<nlohmann::json> MountObserver::answer_cluster(nlohmann::json question) {
   if (answer) {
     (*answer)["coordinator"] = lock_service_.coordinator();
     (*answer)["own_lease"] = codec::encode(mount_->status().clerk.join_result.lease);
+    (*answer)["outage"] = codec::encode(outage());
     co_return std::move(*answer);
   }
   stats::ClusterView view = own_view();
@@ -165,7 +185,8 @@ Task<nlohmann::json> MountObserver::answer_chain(nlohmann::json question) {
   const lock::LockName name{lock::LockClass::inode, inode == 0 ? raw(session_.root()) : inode};
   inode_of_interest_ = name.number;
   Task<stats::WaitChain> following = chain_of(name, source_->path_of(name), /*refresh=*/true);
-  const stats::WaitChain chain = co_await following;
+  stats::WaitChain chain = co_await following;
+  chain.outage = outage();
   nlohmann::json answer = codec::encode(chain);
   const mount::MountStatus status = mount_->status();
   const stats::Party own{

@@ -1,5 +1,5 @@
 // Reports a mount's figures to the coordinator (docs/protocol.md, "Figures"), has its slow calls
-// logged, and answers the questions of `top` and `who` at its admin socket:
+// and outages logged, and answers the questions of `top` and `who` at its admin socket:
 //
 //   {"ask": "cluster", "refresh": true}    the coordinator's view, or else this mount alone
 //   {"ask": "entry", "directory": 1, "name": ESCAPED}
@@ -29,6 +29,7 @@
 #include "cli/mount_source.h"
 #include "cli/observe/lock_service_client.h"
 #include "cli/observe/mount_figures_source.h"
+#include "cli/observe/outage_watch.h"
 #include "cli/observe/slow_calls.h"
 #include "cli/runtime.h"
 #include "fuse/session.h"
@@ -39,12 +40,17 @@ namespace plumeria::cli {
 
 class MountObserver final : public clerk::Monitor {
  public:
-  MountObserver(Runtime& runtime, fuse::Session& session, const MountSource& source);
+  MountObserver(Runtime& runtime, fuse::Session& session, MountSource& source);
 
   // Requires: the mount has started.
   void start(mount::Mount& mount, AdminServer& admin);
   // Requires: start().
   stats::MountFigures figures() const;
+  std::optional<stats::Outage> outage() const;
+  // Adds the outage, if there is one, to a status report that has the source's members already.
+  void report_to(nlohmann::json& status) const;
+  // Announces that the mount has ended its lease. Requires: start().
+  void mount_has_left() { outage_watch_->stop(); }
 
   void revoked(lock::LockName name) override;
   void waited(lock::LockName name, Duration duration) override;
@@ -60,10 +66,12 @@ class MountObserver final : public clerk::Monitor {
 
   Runtime& runtime_;
   fuse::Session& session_;
+  MountSource& mount_source_;
   LockServiceClient lock_service_;
   mount::Mount* mount_ = nullptr;
   std::optional<MountFiguresSource> source_;
   std::optional<SlowCalls> slow_calls_;
+  std::optional<OutageWatch> outage_watch_;
   std::uint64_t inode_of_interest_ = 0;  // the last one that the coordinator has asked about
   stats::MountFigures reported_;
   TimePoint reported_at_{};

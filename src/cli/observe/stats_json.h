@@ -46,6 +46,22 @@ template <>
 struct Form<stats::Operation> : NamedForm<stats::Operation::other, stats::operation_name> {};
 template <>
 struct Form<stats::Party::Kind> : NamedForm<stats::Party::Kind::call, kind_name> {};
+template <>
+struct Form<stats::Outage::Cause>
+    : NamedForm<stats::Outage::Cause::coordinator_unreachable, stats::cause_name> {};
+
+template <>
+struct Form<stats::Outage> {
+  static Json encode(const stats::Outage& value) {
+    return {{"cause", codec::encode(value.cause)},
+            {"seconds", static_cast<std::uint32_t>(value.duration / 1s)},
+            {"text", value.text}};
+  }
+  static void decode(const Json& json, stats::Outage& value) {
+    value = {member<stats::Outage::Cause>(json, "cause"),
+             member<std::uint32_t>(json, "seconds") * 1s, member<std::string>(json, "text")};
+  }
+};
 
 template <>
 struct Form<lock::LeaseNumber> {
@@ -205,6 +221,7 @@ void json_fields(auto& coder, stats::ClientView& value) {
   coder.field("left_ms", value.lease_left);
   coder.field("figures", value.figures);
   coder.field("figures_age_ms", value.figures_age);
+  coder.field("store_silence_ms", value.store_silence);
 }
 
 void json_fields(auto& coder, stats::Death& value) {
@@ -225,6 +242,9 @@ void json_fields(auto& coder, stats::ClusterView& value) {
   coder.field("clients", value.clients);
   coder.field("deaths", value.deaths);
   coder.field("own_lease", value.own_lease);
+  coder.field("outage", value.outage);
+  coder.field("pool", value.is_on_pool);
+  coder.field("store_silence_ms", value.store_silence);
   coder.field("trouble", value.trouble);
 }
 
@@ -279,6 +299,8 @@ void json_fields(auto& coder, stats::LockReport& value) {
 void json_fields(auto& coder, stats::WaitChain& value) {
   coder.field("locks", value.locks);
   coder.field("incomplete", value.is_incomplete);
+  coder.field("outage", value.outage);
+  coder.field("warnings", value.warnings);
   coder.field("trouble", value.trouble);
 }
 

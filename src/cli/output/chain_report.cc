@@ -44,6 +44,11 @@ class ChainText {
     } else if (chain.is_incomplete) {
       line("", "There may be more: a lock server has just taken over, or a list is too long.");
     }
+    if (chain.outage) {
+      line("", "OUTAGE: " + chain.outage->text);
+    } else {
+      for (const std::string& warning : chain.warnings) line("", "WARNING: " + warning);
+    }
     return text_;
   }
 

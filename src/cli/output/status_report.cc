@@ -324,6 +324,8 @@ bool has_lost_changes(const json& mount) {
 std::string to_text(const json& report) {
   std::string text;
   line(text, "what", report["what"].get<std::string>());
+  if (report.contains("outage")) line(text, "OUTAGE", report["outage"].value("text", ""));
+  for (const json& one : report.value("warnings", json::array())) line(text, "WARNING", one);
   if (report.contains("subdir")) line(text, "subdir", report["subdir"]);
   if (report.contains("pid")) line(text, "process", absl::StrCat(number(report["pid"])));
   if (report.contains("mount")) mount_text(text, report["mount"]);

@@ -171,6 +171,13 @@ std::string top_heading(const ClusterView& view, const Summary& summary) {
   }
   if (view.is_rebuilding) first += ", which has not heard from every mount yet";
   std::string text = visible(first) + "\n";
+  if (view.outage) {
+    absl::StrAppend(&text, "OUTAGE: ", visible(view.outage->text), "\n");
+  } else {
+    for (const std::string& warning : stats::outage_warnings(view)) {
+      absl::StrAppend(&text, "WARNING: ", visible(warning), "\n");
+    }
+  }
   for (const std::string& error : {view.trouble, view.replay_error}) {
     if (!error.empty()) absl::StrAppend(&text, "ERROR: ", visible(error), "\n");
   }
@@ -262,6 +269,8 @@ nlohmann::json top_json(const ClusterView& view) {
   json["rebuilding"] = view.is_rebuilding;
   json["own_lease"] = codec::encode(view.own_lease);
   json["trouble"] = view.trouble;
+  json["outage"] = codec::encode(view.outage);
+  json["warnings"] = stats::outage_warnings(view);
   json["replay_error"] = view.replay_error;
   json["contended"] = codec::encode(summary.contended);
   json["deaths"] = codec::encode(view.deaths);

@@ -195,13 +195,14 @@ class PoolLockd {
                         " for ", options_.url);
   }
 
-  nlohmann::json status() const {
+  nlohmann::json status() {
     const Role role = candidate_->role();
     nlohmann::json status{{"what", description()},
                           {"pid", os::process_id()},
                           {"address", address_},
                           {"role", role_name(role)}};
     if (role == Role::coordinator) status["server"] = report(candidate_->status());
+    if (role == Role::coordinator) report_warnings(candidate_->locks(), status);
     if (role == Role::member) status["member"] = report(candidate_->member().status());
     report_space(space_watch_, status);
     return status;

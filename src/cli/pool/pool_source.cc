@@ -85,6 +85,8 @@ class PoolSource final : public MountSource {
   }
   std::vector<pid_t> helpers() const override { return starter_.running(); }
   bool is_connected() const override { return finder_->last_error(finder_->coordinator()).empty(); }
+  bool is_on_pool() const override { return true; }
+  std::string awaited_daemons() override { return stores::awaited_daemons(store_->disk().store()); }
   void report_to(nlohmann::json& to) override {
     to["coordinator"] = coordinator_report(finder_->view());
     const std::string why_not = finder_->last_error(finder_->coordinator());

@@ -1,9 +1,12 @@
 #include "cli/pool/pool_status.h"
 
+#include <absl/strings/str_cat.h>
+
 #include <algorithm>
 #include <utility>
 
 #include "cli/admin/admin.h"
+#include "cli/observe/json_fields.h"
 #include "cli/output/pool_report.h"
 #include "cli/pool/ceph_access.h"
 #include "cli/pool/pool_store.h"
@@ -14,6 +17,7 @@ namespace {
 
 constexpr Duration coordinator_answer_timeout = 2s;
 constexpr Duration usage_timeout = 2s;  // The figures need the monitors, and the rest does not.
+constexpr Duration first_look_timeout = 3s;
 constexpr Duration beat_look_again = 50ms;
 
 bool names_coordinator(const lock::View& view) {
@@ -26,6 +30,7 @@ void ask_coordinator(PoolStatus& status) {
   AdminClient client(address, status.tls);
   const auto answer = client.ask({{"ask", "status"}}, coordinator_answer_timeout);
   if (answer && answer->contains("server")) status.server = (*answer)["server"];
+  if (answer) status.warnings = codec::member<std::vector<std::string>>(*answer, "warnings");
 }
 
 // Returns the first view that differs from `seen`, or `seen` itself at `until`.
@@ -45,7 +50,8 @@ Status find_coordinator(Runtime& runtime, PoolStore& store, PeerRole role, PoolS
   PoolTrust trust(runtime.world(), store);
   TRY_STATUS(executor.run_until_done(trust.load(role)));
   TRY(status.tls, trust.identity({}));
-  const TimePoint until = executor.now() + std::min(store.lease_duration() / 4, store.timeout());
+  const TimePoint began = executor.now();
+  const TimePoint until = began + std::min(store.lease_duration() / 4, ceph_options().timeout);
   ask_coordinator(status);
   status.has_coordinator = status.server.has_value();
   if (status.has_coordinator) return {};
@@ -53,15 +59,18 @@ Status find_coordinator(Runtime& runtime, PoolStore& store, PeerRole role, PoolS
   const lock::View seen = status.view;
   TRY(status.view, executor.run_until_done(next_view(runtime.world(), store, seen, until)));
   status.has_coordinator = status.view != seen && names_coordinator(status.view);
-  if (status.has_coordinator) ask_coordinator(status);
+  const std::string& address = status.view.coordinator.address;
+  if (!status.has_coordinator || address.empty()) return {};
+  ask_coordinator(status);
+  if (status.server) return {};
+  status.outage = stats::diagnose(
+      {.is_on_pool = true, .coordinator = address, .coordinator_silence = executor.now() - began});
   return {};
 }
 
-}  // namespace
-
-Result<PoolStatus> look_at_pool(const std::string& url, PeerRole role) {
+Result<PoolStatus> look_within(Duration timeout, const std::string& url, PeerRole role) {
   Runtime runtime;
-  PoolStore store(runtime, url, ceph_options().timeout);
+  PoolStore store(runtime, url, timeout);
   TRY_STATUS(runtime.executor.run_until_done(store.open()));
   const Result<disk::Usage> usage =
       runtime.executor.run_until_done(store.within(usage_timeout, store.disk().store().usage()));
@@ -71,6 +80,18 @@ Result<PoolStatus> look_at_pool(const std::string& url, PeerRole role) {
   TRY_STATUS(find_coordinator(runtime, store, role, status));
   runtime.executor.run_until_done(store.close());
   return status;
+}
+
+}  // namespace
+
+// The first attempt is short, because its error names the step that waits, whichever that is.
+Result<PoolStatus> look_at_pool(const std::string& url, PeerRole role, const Tell& tell) {
+  const Duration timeout = ceph_options().timeout, rest = timeout - first_look_timeout;
+  if (!tell || rest < first_look_timeout) return look_within(timeout, url, role);
+  Result<PoolStatus> found = look_within(first_look_timeout, url, role);
+  if (found || found.error().code != Errc::unavailable) return found;
+  tell(absl::StrCat(found.error().message(), "; trying for another ", rest / 1s, " s"));
+  return look_within(rest, url, role);
 }
 
 }  // namespace plumeria::cli

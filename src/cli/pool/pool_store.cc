@@ -40,10 +40,12 @@ Error PoolStore::named(Error error) const {
 }
 
 Error PoolStore::no_answer(Duration timeout) const {
+  const std::string awaited = is_open_ ? stores::awaited_daemons(disk_->store()) : "";
   return {Errc::unavailable,
           absl::StrCat(url_, " (the pool has not answered for ",
-                       std::chrono::duration<double>(timeout).count(),
-                       " s; `ceph health detail` tells whether OSDs or monitors are down)")};
+                       std::chrono::duration<double>(timeout).count(), " s",
+                       awaited.empty() ? "" : ", waiting for ", awaited,
+                       "; `ceph health detail` tells whether OSDs or monitors are down)")};
 }
 
 Task<Result<PoolStore::Connection>> PoolStore::connect(bool encrypts) {

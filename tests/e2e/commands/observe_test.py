@@ -192,6 +192,9 @@ class Who(Observed):
         report = top(self.a.path)
         self.assertIn(self.server.address, report["trouble"])
         self.assertEqual(report["operations"]["create"]["total"], 1)
+        self.eventually(lambda: "outage" in self.a.status(), 30, "status has the cause")
+        self.assertIn(f"cannot reach its server at {self.server.address}",
+                      self.a.status()["outage"]["text"])
 
 
 class Top(Observed):

@@ -32,6 +32,74 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'plumeria_outage{cause="store-unreachable", instance="bad"}'
+        values: 0x15 1x5
+      - series: 'plumeria_outage{cause="store-unreachable", instance="good"}'
+        values: 0x19 1
+    alert_rule_test:
+      - alertname: PlumeriaStoreUnreachable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: critical, cause: store-unreachable}
+            exp_annotations:
+              summary: >-
+                The mount at bad cannot reach Ceph or its server;
+                check the network of that machine.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_outage{cause="store-down", instance="bad"}'
+        values: 0x15 1x5
+      - series: 'plumeria_outage{cause="store-down", instance="good"}'
+        values: 0x19 1
+    alert_rule_test:
+      - alertname: PlumeriaStoreDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: critical, cause: store-down}
+            exp_annotations:
+              summary: >-
+                The store of bad is down for all mounts;
+                see `ceph health detail`, or the server's disk.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_outage{cause="coordinator-unreachable", instance="bad"}'
+        values: 0x15 1x5
+      - series: 'plumeria_outage{cause="coordinator-unreachable", instance="good"}'
+        values: 0x19 1
+    alert_rule_test:
+      - alertname: PlumeriaCoordinatorUnreachable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: critical, cause: coordinator-unreachable}
+            exp_annotations:
+              summary: >-
+                The mount at bad cannot reach a working coordinator;
+                `plumeria status` there has its address.
+
+  - interval: 1m
+    input_series:
+      - series: 'plumeria_store_silence_seconds{instance="bad"}'
+        values: 0x15 60+60x5
+      - series: 'plumeria_coordinator{instance="bad"}'
+        values: 1x21
+      - series: 'plumeria_store_silence_seconds{instance="good"}'
+        values: 1x21
+      - series: 'plumeria_coordinator{instance="good"}'
+        values: 1x21
+    alert_rule_test:
+      - alertname: PlumeriaCoordinatorWithoutStore
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {instance: bad, severity: critical}
+            exp_annotations:
+              summary: >-
+                The coordinator at bad cannot reach all of its store;
+                check its network, and `ceph health detail`.
+
+  - interval: 1m
+    input_series:
       - series: 'plumeria_store_rolled_back{instance="bad"}'
         values: 0x19 1
       - series: 'plumeria_store_rolled_back{instance="good"}'

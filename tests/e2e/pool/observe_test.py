@@ -13,6 +13,10 @@ from pool.case import TIMEOUT, PoolCase
 FILES = 16
 
 
+def outage_of(mount):
+    return mount.status().get("outage")
+
+
 class Observe(PoolCase):
     def holders(self, path, kind):
         report = json.loads(run(PLUMERIA, "who", path, "--json").stdout)
@@ -48,15 +52,30 @@ class Observe(PoolCase):
         self.assertGreater(held["duration_ms"], 500)
 
     @harness.stops_daemons
-    def test_the_dashboard_shows_a_silent_pool_though_the_coordinator_answers(self):
-        store = self.world.mkfs()
-        self.world.mount(store, "a")
+    def test_everything_says_that_ceph_is_down_though_the_coordinator_answers(self):
+        store, metrics, down = self.world.mkfs(), web.free_address(), "Ceph is down for all"
+        a = self.world.mount(store, "a", "--metrics", metrics)
         dashboard = web.Dashboard(self.world, store)
+        self.assertIsNone(outage_of(a))
         with self.cluster.stopped("osd.0"):
+            waited = run(PLUMERIA, "status", store, "--timeout", 6, check=False)
+            self.assertRegex(waited.stderr, "(?i)no answer from .*osd.*; trying for another 3 s")
+            self.eventually(lambda: down in a.messages(), TIMEOUT, "the log has the cause")
+            self.assertEqual(outage_of(a)["cause"], "store-down")
+            self.assertGreaterEqual(outage_of(a)["seconds"], 5)
+            for command in ("status", "top", "who"):
+                text = run(PLUMERIA, command, a.path).stdout
+                self.assertRegex(text, f"OUTAGE:? +{down}.*osd.0")
+                self.assertNotIn(", connected", text)
+            self.assertEqual(web.metrics(metrics)['outage{cause="store-down"}'], 1)
             state = dashboard.wait_for(
-                lambda state: "The pool has not answered" in state["health"]["text"], "the outage")
+                lambda state: f"The pool has not answered: {down}" in state["health"]["text"],
+                "the outage")
+            self.assertEqual(a.messages().count(down), 1)
         self.assertEqual(state["health"]["level"], "critical")
         dashboard.wait_for(lambda state: state["health"]["level"] == "ok", "its end", TIMEOUT)
+        self.eventually(lambda: "the outage is over" in a.messages() and not outage_of(a), TIMEOUT,
+                        "the mount has noticed the end")
 
 
 if __name__ == "__main__":
