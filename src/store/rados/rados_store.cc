@@ -174,8 +174,15 @@ class RadosStore final : public disk::ObjectStore {
   std::string address() const override { return address_; }
   void on_new_address(Recorder recorder) override { recorder_ = std::move(recorder); }
 
+  // If a former instance has made the entry, the OSD map of the current one may lack it.
   Task<Status> blocklist(std::string address) override {
-    return link_.run([address](CephClient& client) { return add_to_blocklist(client, address); });
+    const auto add = [address](CephClient& client) { return add_to_blocklist(client, address); };
+    while (true) {
+      const std::string adder = client_->address();
+      Task<Status> adding = link_.run(add);
+      const Status added = co_await adding;
+      if (adder == client_->address()) co_return added;
+    }
   }
 
   Task<Result<std::vector<std::string>>> not_blocklisted(
