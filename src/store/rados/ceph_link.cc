@@ -66,7 +66,7 @@ Duration CephLink::longest_wait() const {
 void CephLink::tick() {
   alarm_.set(now() + tick_interval);
   std::erase_if(calls_, [](const Call& call) { return call.promise.is_set(); });
-  abandon_calls();
+  abandon_calls(slow_call);
   if (longest_wait() < slow_call) {
     findings_.awaited.clear();
   } else if (!findings_.asked_at && now() >= findings_.next_question) {
@@ -75,9 +75,8 @@ void CephLink::tick() {
   if (!is_examining_ && now() >= findings_.next_trial) examine();
 }
 
-// A former instance that still works gets the time to finish, which spares a blocklist entry.
-void CephLink::abandon_calls() {
-  while (!former_calls_.empty() && now() - former_calls_.front().began >= slow_call) {
+void CephLink::abandon_calls(Duration age) {
+  while (!former_calls_.empty() && now() - former_calls_.front().began >= age) {
     if (!former_calls_.front().promise.is_set()) former_calls_.front().promise.set(abandoned);
     former_calls_.pop_front();
   }
@@ -148,7 +147,8 @@ void CephLink::consider(const Result<SharedClient>& fresh, std::string reason) {
   client_ = *fresh;
   findings_ = {};
   for (Call& call : std::exchange(calls_, {})) former_calls_.push_back(std::move(call));
-  abandon_calls();
+  // A former instance that still works gets the time to finish, which spares a blocklist entry.
+  abandon_calls(slow_call);
   on_replacement_();
 }
 

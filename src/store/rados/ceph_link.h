@@ -48,6 +48,9 @@ class CephLink {
     }
   }
 
+  // Abandons the calls of former instances that have waited for at least `age`.
+  void abandon_calls(Duration age);
+
   // See stores::awaited_daemons().
   std::string awaited_daemons() const;
   // Logs a problem that a person must solve, unless it is the one that was logged last.
@@ -73,7 +76,6 @@ class CephLink {
   Future<int> start(std::function<void(CephClient&)> work);
   Duration longest_wait() const;
   void tick();
-  void abandon_calls();
   void ask_monitors();
   void examine();
   void consider(const Result<SharedClient>& fresh, std::string reason);

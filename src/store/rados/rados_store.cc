@@ -325,6 +325,7 @@ class RadosStore final : public disk::ObjectStore {
     while (changes_in_flight_ > 0) co_await changes_ended_.next();
     // An error must not end this, because a change that has failed must not land afterwards.
     while (strays_ == Strays::may_land) {
+      link_.abandon_calls(Duration());  // Its reads would fail as if the lease were fenced.
       Status barred = co_await blocklist(address_);
       if (barred) barred = co_await probe();
       if (barred || barred.error().code == Errc::not_a_store) {
