@@ -100,6 +100,17 @@ TEST_F(ClearedBlocklist, WriteThatSlipsThroughIsReportedAndIsTheLast) {
   EXPECT_EQ(fencer.read({file, 0}), 2u);
 }
 
+TEST_F(ClearedBlocklist, WriteThatSlipsThroughFailsAlsoIfTheEntryIsBackBeforeItsAnswer) {
+  store.pool.clear_blocklist();
+  victim.node.pause();
+  heal();
+  ASSERT_EQ(fencer.read({file, 0}), 2u);
+  ASSERT_TRUE(fencer.run(fencer.disk->restore_blocklist()));
+  victim.node.resume();
+  store.simulation.run_for(10s);
+  EXPECT_EQ(error_of(late.value()), Errc::fenced);
+}
+
 TEST(PoolFence, OnlyTheLatestEntriesAreRemembered) {
   constexpr std::size_t limit = disk::object::LeaseRecords::remembered_entries_max;
   PoolWithStore store;

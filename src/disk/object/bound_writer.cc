@@ -81,11 +81,12 @@ Task<Status> BoundWriter::record(std::string address, bool was_blocklisted) {
   co_return Status();
 }
 
-// A late answer alone means nothing: the change has landed before the fence, if that still holds.
+// A late change also fails if the instance is blocklisted now. It has probably landed before the
+// fence, but the entry may have been removed and restored meanwhile.
 Task<Status> BoundWriter::check_for_escape() {
   CO_TRY_STATUS(standing_);
   const std::string key = key_;
-  const bool has_escaped = co_await LeaseRecords::has_escaped(*instance_, lease_, key);
+  CO_TRY(const bool has_escaped, co_await LeaseRecords::has_escaped(*instance_, lease_, key));
   if (!has_escaped || key != key_) co_return Status();
   log_error(absl::StrCat(store_name_, " may be damaged: a write was answered after lease ",
                          raw(lease_), " had been fenced, and somebody has removed ",

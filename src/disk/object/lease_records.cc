@@ -171,12 +171,14 @@ Task<Result<std::vector<std::string>>> LeaseRecords::restore_blocklist(Executor&
   co_return missing;
 }
 
-Task<bool> LeaseRecords::has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key) {
+Task<Result<bool>> LeaseRecords::has_escaped(ObjectStore& instance, LeaseNumber lease,
+                                             std::string key) {
   ObjectRead question;
   question.keys.push_back(lease_key(lease));
   question.keys.push_back(std::move(key));
   const Result<ObjectContent> found =
       co_await instance.read(std::string(control_name), std::move(question));
+  if (!found && found.error().code == Errc::fenced) co_return refused(lease);
   co_return found.has_value() && found->keys.empty();
 }
 

@@ -41,8 +41,9 @@ class LeaseRecords {
   Task<Status> shut_out_all_writers() const;
   // See ObjectDisk::restore_blocklist().
   Task<Result<std::vector<std::string>>> restore_blocklist(Executor& executor) const;
-  // Whether `instance` can still read although the writer `key` has been shut out.
-  static Task<bool> has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key);
+  // Whether `instance` can still read although the writer `key` has been shut out. Errc::fenced if
+  // it is blocklisted.
+  static Task<Result<bool>> has_escaped(ObjectStore& instance, LeaseNumber lease, std::string key);
 
   // Identifies the instance with that address as a writer of `lease`.
   static std::string writer_key(LeaseNumber lease, const std::string& address);
