@@ -42,7 +42,28 @@ Task<Result<Bindings::Binding*>> Bindings::enter(LeaseNumber lease) {
 }
 
 void Bindings::leave(Binding& binding) {
-  if (--binding.users == 0 && !binding.is_usable) changed_.notify_all();
+  ++binding.answers;
+  if ((--binding.users == 0 && !binding.is_usable) || binding.is_probed) changed_.notify_all();
+}
+
+Task<void> Bindings::probe() {
+  const auto all = bindings_;
+  for (const auto& entry : all) {
+    Binding& binding = *entry.second;
+    if (!binding.is_usable || binding.users == (binding.is_probed ? 1 : 0)) continue;
+    const std::uint64_t before = binding.answers;
+    if (!std::exchange(binding.is_probed, true)) {
+      ++binding.users;
+      background_.spawn(probe_instance(&binding));
+    }
+    while (binding.answers == before) co_await changed_.next();
+  }
+}
+
+Task<void> Bindings::probe_instance(Binding* binding) {
+  (void)co_await binding->writer->instance().probe();
+  leave(*binding);
+  binding->is_probed = false;
 }
 
 Task<Status> Bindings::bind(LeaseNumber lease) {

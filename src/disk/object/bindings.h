@@ -26,6 +26,9 @@ class Bindings {
   Task<Status> discard(Address from, std::uint64_t length, LeaseNumber lease);
   std::uint64_t discard_progress() const { return discard_progress_; }
   Task<Status> unbind(LeaseNumber lease);
+  // Returns when each instance that is writing has answered a probe or a change. Its connections
+  // may be stuck although those of other instances work, as when large packets vanish.
+  Task<void> probe();
 
   Task<Status> index(std::vector<ObjectId> objects, LeaseNumber lease);  // See SegmentWriter.
   void unbind_in_background(LeaseNumber lease);
@@ -36,6 +39,8 @@ class Bindings {
   struct Binding {
     bool is_usable = false;  // not while it is being bound or unbound
     std::size_t users = 0;   // writes and discards in flight
+    std::uint64_t answers = 0;
+    bool is_probed = false;  // The probe counts as a user.
     Status failure;          // of the attempt to bind it
     std::unique_ptr<BoundWriter> writer;
     std::unique_ptr<SegmentWriter> segments;
@@ -44,6 +49,7 @@ class Bindings {
   // Returns the binding with one more user, who must call leave().
   Task<Result<Binding*>> enter(LeaseNumber lease);
   void leave(Binding& binding);
+  Task<void> probe_instance(Binding* binding);
   Task<Status> bind(LeaseNumber lease);
   Task<void> unbind_unawaited(LeaseNumber lease);
 

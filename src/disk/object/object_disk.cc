@@ -101,10 +101,14 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
   }
   Task<Status> unbind(LeaseNumber lease) override { return bindings_.unbind(lease); }
   void forget(LeaseNumber lease) override { bindings_.unbind_in_background(lease); }
-  Task<Status> probe() override { return store_->probe(); }
+  Task<Status> probe() override {
+    CO_TRY_STATUS(co_await store_->probe());
+    co_await bindings_.probe();
+    co_return Status();
+  }
   Task<Status> probe_fence() override {
     (void)co_await store_->usage();  // Even an error is an answer of the monitors.
-    co_return co_await store_->probe();
+    co_return co_await probe();
   }
   std::uint64_t discard_progress() const override { return bindings_.discard_progress(); }
 
