@@ -184,6 +184,16 @@ def served_mount_without_disk(t):
     t.heal()
 
 
+@scenario()
+def served_mtu_black_hole(t):
+    """a mount of a served store loses its large packets"""
+    server = t.start_served()
+    with t.fault(sick=t.a):
+        t.switch.drop(t.a, server, match="meta length > 1000")
+    t.expect_progress(elections=0)
+    t.heal()
+
+
 # ---- The coordinator leaves or dies ----
 
 @scenario()
