@@ -153,7 +153,7 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   auto member = co_await fresh->clerk->join(timeout);
   if (!member) co_return fail(std::move(member).error());
   const lock::LeaseNumber lease = member->lease;
-  if (disk.is_remote()) disk.watch().start(member->lease_duration);
+  if (disk.is_remote()) disk.watch().start(member->lease_duration, options.is_transferring);
   CO_TRY_STATUS(co_await check_not_restored(lease));
   fresh->log = std::make_unique<wal::Log>(world, disk, member->slot, superblock.log_size, lease,
                                           options.trim_log_above);

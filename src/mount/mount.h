@@ -24,6 +24,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -59,6 +60,8 @@ struct MountOptions {
   // The newest position in the store's history that was seen, if another process serves the disk
   // (RemoteDisk::seen_position). Outlives the mount.
   lock::SeenPosition* seen_position = nullptr;
+  // Whether data are flowing (os::TransferMeter). Asked while the store is late; may be empty.
+  std::function<bool(TimePoint now)> is_transferring;
 };
 
 struct MountStatus {

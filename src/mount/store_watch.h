@@ -8,6 +8,8 @@
 // Threads    Every call comes from the executor.
 #pragma once
 
+#include <algorithm>
+#include <functional>
 #include <list>
 #include <utility>
 
@@ -22,7 +24,9 @@ class StoreWatch {
  public:
   StoreWatch(World world, disk::VirtualDisk& disk) : world_(world), disk_(disk) {}
 
-  void start(Duration lease_duration) {
+  // `is_transferring` is that of MountOptions.
+  void start(Duration lease_duration, std::function<bool(TimePoint)> is_transferring) {
+    is_transferring_ = std::move(is_transferring);
     lease_duration_ = lease_duration;
     answered_at_ = world_.clock.now();
     ring();
@@ -35,7 +39,7 @@ class StoreWatch {
     return lease_duration_ == Duration() ? std::move(request) : timed(std::move(request));
   }
   // How long the store has not been answering; zero if it answers.
-  Duration silence() const { return prober_.age(); }
+  Duration silence() const { return std::min(prober_.age(), world_.clock.now() - transferred_at_); }
 
  private:
   Duration late() const { return lease_duration_ / 20; }
@@ -56,6 +60,9 @@ class StoreWatch {
     const TimePoint now = world_.clock.now();
     if (!begun_.empty()) {
       if (now - begun_.front() >= late()) prober_.start(lease_duration_ / 4);
+      // On a slow link the probe waits behind the mount's own data.
+      const bool is_probing = prober_.age() > Duration();
+      if (is_probing && is_transferring_ && is_transferring_(now)) transferred_at_ = now;
       alarm_.set(now + late());
     } else if (disk_.traits().is_write_through) {
       const TimePoint due = answered_at_ + lease_duration_ / 2;
@@ -68,6 +75,8 @@ class StoreWatch {
   Duration lease_duration_{};   // zero while nothing is watched
   std::list<TimePoint> begun_;  // of the unanswered requests, the oldest first
   TimePoint answered_at_{};     // the beginning of the request that was answered last
+  std::function<bool(TimePoint)> is_transferring_;
+  TimePoint transferred_at_ = world_.clock.now();
   Alarm alarm_{world_.executor, [this] { ring(); }};
   disk::Prober prober_{world_.clock, [this] { return disk_.probe(); }};
   TaskScope tasks_;

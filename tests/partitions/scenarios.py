@@ -170,6 +170,17 @@ def mount_without_one_osd(t):
 
 
 @scenario()
+def slow_link(t):
+    """a machine writes 24 MiB at 8 Mbit/s, and another waits for them"""
+    t.start(coordinator=t.b)
+    data = os.urandom(24 << 20)
+    with t.fault():
+        t.a.run(*"tc qdisc add dev eth0 root tbf rate 8mbit burst 32k latency 200ms".split())
+        (t.mounts["a"].path / "large").write_bytes(data)
+    t.check((t.mounts["b"].path / "large").read_bytes() == data, "the large file is lost")
+
+
+@scenario()
 def served_mount_without_disk(t):
     """a mount of a served store loses its disk connection, but not that for locks"""
     server = t.start_served()

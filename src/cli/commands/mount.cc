@@ -41,6 +41,7 @@
 #include "mount/mount.h"
 #include "os/file/host_path.h"
 #include "os/net/asio_transport.h"
+#include "os/net/transfer_meter.h"
 #include "os/process/this_process.h"
 
 namespace plumeria::cli {
@@ -290,6 +291,9 @@ Task<Status> start(Mounted& mounted, mount::MountOptions options, const Tell& te
   CO_TRY(mounted.session, fuse::Session::open(mounted.runtime.executor, std::move(session)));
   mounted.watchdog.watch(mounted.session->connection());
   options.seen_position = mounted.source->seen_position();
+  options.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
+    return meter.is_transferring(now);
+  };
   mounted.observer =
       std::make_unique<MountObserver>(mounted.runtime, *mounted.session, *mounted.source);
   options.monitor = mounted.observer.get();
