@@ -181,6 +181,17 @@ def slow_link(t):
 
 
 @scenario()
+def very_slow_link(t):
+    """a machine syncs 4 MiB at 1.5 Mbit/s, which takes longer than Ceph's idle timeout"""
+    t.start(coordinator=t.b)
+    with t.fault():
+        t.mounts["a"].stop_load()
+        t.a.run(*"tc qdisc add dev eth0 root tbf rate 1500kbit burst 32k latency 200ms".split())
+    t.a.run("timeout", "100", "dd", "if=/dev/urandom", f"of={t.mounts['a'].path}/large", "bs=1M",
+            "count=4", "conv=fsync")
+
+
+@scenario()
 def served_mount_without_disk(t):
     """a mount of a served store loses its disk connection, but not that for locks"""
     server = t.start_served()

@@ -234,6 +234,12 @@ void CephClient::apply(const CephOptions& options) {
   }
 }
 
+bool CephClient::set_idle_timeout(bool is_long) {
+  constexpr const char *name = "ms_connection_idle_timeout", *usual = "8", *raised = "299";
+  return setting(name) == (is_long ? usual : raised) &&
+         cluster_.conf_set(name, is_long ? raised : usual) == 0;
+}
+
 bool CephClient::has_key() {
   if (!absl::StrContains(setting("auth_client_required"), "cephx")) return false;
   return !setting("key").empty() || !setting("keyfile").empty() || !readable_keyring().empty();

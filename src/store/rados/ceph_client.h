@@ -66,6 +66,10 @@ class CephClient : public std::enable_shared_from_this<CephClient> {
   // Tells where the client's current OSD map puts a name.
   Place placement();
 
+  // Switches between two idle timeouts, for the connections that are made from now on. Returns
+  // false if it had that one already, or if the user has chosen a third.
+  bool set_idle_timeout(bool is_long);
+
   // Only for the executor.
   LentBuffers& lent_buffers() { return lent_buffers_; }
   // Holds the receiver of notifications, which librados may call until it has shut down.

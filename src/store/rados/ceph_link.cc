@@ -73,6 +73,18 @@ void CephLink::tick() {
     ask_monitors();
   }
   if (!is_examining_ && now() >= findings_.next_trial) examine();
+  allow_slow_uploads();
+}
+
+// To Ceph a connection is idle while nothing comes back, even if a request is still going out. On a
+// slow link that request would start over for ever. The longer timeout holds for the next attempt.
+void CephLink::allow_slow_uploads() {
+  if (uploads_slowly_ != nullptr) {
+    if (calls_.empty()) std::exchange(uploads_slowly_, {})->set_idle_timeout(/*is_long=*/false);
+  } else if (longest_wait() >= stuck_call && meter_.is_transferring(now()) &&
+             client_->set_idle_timeout(/*is_long=*/true)) {
+    uploads_slowly_ = client_;
+  }
 }
 
 void CephLink::abandon_calls(Duration age) {

@@ -17,6 +17,7 @@
 #include <string>
 
 #include "base/alarm.h"
+#include "os/net/transfer_meter.h"
 #include "store/rados/bridge.h"
 #include "store/rados/ceph_client.h"
 
@@ -76,6 +77,7 @@ class CephLink {
   Future<int> start(std::function<void(CephClient&)> work);
   Duration longest_wait() const;
   void tick();
+  void allow_slow_uploads();
   void ask_monitors();
   void examine();
   void consider(const Result<SharedClient>& fresh, std::string reason);
@@ -86,6 +88,8 @@ class CephLink {
   const std::function<void()> on_replacement_;
   std::deque<Call> calls_, former_calls_;  // oldest first; some may have ended
   Findings findings_;
+  os::TransferMeter meter_;
+  SharedClient uploads_slowly_;  // the instance whose idle timeout is raised, if any
   bool is_examining_ = false;
   Alarm alarm_;
 };
