@@ -23,6 +23,8 @@ Election::Verdict Election::saw(TimePoint now, const Sighting& sighting, bool is
   const bool is_vacant = !sighting.has_coordinator() ||
                          options_.stalled_version == sighting.version ||
                          watch_.stillness() >= stillness_to_claim(view.lease_duration);
+  // If a clerk is left after a resignation, it starts another candidate.
+  if (options_.challenged_term && !sighting.has_coordinator()) return Verdict::withdraw;
   if (is_vacant) return Verdict::claim;
   if (options_.challenged_term) {
     const bool goes_on = options_.challenged_term == raw(view.coordinator.lease) &&

@@ -276,11 +276,11 @@ void Leases::stalled(LeaseNumber lease, const lock::Stalled& stalled) {
   Stall& stall = entry->second;
   if (is_new) stall.earlier_conflicts = groups_.file_locks().conflicts_with(lease);
   // A mount that was cut off altogether may take longer to reach the store than this server. It
-  // gets that time once, or a connection that keeps breaking would excuse it for ever.
+  // is renewed, but only once, or a connection that keeps breaking would keep it alive.
   const Duration unheard =
       is_new ? options_.lease_duration - left(lease) : world_.clock.now() - stall.told_at;
   if (unheard > options_.lease_duration * 2 / 5 && stall.counts_from == TimePoint::min()) {
-    stall.counts_from = world_.clock.now() + grace;
+    stall.counts_from = world_.clock.now() + options_.lease_duration / 10;
   }
   stall.told = stalled;
   stall.told_at = world_.clock.now();

@@ -189,9 +189,9 @@ TEST_F(HalfADisk, Rule14_AfterAShortPartitionItGetsTimeToConnectAgain) {
   for (const char* other : {"first", "b"}) cluster.network.cut_both("a", other);
   cluster.run_for(lease_time * 7 / 10);
   cluster.network.heal();
-  cluster.run_for(lease_time);
+  cluster.run_for(lease_time * 9 / 10);
   EXPECT_FALSE(a.is_lost);
-  cluster.acquire(b, contested, lease_time * 11 / 10);
+  cluster.acquire(b, contested, lease_time / 2);
 }
 
 TEST_F(HalfADisk, Rule14_NobodyIsBlamedIfAllMissIt) {

@@ -55,6 +55,7 @@ bool Challenger::is_better(const lock::View& view, std::uint32_t machines_to_win
   const Duration lease = view.lease_duration;
   const TimePoint now = world_.clock.now();
   const std::uint32_t reach = electorate_.reach(vote_lifetime(lease));
+  if (reach == 0 && options_.is_provisional) return false;  // Even its starter has left.
   if (prober_.reached_at() >= misses_disk_since_) {
     // The coordinator gets the time to notice the end of an outage, and better challengers go
     // first.
