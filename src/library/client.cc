@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "os/process/this_process.h"
 
 namespace plumeria::library {
 
