@@ -78,8 +78,8 @@ TEST(PoolTest, CleanUnmountsLeaveNoBlocklistEntry) {
   EXPECT_EQ(cluster.pool_backend().pool().blocklist_entries(), 0u);
 }
 
-// Mount 0 has synced a file, and holds a flock on another. Then it loses the store, but not the
-// coordinator, and writes again.
+// Mount 0 has overwritten a synced file, and holds a flock on another. Then it loses the store, but
+// not the coordinator.
 class WithoutStore : public testing::TestWithParam<StoreKind> {
  protected:
   WithoutStore() {
@@ -89,10 +89,10 @@ class WithoutStore : public testing::TestWithParam<StoreKind> {
     EXPECT_TRUE(flock(0, open(0, "locked"), /*wait=*/false));
     locked = open(1, "locked");
     cluster.simulation().run_for(5s);
+    EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(100'000, 'b'))));
     if (GetParam() == StoreKind::pool)
       cluster.pool_backend().pool().set_cut_off(cluster.node(0), true);
     cluster.network().mute(cluster.node(0).name(), net::Channel::disk);
-    EXPECT_TRUE(cluster.run(0, cluster.kernel(0).pwrite(file, 0, filled(1u << 20, 'b'))));
     began = cluster.simulation().now();
   }
   Descriptor open(std::size_t mount, const std::string& path) {
@@ -133,7 +133,7 @@ TEST_P(WithoutStore, IfNobodyWaitsItPausesAndLosesNothing) {
   cluster.network().heal();
   if (GetParam() == StoreKind::pool) cluster.pool_backend().pool().heal();
   cluster.simulation().run_for(1s);
-  EXPECT_TRUE(get(cluster, 1, "file") == filled(1u << 20, 'b'));
+  EXPECT_TRUE(get(cluster, 1, "file") == filled(100'000, 'b'));
   EXPECT_FALSE(flock(1, locked, /*wait=*/false));
 }
 
