@@ -261,9 +261,10 @@ void RemoteDisk::State::tick() {
     ask_for_session();
     ask_timeout = timeout;
   }
-  // A request that is still queued in the local transport has not been lost.
+  // A request that is still queued in the local transport has not been lost. But probes may be
+  // in step with this timer, and must not put a retry off for ever.
   const bool connected = phase == Phase::ready || phase == Phase::replaying;
-  if (connected && transport.queued(server) == 0) {
+  if (connected && transport.queued(server) <= encode(wire::Open()).size()) {
     for (auto& [number, call] : under_way) {
       // While earlier requests are being answered, this reply may merely be queued behind theirs.
       const bool is_overtaken = answered_up_to - call->sent >= call->timeout;

@@ -102,7 +102,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
                                                          std::size_t limit) override {
     return watch_.watched(below_.list_segments(first, limit));
   }
-  Task<Result<disk::Usage>> usage() override { return below_.usage(); }
+  Task<Result<disk::Usage>> usage() override { return watch_.watched(below_.usage()); }
   Task<Result<disk::Register>> read_register(std::string_view name) override {
     return watch_.watched(below_.read_register(name));
   }
