@@ -41,7 +41,7 @@ PLANTED = {
     # The other faults of ranges need a crash at a given moment: see scenarios/ranges_test.cc.
     "range_size_not_reloaded": (PARTS, 20, 1),
     "range_clean_data_survive": (PARTS, 4, 1),
-    "range_times_not_logged": (PARTS, 20, 1),
+    "range_times_not_logged": (PARTS, 30, 1),
     # The other faults of a pool need a given order of events: see scenarios/pool_test.cc.
     "live_logs_replayed": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
     "neighbour_expired_at_once": ([*POOL, "--fault", "coordinator_crash"], 5, 3),
