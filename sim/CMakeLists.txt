@@ -1,17 +1,15 @@
 # The simulated world alone (time, disk, network): what the unit tests of the layers run on.
 add_layer(sim
   SOURCES checkers/history.cc checkers/shared_state.cc checkers/size_history.cc
-    checkers/tree_history.cc
-    checkers/whole_history.cc world/disk.cc world/disk_handle.cc world/disk_image.cc
-    world/hardware.cc world/network.cc world/objects.cc world/objects_instance.cc
-    world/stored_object.cc world/which_run.cc world/world.cc
+    checkers/tree_history.cc checkers/whole_history.cc world/disk.cc world/disk_handle.cc
+    world/disk_image.cc world/hardware.cc world/network.cc world/objects.cc
+    world/objects_instance.cc world/stored_object.cc world/which_run.cc world/world.cc
   LINKS base disk format lock net absl::flat_hash_map absl::flat_hash_set absl::strings)
 add_commit(sim)
 add_unit_tests(sim
-  SOURCES checkers/history_test.cc checkers/size_history_test.cc
-    checkers/tree_history_test.cc checkers/whole_history_test.cc
-    world/contract_test.cc world/disk_test.cc world/hardware_test.cc world/network_test.cc
-    world/tell_run.cc world/world_test.cc)
+  SOURCES checkers/history_test.cc checkers/size_history_test.cc checkers/tree_history_test.cc
+    checkers/whole_history_test.cc world/contract_test.cc world/disk_test.cc world/hardware_test.cc
+    world/network_test.cc world/tell_run.cc world/world_test.cc)
 
 # The disk on a pool (src/disk/object), on the simulated pool.
 add_unit_tests(object_disk
@@ -29,10 +27,10 @@ endif()
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
   SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
-    cluster/damage_run.cc cluster/lasting_faults.cc
-    cluster/disk_backend.cc cluster/disk_nemesis.cc cluster/kernel_dentries.cc
-    cluster/kernel_files.cc cluster/kernel_gate.cc cluster/kernel_model.cc cluster/kernel_names.cc
-    cluster/kernel_revokes.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
+    cluster/damage_run.cc cluster/disk_backend.cc cluster/disk_nemesis.cc
+    cluster/kernel_dentries.cc cluster/kernel_files.cc cluster/kernel_gate.cc
+    cluster/kernel_model.cc cluster/kernel_names.cc cluster/kernel_revokes.cc
+    cluster/lasting_faults.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
     cluster/rollback_run.cc cluster/run.cc cluster/snapshot_look.cc cluster/trouble.cc
     workloads/ace_run.cc workloads/ace_sequence.cc workloads/file_workload.cc
     workloads/name_workload.cc workloads/operation_workload.cc workloads/part_workload.cc
@@ -41,9 +39,8 @@ add_layer(sim_cluster
 
 # Send, receive and rollback (src/backup), between simulated stores of both kinds.
 add_unit_tests(backup
-  SOURCES ../src/backup/stream_test.cc backup/missing_data_test.cc
-    backup/receive_test.cc backup/rollback_test.cc
-    world/tell_run.cc
+  SOURCES ../src/backup/stream_test.cc backup/missing_data_test.cc backup/receive_test.cc
+    backup/rollback_test.cc world/tell_run.cc
   LINKS sim_cluster)
 
 # The workload in which features meet.
@@ -78,24 +75,29 @@ foreach(workload andrew idle recovery failover)
 endforeach()
 
 add_unit_tests(sim_cluster
-  SOURCES checkers/lock_order_test.cc cluster/run_test.cc scenarios/ace_test.cc
-    scenarios/alone_test.cc scenarios/damage_test.cc scenarios/data_cache_test.cc
-    scenarios/directory_cycle_test.cc scenarios/directory_rename_test.cc
-    scenarios/disk_error_test.cc scenarios/full_disk_test.cc scenarios/held_test.cc
-    scenarios/kernel_cache_test.cc scenarios/limits_test.cc scenarios/logged_data_test.cc
-    scenarios/look_ahead_test.cc scenarios/loss_test.cc scenarios/nameless_test.cc
-    scenarios/pool_costs_test.cc scenarios/pool_test.cc scenarios/power_cut_test.cc
-    scenarios/privileges_test.cc scenarios/repair_test.cc scenarios/read_only_test.cc
-    scenarios/rights_test.cc scenarios/reserved_space_test.cc scenarios/reuse_test.cc
-    scenarios/snapshot_test.cc scenarios/space_back_test.cc scenarios/sync_test.cc
-    scenarios/times_test.cc scenarios/write_back_test.cc world/tell_run.cc
+  SOURCES checkers/lock_order_test.cc cluster/run_test.cc scenarios/crashes/ace_test.cc
+    scenarios/crashes/alone_test.cc scenarios/crashes/logged_data_test.cc
+    scenarios/crashes/loss_test.cc scenarios/crashes/power_cut_test.cc
+    scenarios/crashes/sync_test.cc scenarios/damage/damage_test.cc
+    scenarios/damage/disk_error_test.cc scenarios/damage/repair_test.cc
+    scenarios/data/data_cache_test.cc scenarios/data/kernel_cache_test.cc
+    scenarios/data/limits_test.cc scenarios/data/times_test.cc scenarios/data/write_back_test.cc
+    scenarios/names/directory_cycle_test.cc scenarios/names/directory_rename_test.cc
+    scenarios/names/held_test.cc scenarios/names/look_ahead_test.cc
+    scenarios/names/nameless_test.cc scenarios/rights/privileges_test.cc
+    scenarios/rights/read_only_test.cc scenarios/rights/rights_test.cc
+    scenarios/space/full_disk_test.cc scenarios/space/reserved_space_test.cc
+    scenarios/space/reuse_test.cc scenarios/space/space_back_test.cc
+    scenarios/stores/pool_costs_test.cc scenarios/stores/pool_test.cc
+    scenarios/stores/snapshot_test.cc world/tell_run.cc
   COST 900 SANITIZER_TIER long)
 # The scenarios of mounts that share files are a program of their own, which runs beside that one.
 add_unit_tests(sim_cluster NAME sim_sharing
-  SOURCES scenarios/foreign_tree_test.cc scenarios/many_mounts_test.cc scenarios/order_test.cc
-    scenarios/paper_test.cc scenarios/ranges_test.cc scenarios/reader_and_writer_test.cc
-    scenarios/refusal_test.cc scenarios/transfer_test.cc scenarios/waits_test.cc world/tell_run.cc
-    scenarios/rebuild_test.cc
+  SOURCES scenarios/crashes/rebuild_test.cc scenarios/names/foreign_tree_test.cc
+    scenarios/names/order_test.cc scenarios/sharing/many_mounts_test.cc
+    scenarios/sharing/paper_test.cc scenarios/sharing/ranges_test.cc
+    scenarios/sharing/reader_and_writer_test.cc scenarios/sharing/transfer_test.cc
+    scenarios/sharing/waits_test.cc scenarios/space/refusal_test.cc world/tell_run.cc
   COST 100 SANITIZER_TIER full)
 add_program_test(NAME sim.commit LABELS sim COMMAND ${CMAKE_COMMAND} -E env PYTHONDONTWRITEBYTECODE=1
   python3 ${CMAKE_CURRENT_SOURCE_DIR}/commit_test.py)

@@ -9,7 +9,7 @@
 //   --features A,B|none                       of the workload mixed; default: by the seed
 //   --lock-servers N                          processes of `lockd`; default: by the seed
 //   --trim-above P                            how full a log gets, in percent; default: by the seed
-//   --plant NAME|none                         a planted fault (base/fault.h)
+//   --plant NAME|none                         a planted fault (base/testing/fault.h)
 //   --twice                                   each seed twice; their traces must be equal
 //   --trace                                   what happens, line by line
 //   --quiet                                   only failures, and of many seeds the marks never
@@ -29,9 +29,9 @@
 #include <string>
 #include <vector>
 
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "sim/cluster/damage_run.h"
 #include "sim/cluster/run.h"
 #include "sim/mixed/mixed_run.h"

@@ -8,9 +8,9 @@
 //   - An operation that has changed something under an inode's lock, and has dropped that pin,
 //     takes no further lock until it has dropped all its pins (two-phase locking).
 //
-// An operation is a task context (base/task_context.h) for as long as it holds a pin. While a lock
-// is being released, the task context that releases it counts as a holder. The checker does not see
-// waits in separate tasks that work for a task context (gather()).
+// An operation is a task context (base/coro/task_context.h) for as long as it holds a pin. While a
+// lock is being released, the task context that releases it counts as a holder. The checker does
+// not see waits in separate tasks that work for a task context (gather()).
 //
 // Exempt from the order:
 //
@@ -39,7 +39,7 @@
 #include <string>
 #include <vector>
 
-#include "base/task_context.h"
+#include "base/coro/task_context.h"
 #include "clerk/clerk.h"
 
 namespace plumeria::sim {

@@ -6,7 +6,7 @@
 #include <map>
 #include <set>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "disk/object/object_id.h"
 #include "format/inode.h"
 #include "format/log_chunk.h"

@@ -12,7 +12,7 @@
 #include <memory>
 #include <vector>
 
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "serve/server.h"
 #include "sim/cluster/backend.h"
 #include "sim/cluster/cluster_options.h"

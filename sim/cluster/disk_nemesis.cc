@@ -1,7 +1,7 @@
 // The faults of a disk, of its server, and of the lock servers beside it.
 #include <utility>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "sim/cluster/nemesis.h"
 
 namespace plumeria::sim {

@@ -11,7 +11,7 @@
 #include <type_traits>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "fs/operations.h"
 #include "fuse/cache/policy/page_gate.h"
 

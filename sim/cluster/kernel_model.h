@@ -34,7 +34,7 @@
 #include <string>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "fs/operations.h"
 #include "fuse/cache/policy/contended_files.h"
 #include "fuse/cache/policy/dentry_table.h"

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::sim {
 

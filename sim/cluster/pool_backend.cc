@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/async.h"
-#include "base/rare.h"
+#include "base/coro/async.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,5 +1,5 @@
 // The faults of a pool, and of the candidates for its coordinator.
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "sim/cluster/nemesis.h"
 #include "sim/cluster/pool_backend.h"
 

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "base/number.h"
-#include "base/rare.h"
-#include "sim/scenarios/test_losses.h"
+#include "base/testing/rare.h"
+#include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim {
 namespace {

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <set>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "sim/cluster/damage_run.h"
 #include "sim/cluster/lasting_faults.h"
 #include "sim/cluster/rollback_run.h"

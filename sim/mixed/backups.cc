@@ -2,7 +2,7 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "sim/backup/lone_store.h"
 #include "sim/cluster/pool_backend.h"
 #include "sim/cluster/snapshot_look.h"

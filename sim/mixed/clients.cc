@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::sim::mixed {
 namespace {

@@ -1,5 +1,5 @@
 // The fence of a disk on a pool is a barrier, and costs nothing where nobody has crashed.
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
 #include "disk/object/lease_records.h"
 #include "sim/pool/test_pool.h"
 

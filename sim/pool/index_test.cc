@@ -1,5 +1,5 @@
 // The index of a disk on a pool names every object, and what it costs.
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
 #include "sim/pool/test_pool.h"
 
 namespace plumeria::sim {

@@ -10,8 +10,8 @@
 #include <optional>
 #include <string>
 
-#include "base/fault.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "disk/object/object_disk.h"
 #include "disk/object/object_id.h"
 #include "sim/world/objects.h"

@@ -6,7 +6,7 @@
 #include <limits>
 #include <utility>
 
-#include "base/heap_size.h"
+#include "base/testing/heap_size.h"
 #include "sim/cluster/pool_backend.h"
 
 namespace plumeria::sim::scale {

@@ -7,8 +7,8 @@
 
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "sim/scale/application.h"
 #include "sim/scale/experiment.h"
 

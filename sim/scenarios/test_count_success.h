@@ -1,7 +1,7 @@
 // For tests that start calls which may never end.
 #pragma once
 
-#include "base/task.h"
+#include "base/coro/task.h"
 
 namespace plumeria::sim {
 

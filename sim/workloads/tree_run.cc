@@ -10,7 +10,7 @@
 
 #include "base/checksum.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "format/xattrs.h"
 #include "fs/xattr/acl.h"
 #include "sim/checkers/reference.h"

@@ -3,8 +3,8 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "format/layout.h"
 #include "sim/world/disk.h"
 

@@ -7,8 +7,8 @@
 #include <cstdlib>
 
 #include "base/checksum.h"
+#include "base/coro/task_context.h"
 #include "base/number.h"
-#include "base/task_context.h"
 #include "sim/world/which_run.h"
 
 namespace plumeria::sim {

@@ -27,8 +27,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
-#include "base/task.h"
+#include "base/coro/async.h"
+#include "base/coro/task.h"
 #include "base/time.h"
 #include "base/world.h"
 

@@ -8,7 +8,7 @@
 #include "base/number.h"
 #include "disk/keeps_index.h"
 #include "fsck/scan/superblocks.h"
-#include "lockd/term.h"
+#include "lockd/election/term.h"
 #include "recovery/replay.h"
 
 namespace plumeria::backup {

@@ -10,7 +10,7 @@
 #include <functional>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/result.h"
 
 namespace plumeria::backup {

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "backup/compare.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "format/inode.h"
 
 namespace plumeria::backup {

@@ -9,11 +9,11 @@
 #include "backup/compare.h"
 #include "backup/exemptions.h"
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "disk/keeps_index.h"
 #include "fsck/scan/missing_data.h"
 #include "fsck/scan/superblocks.h"
-#include "lockd/term.h"
+#include "lockd/election/term.h"
 
 namespace plumeria::backup {
 namespace {

@@ -1,6 +1,6 @@
 #include "backup/source_check.h"
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "wal/version_table.h"
 
 namespace plumeria::backup {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "backup/stream.h"
-#include "base/task.h"
+#include "base/coro/task.h"
 
 namespace plumeria::backup {
 

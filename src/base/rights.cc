@@ -3,7 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 
 namespace plumeria {

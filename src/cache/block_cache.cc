@@ -4,9 +4,9 @@
 #include <iterator>
 
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "disk/discard_and_flush.h"
 #include "format/contents.h"
 

@@ -30,10 +30,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
 #include "base/bytes.h"
+#include "base/coro/async.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "cache/recorded_versions.h"
 #include "clerk/clerk.h"

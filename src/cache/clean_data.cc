@@ -5,7 +5,7 @@
 #include <iterator>
 
 #include "base/check.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::cache {
 

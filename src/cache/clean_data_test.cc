@@ -5,7 +5,7 @@
 #include <random>
 #include <string>
 
-#include "base/heap_size.h"
+#include "base/testing/heap_size.h"
 
 namespace plumeria::cache::clean_data_test {
 namespace {

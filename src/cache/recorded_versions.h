@@ -13,7 +13,7 @@
 #include <map>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "wal/version_table.h"
 
 namespace plumeria::cache {

@@ -5,16 +5,16 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/alarm.h"
-#include "base/log.h"
+#include "base/coro/alarm.h"
+#include "base/log/log.h"
 #include "base/number.h"
-#include "base/rare.h"
-#include "clerk/file_lock_calls.h"
-#include "clerk/file_ranges.h"
-#include "clerk/lease_client.h"
-#include "clerk/lock_servers.h"
-#include "clerk/locks.h"
-#include "clerk/ranges.h"
+#include "base/testing/rare.h"
+#include "clerk/file_locks/file_lock_calls.h"
+#include "clerk/lease/lease_client.h"
+#include "clerk/locks/locks.h"
+#include "clerk/ranges/file_ranges.h"
+#include "clerk/ranges/ranges.h"
+#include "clerk/servers/lock_servers.h"
 #include "lock/messages.h"
 
 namespace plumeria::clerk {

@@ -46,8 +46,8 @@
 #include <string>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "clerk/monitor.h"
 #include "clerk/pin.h"
@@ -78,8 +78,8 @@ class RevokeHandler {
   // Step 2 above; must not wait.
   virtual void revoke_begins(LockName name, Mode keep) = 0;
   // Step 4. `keep` is shared (a downgrade) or none. When it returns, everything dirty under the
-  // lock is durable or in a delta (clerk/deltas.h), and nothing is cached that needs more than
-  // `keep`. It cannot fail: a mount that cannot write back waits until the lease is lost.
+  // lock is durable or in a delta (clerk/locks/deltas.h), and nothing is cached that needs more
+  // than `keep`. It cannot fail: a mount that cannot write back waits until the lease is lost.
   virtual Task<void> prepare_release(LockName name, Mode keep) = 0;
   // Step 5. The global mode is `keep` now.
   virtual void revoke_ended(LockName name, Mode keep) = 0;
@@ -98,8 +98,8 @@ class RevokeHandler {
 
 using lock::FileLock;  // State lives at the lock server.
 
-// Lets tests and checkers watch what happens to locks. base/task_context.h tells which operation a
-// call belongs to.
+// Lets tests and checkers watch what happens to locks. base/coro/task_context.h tells which
+// operation a call belongs to.
 class LockObserver {
  public:
   // The server has granted the lock. No operation uses it yet.
@@ -199,7 +199,7 @@ class Clerk final : public PinOwner {
   Task<void> wait_for_handler();
   // Destroys the running calls of the handler, before the things that they use are destroyed. Pins
   // that are dropped afterwards trigger nothing. Requires: nothing can resume these calls any more
-  // (TaskScope in base/task.h), as at the end of a process.
+  // (TaskScope in base/coro/task.h), as at the end of a process.
   void abandon_calls();
 
   // Waits for the lock as long as it takes. If it is already held and free of conflict, the pin is
@@ -254,11 +254,11 @@ class Clerk final : public PinOwner {
   // The lock for a program's name. The clerk remembers the name and sends it with each request,
   // until some time after the lock is released.
   LockName program_lock(const lock::ProgramName& name);
-  // Byte ranges of such locks: clerk/ranges.h.
+  // Byte ranges of such locks: clerk/ranges/ranges.h.
   Ranges& ranges();
-  // Byte ranges of the locks of inodes: clerk/file_ranges.h.
+  // Byte ranges of the locks of inodes: clerk/ranges/file_ranges.h.
   FileRanges& file_ranges();
-  // The changes of files that travel with their locks: clerk/deltas.h.
+  // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
   // Whether this exclusive lock is being revoked for a client that takes a delta.
   bool may_transfer(LockName name) const;

@@ -1,13 +1,14 @@
 // A program's hold on a lock, either on the whole lock or on a range of its bytes.
 //
-// Ownership, threads and errors are as for Pin (clerk/clerk.h) and RangePin (clerk/ranges.h).
+// Ownership, threads and errors are as for Pin (clerk/clerk.h) and RangePin
+// (clerk/ranges/ranges.h).
 #pragma once
 
 #include <cstdint>
 #include <optional>
 
 #include "clerk/clerk.h"
-#include "clerk/ranges.h"
+#include "clerk/ranges/ranges.h"
 
 namespace plumeria::clerk {
 

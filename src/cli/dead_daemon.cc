@@ -6,14 +6,14 @@
 #include <cstdlib>
 #include <utility>
 
-#include "base/async.h"
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/security.h"
 #include "fuse/timeouts.h"
 #include "lock/messages.h"
 #include "lock/view.h"
-#include "lockd/term.h"
+#include "lockd/election/term.h"
 #include "os/net/local_sockets.h"
 
 namespace plumeria::cli {

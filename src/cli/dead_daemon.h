@@ -8,7 +8,7 @@
 #include <memory>
 #include <string>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "cli/mount_source.h"
 #include "cli/runtime.h"
 #include "os/process/life_note.h"

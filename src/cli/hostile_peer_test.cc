@@ -12,7 +12,7 @@
 #include <random>
 #include <string>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "clerk/clerk.h"
 #include "disk/remote_disk.h"
 #include "disk/wire.h"

@@ -5,9 +5,9 @@
 #include <optional>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
+#include "base/coro/scoped_executor.h"
 #include "base/number.h"
-#include "base/scoped_executor.h"
 #include "disk/snapshot_view.h"
 #include "fsck/scan/superblocks.h"
 #include "lock/server_end.h"

@@ -2,7 +2,7 @@
 
 #include <cstdlib>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "cli/security.h"
 
 namespace plumeria::cli {

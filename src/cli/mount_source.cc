@@ -5,8 +5,8 @@
 #include <optional>
 #include <utility>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/output/status_report.h"
 #include "cli/pool/pool_source.h"
 #include "cli/store.h"

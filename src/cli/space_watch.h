@@ -11,7 +11,7 @@
 #include <optional>
 #include <string>
 
-#include "base/alarm.h"
+#include "base/coro/alarm.h"
 #include "disk/disk.h"
 #include "disk/space.h"
 

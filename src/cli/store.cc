@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "format/layout.h"
 #include "fsck/scan/superblocks.h"
 #include "lock/server_end.h"

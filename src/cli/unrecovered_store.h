@@ -6,8 +6,8 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "disk/disk.h"
 #include "lockd/server.h"
 

@@ -3,8 +3,8 @@
 #include <absl/strings/str_cat.h>
 
 #include "base/checksum.h"
-#include "base/fault.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 
 namespace plumeria::disk {
 

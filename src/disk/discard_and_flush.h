@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
 #include "disk/disk.h"
 
 namespace plumeria::disk {

@@ -7,7 +7,7 @@
 #include <functional>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/result.h"
 #include "base/world.h"
 

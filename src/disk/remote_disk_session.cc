@@ -1,9 +1,9 @@
 // The sessions of a RemoteDisk: retries, and resending changes to a restarted server, so that each
 // call takes effect exactly once (docs/protocol.md, "Disk sessions").
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "disk/remote_disk_state.h"
 
 namespace plumeria::disk {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/remote_disk.h"
 #include "disk/retained.h"
 #include "disk/wire.h"

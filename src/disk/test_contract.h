@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/disk.h"
 #include "disk/snapshot_view.h"
 #include "disk/write_and_flush.h"

@@ -7,10 +7,10 @@
 #include <optional>
 #include <utility>
 
-#include "base/async.h"
 #include "base/check.h"
-#include "base/limited_log.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/limited_log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "disk/wire.h"
 #include "diskd/operation_rights.h"

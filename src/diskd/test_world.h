@@ -11,8 +11,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
 #include "base/check.h"
+#include "base/coro/async.h"
 #include "base/number.h"
 #include "base/world.h"
 #include "disk/admission.h"

@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
-#include "base/alarm.h"
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/coro/alarm.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 namespace {

@@ -18,14 +18,14 @@
 #include <optional>
 #include <vector>
 
-#include "base/async.h"
+#include "base/containers/number_set.h"
+#include "base/coro/async.h"
+#include "base/coro/shared_sync.h"
 #include "base/number.h"
-#include "base/number_set.h"
-#include "base/shared_sync.h"
 #include "cache/block_cache.h"
 #include "cache/dirty_data.h"
 #include "clerk/clerk.h"
-#include "clerk/deltas.h"
+#include "clerk/locks/deltas.h"
 #include "disk/disk.h"
 #include "format/inode.h"
 #include "format/layout.h"

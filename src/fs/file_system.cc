@@ -1,6 +1,6 @@
 #include "fs/file_system.h"
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 namespace {

@@ -31,8 +31,8 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/time.h"
 #include "clerk/clerk.h"
 

@@ -4,8 +4,8 @@
 
 #include <functional>
 
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/ranged_files.h"
 #include "fs/data/refusals.h"

@@ -8,7 +8,7 @@
 #include <cstdio>
 #include <thread>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "fuse/connection/try_thread.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"

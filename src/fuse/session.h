@@ -19,7 +19,7 @@
 #include <string>
 #include <vector>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "fs/operations.h"
 #include "fuse/cache/kernel_cache.h"
 #include "fuse/connection/connection.h"

@@ -17,8 +17,8 @@
 
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "fs/operations.h"
 
 namespace plumeria::fuse {

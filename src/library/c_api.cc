@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "library/client.h"
 #include "os/loop/library_threads.h"
 #include "os/process/this_process.h"

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/process/this_process.h"
 
 namespace plumeria::library {

@@ -21,10 +21,10 @@
 #include <string>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "clerk/clerk.h"
-#include "clerk/coordinator_list.h"
 #include "clerk/program_pin.h"
+#include "clerk/servers/coordinator_list.h"
 #include "lock/program_name.h"
 #include "os/loop/library_threads.h"
 #include "os/loop/monitor.h"

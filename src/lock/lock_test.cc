@@ -3,7 +3,7 @@
 #include <random>
 
 #include "base/number.h"
-#include "base/test_random.h"
+#include "base/testing/test_random.h"
 #include "lock/lease_clock.h"
 #include "lock/messages.h"
 #include "lock/name.h"

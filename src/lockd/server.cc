@@ -6,18 +6,18 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/alarm.h"
 #include "base/check.h"
-#include "base/log.h"
+#include "base/coro/alarm.h"
+#include "base/log/log.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "lock/messages.h"
 #include "lock/view.h"
-#include "lockd/groups.h"
-#include "lockd/leases.h"
-#include "lockd/members.h"
-#include "lockd/revocations.h"
-#include "lockd/term.h"
+#include "lockd/election/term.h"
+#include "lockd/leases/leases.h"
+#include "lockd/members/groups.h"
+#include "lockd/members/members.h"
+#include "lockd/rights/revocations.h"
 
 namespace plumeria::lockd {
 

@@ -9,7 +9,7 @@
 //             is replayed.
 // Ownership   Borrows the world, the transport, the disk and the recoverer, which outlive it.
 // Threads     Every call comes from the executor.
-// Errors      Those of the disk, and those that lockd/term.h names.
+// Errors      Those of the disk, and those that lockd/election/term.h names.
 #pragma once
 
 #include <cstdint>
@@ -18,9 +18,9 @@
 #include <string>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
 #include "base/rights.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "disk/prober.h"
@@ -28,7 +28,7 @@
 #include "lock/lease.h"
 #include "lock/store_history.h"
 #include "lock/view.h"
-#include "lockd/listing.h"
+#include "lockd/table/listing.h"
 #include "net/transport.h"
 #include "stats/death.h"
 

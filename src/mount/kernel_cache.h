@@ -21,8 +21,8 @@
 
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/number.h"
-#include "base/task.h"
 #include "base/time.h"
 #include "fs/operations.h"
 #include "fs/upcalls.h"

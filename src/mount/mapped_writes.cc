@@ -5,9 +5,9 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::mount {
 

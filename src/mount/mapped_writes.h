@@ -26,7 +26,7 @@
 #include <set>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "fs/file_system.h"
 
 namespace plumeria::mount {

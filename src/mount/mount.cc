@@ -7,11 +7,11 @@
 #include <set>
 
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "cache/block_cache.h"
-#include "clerk/file_ranges.h"
+#include "clerk/ranges/file_ranges.h"
 #include "disk/restore_mark.h"
 #include "fs/file_system.h"
 #include "fsck/scan/superblocks.h"

@@ -30,8 +30,8 @@
 #include <string>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "clerk/clerk.h"
 #include "disk/disk.h"

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::mount {
 

@@ -16,7 +16,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "fs/file_system.h"
 #include "fs/operations.h"
 #include "mount/kernel_cache.h"

@@ -9,8 +9,8 @@
 #include <functional>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "clerk/clerk.h"
 #include "disk/disk.h"

@@ -13,7 +13,7 @@
 #include <list>
 #include <utility>
 
-#include "base/alarm.h"
+#include "base/coro/alarm.h"
 #include "disk/disk.h"
 #include "disk/prober.h"
 #include "disk/restore_mark.h"

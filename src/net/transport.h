@@ -21,9 +21,9 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/coro/task.h"
 #include "base/result.h"
 #include "base/rights.h"
-#include "base/task.h"
 
 namespace plumeria::net {
 

@@ -8,11 +8,11 @@
 #include <tuple>
 #include <utility>
 
-#include "base/async.h"
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/async.h"
+#include "base/coro/run_all.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "format/block.h"
 #include "format/log_record.h"
 #include "wal/log_reader.h"

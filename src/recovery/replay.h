@@ -26,8 +26,8 @@
 #include <vector>
 
 #include "base/bytes.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/block.h"

@@ -5,8 +5,8 @@
 
 #include <map>
 
-#include "base/fault.h"
-#include "base/test_random.h"
+#include "base/testing/fault.h"
+#include "base/testing/test_random.h"
 #include "format/log_record.h"
 #include "wal/log.h"
 #include "wal/log_reader.h"

@@ -6,14 +6,14 @@
 #include <utility>
 #include <vector>
 
-#include "base/alarm.h"
-#include "base/async.h"
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "base/number.h"
-#include "lockd/election.h"
-#include "lockd/term.h"
+#include "base/testing/fault.h"
+#include "lockd/election/election.h"
+#include "lockd/election/term.h"
 #include "serve/ballot/challenger.h"
 #include "serve/ballot/incumbent.h"
 #include "serve/replayer.h"

@@ -16,13 +16,13 @@
 #include <optional>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/geometry.h"
 #include "lock/ballot.h"
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "lockd/server.h"
 #include "net/transport.h"
 #include "serve/server.h"

@@ -6,14 +6,14 @@
 #include <array>
 #include <utility>
 
-#include "base/alarm.h"
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "disk/prober.h"
 #include "lock/messages.h"
-#include "lockd/election.h"
-#include "lockd/term.h"
+#include "lockd/election/election.h"
+#include "lockd/election/term.h"
 #include "serve/ballot/voter.h"
 #include "serve/candidate.h"
 #include "serve/vacancy_watch.h"

@@ -14,7 +14,7 @@
 #include <optional>
 #include <string>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "lock/ballot.h"

@@ -11,9 +11,9 @@
 #include <cstdint>
 #include <string>
 
-#include "base/async.h"
+#include "base/coro/async.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/geometry.h"

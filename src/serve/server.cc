@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "disk/restore_mark.h"
 #include "diskd/server.h"
 #include "lock/server_end.h"

@@ -12,7 +12,7 @@
 
 #include "base/time.h"
 #include "lock/lease.h"
-#include "lockd/election.h"
+#include "lockd/election/election.h"
 #include "serve/coordinator_finder.h"
 
 namespace plumeria::serve {

@@ -8,10 +8,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
 #include "base/check.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
 #include "disk/write_and_flush.h"
 #include "format/log_chunk.h"
 #include "wal/log_reader.h"

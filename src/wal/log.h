@@ -26,9 +26,9 @@
 #include <optional>
 #include <utility>
 
+#include "base/coro/task.h"
 #include "base/number.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/log_chunk.h"

@@ -14,8 +14,8 @@
 #include <optional>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "disk/disk.h"
 #include "format/log_chunk.h"
 #include "wal/log.h"

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/test_random.h"
+#include "base/testing/test_random.h"
 #include "wal/log_reader.h"
 #include "wal/test_disk.h"
 

@@ -11,9 +11,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
-#include "base/test_executor.h"
-#include "base/test_random.h"
+#include "base/coro/async.h"
+#include "base/testing/test_executor.h"
+#include "base/testing/test_random.h"
 #include "disk/disk.h"
 
 namespace plumeria::wal {

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/checksum.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
 #include "format/alloc_group.h"
 
 namespace plumeria::wal {

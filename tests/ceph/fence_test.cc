@@ -5,7 +5,7 @@
 // them, as the replay of a log would, and again when all of the victim's writes have ended. A
 // difference is a late write. In every other round the victim stands still from before the fence
 // until after the first reading, like a stopped process.
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "tests/ceph/test_cluster.h"
 
 namespace plumeria::stores {

@@ -13,7 +13,7 @@
 #include <memory>
 #include <string>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/object/object_disk.h"
 #include "store/rados/ceph_client.h"
 #include "store/rados/rados_store.h"

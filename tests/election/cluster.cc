@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/checksum.h"
-#include "clerk/coordinator_list.h"
+#include "clerk/servers/coordinator_list.h"
 #include "wal/log.h"
 
 namespace plumeria::election_test {

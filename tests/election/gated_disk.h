@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/number.h"
 #include "disk/disk.h"
 #include "format/layout.h"

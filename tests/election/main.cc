@@ -4,8 +4,8 @@
 #include <cstdio>
 #include <string_view>
 
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
 
 int main(int argc, char** argv) {
   using namespace plumeria;

@@ -21,7 +21,7 @@ function(fuzz_object source out)
 endfunction()
 
 set(fuzz_objects)
-foreach(source base/bytes base/check base/checksum base/no_fault base/log base/result disk/admission disk/wire
+foreach(source base/bytes base/check base/checksum base/testing/no_fault base/log/log base/result disk/admission disk/wire
     cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
     os/net/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock

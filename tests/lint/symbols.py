@@ -28,9 +28,9 @@ WORLDLY = re.compile(
 # What programs may use besides, by the beginning of DIRECTORY/FILE.
 ALLOWED = [
     ("library/", r"getenv|__errno_location"),
-    # How a shared object finds its thread's frames (base/frame_pool.h).
+    # How a shared object finds its thread's frames (base/coro/frame_pool.h).
     ("library/", r"__tls_get_addr"),
-    # How plumeria-scale measures the coordinator's memory (base/heap_size.h).
+    # How plumeria-scale measures the coordinator's memory (base/testing/heap_size.h).
     ("sim/", r"mallinfo2"),
     # It reads its arguments and environment, prints, and exits.
     ("cli/", r"getenv|__errno_location|strerror|isspace|localeconv|strtold|v?snprintf|"

@@ -6,7 +6,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
-#include "base/fault.h"
+#include "base/testing/fault.h"
 
 namespace plumeria::lock_test {
 

@@ -14,9 +14,9 @@
 #include <string>
 #include <vector>
 
-#include "clerk/clerk_core.h"
+#include "clerk/locks/clerk_core.h"
 #include "lock/messages.h"
-#include "lockd/lock_table.h"
+#include "lockd/table/lock_table.h"
 
 namespace plumeria::lock_test {
 

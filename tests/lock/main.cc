@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "flags.h"
 #include "tests/transcript/transcript.h"
 

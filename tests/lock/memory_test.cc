@@ -2,10 +2,10 @@
 #include <absl/strings/str_cat.h>
 #include <gtest/gtest.h>
 
-#include "base/heap_size.h"
-#include "clerk/lock_servers.h"
-#include "clerk/range_core.h"
-#include "lockd/groups.h"
+#include "base/testing/heap_size.h"
+#include "clerk/ranges/range_core.h"
+#include "clerk/servers/lock_servers.h"
+#include "lockd/members/groups.h"
 #include "service_fixture.h"
 
 namespace plumeria::lock_test::memory_test {

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
-#include "base/test_random.h"
+#include "base/testing/fault.h"
+#include "base/testing/test_random.h"
 #include "core_world.h"
 #include "flags.h"
 

@@ -9,12 +9,12 @@
 #include <map>
 
 #include "base/check.h"
-#include "base/fault.h"
 #include "base/number.h"
-#include "base/test_random.h"
-#include "clerk/range_core.h"
+#include "base/testing/fault.h"
+#include "base/testing/test_random.h"
+#include "clerk/ranges/range_core.h"
 #include "flags.h"
-#include "lockd/lock_table.h"
+#include "lockd/table/lock_table.h"
 
 namespace plumeria::lock_test::range_test {
 namespace {

@@ -10,10 +10,10 @@
 #include <deque>
 #include <functional>
 
-#include "base/async.h"
 #include "base/check.h"
+#include "base/coro/async.h"
 #include "base/number.h"
-#include "lockd/lock_table.h"
+#include "lockd/table/lock_table.h"
 #include "os/net/asio_transport.h"
 
 namespace plumeria::lock_test::revocation_benchmark {

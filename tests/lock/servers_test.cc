@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <array>
 
-#include "base/async.h"
-#include "base/fault.h"
+#include "base/coro/async.h"
 #include "base/number.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "lock/layout.h"
-#include "lockd/groups.h"
+#include "lockd/members/groups.h"
 #include "service_fixture.h"
 
 namespace plumeria::lock_test::servers_test {

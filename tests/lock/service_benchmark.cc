@@ -12,11 +12,11 @@
 #include <filesystem>
 #include <optional>
 
-#include "base/async.h"
 #include "base/check.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "clerk/clerk.h"
-#include "clerk/ranges.h"
+#include "clerk/ranges/ranges.h"
 #include "lockd/server.h"
 #include "os/loop/real_world.h"
 #include "os/net/asio_transport.h"

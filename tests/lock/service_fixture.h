@@ -6,7 +6,7 @@
 #include <functional>
 #include <memory>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "service_world.h"
 

@@ -3,7 +3,7 @@
 
 #include <cstdio>
 
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "flags.h"
 #include "service_fixture.h"
 

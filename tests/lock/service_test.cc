@@ -1,10 +1,10 @@
 // The lock server and its clerks as they run in production, on simulated machines.
 #include <gtest/gtest.h>
 
-#include "base/async.h"
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "lock/view.h"
 #include "service_fixture.h"
 

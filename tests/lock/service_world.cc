@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "base/async.h"
-#include "base/fault.h"
+#include "base/coro/async.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "lock/view.h"
 
 namespace plumeria::lock_test {

@@ -14,8 +14,8 @@
 
 #include "clerk/clerk.h"
 #include "clerk/program_pin.h"
-#include "clerk/ranges.h"
-#include "lockd/member.h"
+#include "clerk/ranges/ranges.h"
+#include "lockd/members/member.h"
 #include "lockd/server.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"

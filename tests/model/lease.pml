@@ -1,5 +1,5 @@
 /* Leases, the fence and recovery (docs/protocol.md, "Leases", "The view", "Fence";
- * lockd/lease_table.cc, Leases::bury, clerk/lease_keeper.h, disk/admission.h).
+ * lockd/leases/lease_table.cc, Leases::bury, clerk/lease/lease_keeper.h, disk/admission.h).
  *
  * Two clerks want one lock, exclusively, MODS times each, and change the block that it covers. A
  * change is a record in the clerk's log, then the block in its place. Clerk 0 can stop for as long

@@ -1,6 +1,6 @@
 /* The conversation about one lock: request, grant, revoke, downgrade, release, and what is repeated
- * (docs/protocol.md, "Sequence numbers" to "States of a lock at the clerk"; lockd/lock_table.cc and
- * clerk/clerk_core.cc, whose functions the inlines are named after).
+ * (docs/protocol.md, "Sequence numbers" to "States of a lock at the clerk"; lockd/table/lock_table.cc and
+ * clerk/locks/clerk_core.cc, whose functions the inlines are named after).
  *
  * CLERKS clerks make local operations, clerk 0 OPS and the others OPS_OF_OTHERS, one at a time;
  * every one is shared or exclusive, as it pleases. An exclusive one changes the data, which the
@@ -83,7 +83,7 @@ bool loaded[CLERKS];
 hidden byte i, j, k, m, head;
 hidden byte yes;
 
-/* ---- The server: lockd/lock_table.cc ---- */
+/* ---- The server: lockd/table/lock_table.cc ---- */
 
 #ifdef FAULT_IN_TRANSITION_IGNORED
 #define MODE_THAT_COUNTS(c) (hkeep[c] < hmode[c] -> hkeep[c] : hmode[c])
@@ -221,7 +221,7 @@ inline server_release(c, s, kept) {
   fi
 }
 
-/* ---- The clerk: clerk/clerk_core.cc ---- */
+/* ---- The clerk: clerk/locks/clerk_core.cc ---- */
 
 #define GOING(c) (stage[c] == DRAINING || stage[c] == GIVING_UP)
 #define CAN_PIN(c, mode) (held[c] >= (mode) && (!GOING(c) || keep[c] >= (mode)))

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 
 namespace plumeria::fake {
 

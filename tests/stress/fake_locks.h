@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "clerk/clerk.h"
 #include "mount/kernel_cache.h"
 

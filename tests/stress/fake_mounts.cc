@@ -12,7 +12,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fuse/session.h"
 #include "tests/stress/fake_fs.h"
 

@@ -1,9 +1,9 @@
 // Linked to the product to make plumeria-planted: the same program, in which the fault that
-// PLUMERIA_FAULT names (base/fault.h) is planted before main().
+// PLUMERIA_FAULT names (base/testing/fault.h) is planted before main().
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/fault.h"
+#include "base/testing/fault.h"
 
 namespace {
 

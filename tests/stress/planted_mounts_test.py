@@ -3,7 +3,7 @@
 plumeria-coherence-stress, which finds nothing in a run of the same length without the fault.
 
 Environment, besides that of real_mounts_test.py: PLUMERIA_STRESS_FAULT (its name in
-src/base/fault.h; PLUMERIA is plumeria-planted).
+src/base/testing/fault.h; PLUMERIA is plumeria-planted).
 """
 import os
 import re

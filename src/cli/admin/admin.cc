@@ -8,9 +8,9 @@
 #include <memory>
 #include <utility>
 
-#include "base/async.h"
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/admin/contact.h"
 #include "cli/output/snapshot_report.h"
 #include "cli/security.h"

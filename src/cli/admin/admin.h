@@ -43,10 +43,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/limited_log.h"
+#include "base/coro/task.h"
+#include "base/log/limited_log.h"
 #include "base/result.h"
 #include "base/rights.h"
-#include "base/task.h"
 #include "base/time.h"
 #include "cli/runtime.h"
 #include "net/transport.h"

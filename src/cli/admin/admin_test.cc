@@ -5,7 +5,7 @@
 #include <thread>
 
 #include "cli/output/lock_report.h"
-#include "lockd/groups.h"
+#include "lockd/members/groups.h"
 
 namespace plumeria::cli {
 namespace {

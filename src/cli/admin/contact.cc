@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 
 namespace plumeria::cli {
 namespace {

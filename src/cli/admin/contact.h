@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "cli/command.h"
 #include "disk/remote_disk.h"

@@ -10,7 +10,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/number.h"
 #include "clerk/clerk.h"
 #include "cli/admin/lock_store.h"

@@ -8,8 +8,8 @@
 #include <optional>
 #include <utility>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/command.h"
 #include "cli/dashboard/overview.h"
@@ -20,7 +20,7 @@
 #include "cli/runtime.h"
 #include "cli/store_reader.h"
 #include "fsck/scan/superblocks.h"
-#include "lockd/term.h"
+#include "lockd/election/term.h"
 #include "os/http/executor_call.h"
 #include "os/http/http_server.h"
 #include "os/process/this_process.h"

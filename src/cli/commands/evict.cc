@@ -6,7 +6,7 @@
 #include <memory>
 #include <optional>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/admin/admin.h"
 #include "cli/admin/lock_store.h"
 #include "cli/command.h"

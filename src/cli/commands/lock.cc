@@ -7,8 +7,8 @@
 #include <memory>
 #include <optional>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "clerk/clerk.h"
 #include "clerk/program_pin.h"

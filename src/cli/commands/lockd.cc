@@ -3,8 +3,8 @@
 
 #include <memory>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/admin/admin.h"
 #include "cli/admin/contact.h"
 #include "cli/admin/lock_store.h"
@@ -18,7 +18,7 @@
 #include "cli/pool/pool_lockd.h"
 #include "cli/runtime.h"
 #include "cli/security.h"
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "os/net/asio_transport.h"
 #include "os/process/this_process.h"
 

@@ -11,8 +11,8 @@
 #include <memory>
 #include <optional>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/admin/admin.h"
 #include "cli/admin/contact.h"
 #include "cli/admin/snapshot_place.h"

@@ -6,8 +6,8 @@
 #include <cstdlib>
 #include <memory>
 
-#include "base/async.h"
-#include "base/log.h"
+#include "base/coro/async.h"
+#include "base/log/log.h"
 #include "cli/admin/admin.h"
 #include "cli/admin/revocation.h"
 #include "cli/command.h"

@@ -4,7 +4,7 @@
 #include <memory>
 #include <optional>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/command.h"
 #include "cli/observe/cluster_watcher.h"
 #include "cli/observe/stats_json.h"

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "disk/space.h"
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "mount/mount.h"
 #include "serve/server.h"
 #include "stats/activity.h"

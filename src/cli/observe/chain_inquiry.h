@@ -11,8 +11,8 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "stats/wait_chain.h"
 

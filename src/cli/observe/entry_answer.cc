@@ -7,7 +7,7 @@
 #include <string>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/number.h"
 #include "cli/observe/json_fields.h"
 

@@ -7,7 +7,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "base/world.h"
 #include "mount/mount.h"
 

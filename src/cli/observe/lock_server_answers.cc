@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/observe/stats_json.h"
 
 namespace plumeria::cli {

@@ -15,7 +15,7 @@
 
 #include "base/world.h"
 #include "cli/admin/admin.h"
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "lockd/server.h"
 #include "serve/server.h"
 #include "stats/cluster_view.h"

@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/admin/admin.h"
 #include "cli/observe/stats_json.h"
 #include "cli/security.h"

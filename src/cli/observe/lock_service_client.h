@@ -16,9 +16,9 @@
 #include <optional>
 #include <string>
 
-#include "base/alarm.h"
+#include "base/coro/alarm.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "cli/mount_source.h"
 #include "cli/runtime.h"
 #include "os/net/asio_transport.h"

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/observe/chain_inquiry.h"
 #include "cli/observe/entry_answer.h"
 #include "cli/observe/stats_json.h"

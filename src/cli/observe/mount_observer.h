@@ -22,8 +22,8 @@
 #include <optional>
 #include <string>
 
-#include "base/alarm.h"
-#include "base/task.h"
+#include "base/coro/alarm.h"
+#include "base/coro/task.h"
 #include "clerk/monitor.h"
 #include "cli/admin/admin.h"
 #include "cli/mount_source.h"

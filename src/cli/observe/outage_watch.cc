@@ -2,7 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "cli/observe/stats_json.h"
 
 namespace plumeria::cli {

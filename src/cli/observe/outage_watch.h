@@ -9,7 +9,7 @@
 #include <optional>
 #include <string>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "base/world.h"
 #include "cli/mount_source.h"
 #include "cli/observe/lock_service_client.h"

@@ -5,7 +5,7 @@
 #include <optional>
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 
 namespace plumeria::cli {
 

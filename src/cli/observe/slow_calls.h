@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "base/alarm.h"
-#include "base/task.h"
+#include "base/coro/alarm.h"
+#include "base/coro/task.h"
 #include "base/world.h"
 #include "cli/observe/mount_figures_source.h"
 #include "stats/wait_chain.h"

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/result.h"
-#include "lockd/listing.h"
+#include "lockd/table/listing.h"
 
 namespace plumeria::cli {
 

@@ -12,8 +12,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "format/block.h"

@@ -9,7 +9,7 @@
 #include "disk/remote_disk.h"
 #include "disk/space.h"
 #include "format/superblock.h"
-#include "lockd/member.h"
+#include "lockd/members/member.h"
 #include "mount/mount.h"
 #include "serve/server.h"
 #include "store/directory/directory_store.h"

@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "cli/pool/ceph_access.h"
 
 namespace plumeria::cli {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "cli/admin/admin.h"
 #include "cli/metrics/metrics_endpoint.h"
 #include "cli/observe/json_fields.h"

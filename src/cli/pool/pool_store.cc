@@ -2,7 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "cli/pool/ceph_access.h"
 #include "disk/restore_mark.h"
 #include "fsck/scan/superblocks.h"

@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cli/runtime.h"
 #include "disk/object/object_disk.h"
 #include "format/superblock.h"

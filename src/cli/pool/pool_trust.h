@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "base/alarm.h"
+#include "base/coro/alarm.h"
 #include "cli/pool/pool_store.h"
 #include "os/net/tls.h"
 

@@ -10,7 +10,7 @@
 #include <map>
 #include <memory>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/object/bound_writer.h"
 #include "disk/object/segment_writer.h"
 

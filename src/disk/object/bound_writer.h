@@ -15,9 +15,9 @@
 #include <memory>
 #include <string>
 
-#include "base/alarm.h"
-#include "base/async.h"
-#include "base/shared_sync.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
+#include "base/coro/shared_sync.h"
 #include "disk/object/control_object.h"
 #include "disk/object/lease_records.h"
 #include "disk/object/snapshot_records.h"

@@ -5,7 +5,7 @@
 #include <set>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 
 namespace plumeria::disk::object {
 namespace {

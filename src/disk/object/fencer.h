@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/shared_sync.h"
+#include "base/coro/shared_sync.h"
 #include "disk/object/lease_records.h"
 
 namespace plumeria::disk::object {

@@ -5,9 +5,9 @@
 #include <charconv>
 #include <utility>
 
-#include "base/fault.h"
+#include "base/coro/run_all.h"
 #include "base/number.h"
-#include "base/run_all.h"
+#include "base/testing/fault.h"
 #include "disk/admission.h"
 #include "disk/object/object_id.h"
 

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {

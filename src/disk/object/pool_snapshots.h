@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "base/shared_sync.h"
+#include "base/coro/shared_sync.h"
 #include "disk/object/lease_records.h"
 #include "disk/object/snapshot_records.h"
 

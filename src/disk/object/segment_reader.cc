@@ -8,8 +8,8 @@
 #include <map>
 #include <utility>
 
-#include "base/async.h"
-#include "base/run_all.h"
+#include "base/coro/async.h"
+#include "base/coro/run_all.h"
 #include "format/layout.h"
 
 namespace plumeria::disk::object {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coro/run_all.h"
 #include "base/number.h"
-#include "base/run_all.h"
 #include "format/layout.h"
 
 namespace plumeria::disk::object {

@@ -15,7 +15,7 @@
 #include <cstdint>
 #include <map>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/object/bound_writer.h"
 #include "disk/object/segment_reader.h"
 #include "disk/object/write_joiner.h"

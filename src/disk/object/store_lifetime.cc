@@ -5,8 +5,8 @@
 #include <set>
 #include <utility>
 
-#include "base/log.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/log/log.h"
 #include "disk/object/lease_records.h"
 #include "disk/object/object_id.h"
 #include "disk/object/snapshot_records.h"

@@ -9,8 +9,8 @@
 //            stopped.
 #pragma once
 
-#include "base/alarm.h"
-#include "base/async.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
 #include "disk/object/object_store.h"
 
 namespace plumeria::disk::object {

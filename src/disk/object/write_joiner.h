@@ -10,7 +10,7 @@
 #include <map>
 #include <memory>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/object/object_id.h"
 #include "disk/object/object_store.h"
 

@@ -7,8 +7,8 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
 #include "disk/discard_and_flush.h"
 #include "format/directory.h"
 #include "format/layout.h"

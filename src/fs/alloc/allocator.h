@@ -31,7 +31,7 @@
 #include <set>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "format/alloc_group.h"
 #include "fs/alloc/freed_blocks.h"
 #include "fs/core.h"

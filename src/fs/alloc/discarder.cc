@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "disk/space.h"
 #include "fs/alloc/stored_alloc_groups.h"
 

@@ -3,7 +3,7 @@
 #include <optional>
 #include <utility>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "disk/space.h"
 
 namespace plumeria::fs {

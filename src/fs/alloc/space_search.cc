@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "base/alarm.h"
-#include "base/rare.h"
+#include "base/coro/alarm.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 namespace {

@@ -6,9 +6,9 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "disk/write_and_flush.h"
 #include "fs/alloc/allocator.h"
 #include "fs/data/data_cache.h"

@@ -4,8 +4,8 @@
 #include <cstring>
 #include <utility>
 
-#include "base/rare.h"
-#include "clerk/file_ranges.h"
+#include "base/testing/rare.h"
+#include "clerk/ranges/file_ranges.h"
 #include "fs/data/data.h"
 #include "fs/data/data_steps.h"
 

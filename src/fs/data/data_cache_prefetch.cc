@@ -4,7 +4,7 @@
 #include <cstring>
 #include <utility>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "fs/data/data_cache.h"
 
 namespace plumeria::fs {

@@ -1,6 +1,6 @@
 #include "fs/data/data_holds.h"
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 

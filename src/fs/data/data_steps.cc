@@ -1,7 +1,7 @@
 #include "fs/data/data_steps.h"
 
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/namespace/orphans.h"
 
 namespace plumeria::fs {

@@ -1,7 +1,7 @@
 #include "fs/data/deltas.h"
 
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/data/data.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/fallocate.h"

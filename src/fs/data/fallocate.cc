@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "fs/alloc/allocator.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/data_steps.h"

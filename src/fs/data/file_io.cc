@@ -7,7 +7,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "disk/lacking.h"
 #include "fs/data/data.h"
 #include "fs/data/data_steps.h"

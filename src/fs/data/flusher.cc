@@ -3,9 +3,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/fault.h"
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/data/data.h"
 
 namespace plumeria::fs {

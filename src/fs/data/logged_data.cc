@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "format/layout.h"
 
 namespace plumeria::fs {

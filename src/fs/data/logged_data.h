@@ -12,7 +12,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "format/log_record.h"
 #include "fs/core.h"
 

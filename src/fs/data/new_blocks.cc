@@ -1,7 +1,7 @@
 #include "fs/data/new_blocks.h"
 
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/testing/rare.h"
 #include "disk/write_and_flush.h"
 #include "fs/data/data_steps.h"
 

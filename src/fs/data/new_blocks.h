@@ -8,7 +8,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "cache/dirty_data.h"
 #include "fs/core.h"
 

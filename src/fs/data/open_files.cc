@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fs/data/ranged_files.h"
 
 namespace plumeria::fs {

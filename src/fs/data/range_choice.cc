@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 namespace {

@@ -5,10 +5,10 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
-#include "clerk/file_ranges.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
+#include "clerk/ranges/file_ranges.h"
 #include "fs/data/data.h"
 #include "fs/data/data_steps.h"
 #include "fs/data/refusals.h"

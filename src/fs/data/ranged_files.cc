@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/data_steps.h"
 

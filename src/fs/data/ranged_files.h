@@ -14,7 +14,7 @@
 #include <map>
 #include <memory>
 
-#include "clerk/file_ranges.h"
+#include "clerk/ranges/file_ranges.h"
 #include "fs/core.h"
 #include "fs/data/lost_data.h"
 #include "fs/data/range_choice.h"

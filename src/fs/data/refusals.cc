@@ -4,8 +4,8 @@
 
 #include <functional>
 
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
 #include "fs/data/deltas.h"
 
 namespace plumeria::fs {

@@ -3,8 +3,8 @@
 #include <vector>
 
 #include "base/check.h"
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/data/deltas.h"
 
 namespace plumeria::fs {

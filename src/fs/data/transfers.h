@@ -12,7 +12,7 @@
 #include <cstddef>
 #include <set>
 
-#include "clerk/deltas.h"
+#include "clerk/locks/deltas.h"
 #include "fs/alloc/free_space.h"
 #include "fs/core.h"
 #include "fs/data/write_back.h"

@@ -6,10 +6,10 @@
 #include <utility>
 #include <vector>
 
-#include "base/fault.h"
-#include "base/log.h"
-#include "base/rare.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/log/log.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/data/data.h"
 #include "fs/data/data_cache.h"
 #include "fs/data/deltas.h"

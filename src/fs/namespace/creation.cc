@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <cstring>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "fs/namespace/directory.h"
 #include "fs/namespace/names.h"
 #include "fs/xattr/permissions.h"

@@ -2,8 +2,8 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
 
 namespace plumeria::fs {
 namespace {

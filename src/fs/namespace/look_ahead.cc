@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "fs/data/data_cache.h"
 
 namespace plumeria::fs {

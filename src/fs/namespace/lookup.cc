@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <optional>
 
-#include "base/fault.h"
-#include "base/rare.h"
+#include "base/testing/fault.h"
+#include "base/testing/rare.h"
 #include "fs/namespace/names.h"
 #include "fs/namespace/offsets.h"
 

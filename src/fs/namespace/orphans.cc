@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/log.h"
-#include "base/rare.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
 #include "format/log_record.h"
 #include "fs/alloc/allocator.h"
 #include "fs/namespace/directory.h"

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "fs/data/data.h"
 #include "fs/namespace/directory.h"
 

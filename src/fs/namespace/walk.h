@@ -26,7 +26,7 @@
 #include <span>
 #include <vector>
 
-#include "base/number_set.h"
+#include "base/containers/number_set.h"
 #include "base/time.h"
 #include "fs/operations.h"
 #include "lock/name.h"

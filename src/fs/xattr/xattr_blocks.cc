@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/rare.h"
+#include "base/testing/rare.h"
 #include "format/directory.h"
 
 namespace plumeria::fs {

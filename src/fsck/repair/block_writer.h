@@ -13,8 +13,8 @@
 #include <map>
 
 #include "base/bytes.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "disk/disk.h"
 #include "format/block.h"
 #include "format/geometry.h"

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "fsck/repair/directory_tree.h"
 #include "fsck/repair/salvage_table.h"
 #include "fsck/scan/store_reader.h"

@@ -35,8 +35,8 @@
 
 #include <cstdint>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "fsck/repair/repair_report.h"

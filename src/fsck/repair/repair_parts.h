@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "fsck/repair/block_writer.h"
 #include "fsck/repair/repair_report.h"

@@ -22,7 +22,7 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "format/alloc_group.h"
 #include "format/block.h"
 #include "format/inode.h"

@@ -8,11 +8,11 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "lock/lease_clock.h"
-#include "lockd/beat.h"
-#include "lockd/election.h"
-#include "lockd/term.h"
+#include "lockd/election/beat.h"
+#include "lockd/election/election.h"
+#include "lockd/election/term.h"
 
 namespace plumeria::fsck {
 namespace {

@@ -17,8 +17,8 @@
 #include <memory>
 #include <string>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "lock/view.h"

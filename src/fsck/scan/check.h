@@ -21,8 +21,8 @@
 #include <string>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "disk/disk.h"
 #include "fsck/scan/observer.h"

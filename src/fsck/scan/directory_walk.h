@@ -5,7 +5,7 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "format/block.h"
 #include "fsck/scan/store_reader.h"
 

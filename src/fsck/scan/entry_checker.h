@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/bytes.h"
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "format/directory.h"
 #include "fsck/scan/directory_walk.h"
 #include "fsck/scan/findings.h"

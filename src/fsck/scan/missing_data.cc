@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
 #include "disk/object/object_id.h"
 #include "disk/restore_mark.h"
 #include "disk/snapshot_view.h"

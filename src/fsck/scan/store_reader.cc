@@ -4,7 +4,7 @@
 #include <set>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 
 namespace plumeria::fsck {
 namespace {

@@ -1,6 +1,6 @@
 #include "fsck/scan/superblocks.h"
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "fsck/scan/flipped_bit.h"
 
 namespace plumeria::fsck {

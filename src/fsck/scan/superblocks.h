@@ -7,7 +7,7 @@
 
 #include <vector>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "disk/disk.h"
 #include "format/superblock.h"
 

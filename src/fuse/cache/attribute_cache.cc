@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

@@ -8,7 +8,7 @@
 
 #include <vector>
 
-#include "base/number_set.h"
+#include "base/containers/number_set.h"
 #include "fuse/cache/kernel_state.h"
 
 namespace plumeria::fuse {

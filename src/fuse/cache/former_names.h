@@ -12,7 +12,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/number_set.h"
+#include "base/containers/number_set.h"
 #include "fuse/cache/kernel_state.h"
 
 namespace plumeria::fuse {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fuse/connection/thread_state.h"
 
 namespace plumeria::fuse {

@@ -4,8 +4,8 @@
 
 #include <cerrno>
 
-#include "base/fault.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

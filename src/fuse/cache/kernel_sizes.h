@@ -8,8 +8,8 @@
 #include <map>
 #include <optional>
 
-#include "base/number_set.h"
-#include "base/packed_map.h"
+#include "base/containers/number_set.h"
+#include "base/containers/packed_map.h"
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/policy/size_belief.h"
 #include "fuse/cache/reloader.h"

@@ -9,7 +9,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/number_set.h"
+#include "base/containers/number_set.h"
 #include "fuse/cache/page_cache.h"
 #include "mount/kernel_cache.h"
 

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "base/fault.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
+#include "base/testing/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

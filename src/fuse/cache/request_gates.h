@@ -14,8 +14,8 @@
 #include <type_traits>
 #include <vector>
 
-#include "base/async.h"
-#include "base/packed_map.h"
+#include "base/containers/packed_map.h"
+#include "base/coro/async.h"
 #include "fuse/cache/kernel_state.h"
 #include "fuse/cache/policy/page_gate.h"
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

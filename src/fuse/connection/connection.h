@@ -12,7 +12,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "fuse/connection/device.h"
 #include "fuse/connection/replies.h"
 #include "fuse/connection/request.h"

@@ -7,7 +7,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "fuse/connection/call_kinds.h"
 #include "fuse/connection/errno.h"

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "fuse/connection/thread_state.h"
 #include "fuse/connection/try_thread.h"
 #include "fuse/timeouts.h"

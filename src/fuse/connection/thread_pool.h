@@ -22,8 +22,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/alarm.h"
-#include "base/async.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::fuse {

@@ -9,7 +9,7 @@
 #include <map>
 #include <tuple>
 
-#include "base/task.h"
+#include "base/coro/task.h"
 #include "fuse/connection/encode.h"
 #include "fuse/connection/replies.h"
 #include "fuse/handlers/attribute_requests.h"

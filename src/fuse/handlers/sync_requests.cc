@@ -5,7 +5,7 @@
 #include <cerrno>
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 
 namespace plumeria::fuse {
 

@@ -13,8 +13,8 @@
 #include <memory>
 #include <type_traits>
 
-#include "base/alarm.h"
-#include "base/async.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
 #include "fuse/snapshots/snapshot_store.h"
 
 namespace plumeria::fuse {

@@ -7,8 +7,8 @@
 #include <memory>
 #include <vector>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "disk/disk.h"
 #include "fs/operations.h"
 

@@ -6,8 +6,8 @@
 #include <optional>
 #include <set>
 
-#include "base/async.h"
-#include "base/test_executor.h"
+#include "base/coro/async.h"
+#include "base/testing/test_executor.h"
 #include "fuse/snapshots/snapshot_store.h"
 
 namespace plumeria::fuse {

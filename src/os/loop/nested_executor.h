@@ -29,8 +29,8 @@
 #include <type_traits>
 #include <utility>
 
-#include "base/async.h"
-#include "base/task.h"
+#include "base/coro/async.h"
+#include "base/coro/task.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::os {

@@ -25,9 +25,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/world.h"
 #include "os/loop/spin_policy.h"
 

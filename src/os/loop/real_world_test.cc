@@ -6,7 +6,7 @@
 
 #include <thread>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 
 namespace plumeria::os {
 namespace {

@@ -19,8 +19,8 @@
 #include <vector>
 
 #include "base/check.h"
-#include "base/limited_log.h"
-#include "base/log.h"
+#include "base/log/limited_log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "os/net/connection.h"
 #include "os/net/peer_user.h"

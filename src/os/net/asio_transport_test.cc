@@ -13,8 +13,8 @@
 #include <filesystem>
 #include <mutex>
 
-#include "base/limited_log.h"
-#include "base/log.h"
+#include "base/log/limited_log.h"
+#include "base/log/log.h"
 #include "os/net/frame.h"
 
 namespace plumeria::os {

@@ -18,7 +18,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/loop/library_threads.h"
 
 namespace plumeria::os {

@@ -17,7 +17,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/file/host_path.h"
 #include "os/net/pem.h"
 

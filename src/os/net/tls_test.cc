@@ -11,7 +11,7 @@
 #include <functional>
 #include <mutex>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/net/asio_transport.h"
 #include "os/net/certificates.h"
 

@@ -26,7 +26,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/file/host_file.h"
 
 namespace plumeria::os {

@@ -9,7 +9,7 @@
 #include <ctime>
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 
 namespace plumeria::os {
 namespace {

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/log.h"
-#include "base/rare.h"
-#include "lockd/election.h"
+#include "base/log/log.h"
+#include "base/testing/rare.h"
+#include "lockd/election/election.h"
 
 namespace plumeria::serve {
 namespace {

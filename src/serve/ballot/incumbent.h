@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "serve/ballot/electorate.h"
 #include "serve/candidate.h"
 

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "base/alarm.h"
-#include "base/async.h"
+#include "base/coro/alarm.h"
+#include "base/coro/async.h"
 #include "lock/ballot.h"
 #include "net/transport.h"
 

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "base/number.h"
 #include "os/loop/real_world.h"
 #include "store/directory/overflow_files.h"

@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "base/check.h"
-#include "base/log.h"
-#include "base/run_all.h"
+#include "base/coro/run_all.h"
+#include "base/log/log.h"
 #include "disk/lacking.h"
 #include "store/directory/directory_store_state.h"
 

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "base/number.h"
 #include "store/directory/ballast.h"
 #include "store/directory/control_files.h"

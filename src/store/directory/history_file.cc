@@ -10,7 +10,7 @@
 #include <set>
 
 #include "base/checksum.h"
-#include "base/log.h"
+#include "base/log/log.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::stores {

@@ -1,4 +1,4 @@
-// A SharedSync (base/shared_sync.h) for each of many keys: callers that sync the same file or
+// A SharedSync (base/coro/shared_sync.h) for each of many keys: callers that sync the same file or
 // directory concurrently share the work.
 //
 // Memory      None for a key that is not being synced.
@@ -8,7 +8,7 @@
 #include <functional>
 #include <map>
 
-#include "base/shared_sync.h"
+#include "base/coro/shared_sync.h"
 
 namespace plumeria::stores {
 

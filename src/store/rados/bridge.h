@@ -14,7 +14,7 @@
 #include <type_traits>
 #include <utility>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "os/loop/real_world.h"
 
 namespace plumeria::stores {

@@ -5,7 +5,7 @@
 
 #include <utility>
 
-#include "base/log.h"
+#include "base/log/log.h"
 #include "store/rados/monitor_requests.h"
 
 namespace plumeria::stores {

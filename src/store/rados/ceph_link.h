@@ -16,7 +16,7 @@
 #include <set>
 #include <string>
 
-#include "base/alarm.h"
+#include "base/coro/alarm.h"
 #include "os/net/transfer_meter.h"
 #include "store/rados/bridge.h"
 #include "store/rados/ceph_client.h"

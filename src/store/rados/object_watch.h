@@ -12,7 +12,7 @@
 #include <optional>
 #include <string>
 
-#include "base/async.h"
+#include "base/coro/async.h"
 #include "disk/object/object_store.h"
 #include "store/rados/ceph_link.h"
 

@@ -11,8 +11,8 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "base/run_all.h"
-#include "base/shared_sync.h"
+#include "base/coro/run_all.h"
+#include "base/coro/shared_sync.h"
 #include "store/rados/ceph_link.h"
 #include "store/rados/group_names.h"
 #include "store/rados/monitor_requests.h"

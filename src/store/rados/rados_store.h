@@ -13,8 +13,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/coro/task.h"
 #include "base/result.h"
-#include "base/task.h"
 #include "base/time.h"
 #include "disk/object/object_store.h"
 #include "os/file/host_file.h"

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """A damaged store must give either the right answer or an error that names the damage.
 
-The simulator checks this hundreds of times for each kind of block (sim/scenarios/damage_test.cc).
-Here it goes through a real directory, fsck, a mount and the kernel, and the store's own files are
-damaged too.
+The simulator checks this hundreds of times for each kind of block
+(sim/scenarios/damage/damage_test.cc). Here it goes through a real directory, fsck, a mount and the
+kernel, and the store's own files are damaged too.
 """
 import errno
 import os

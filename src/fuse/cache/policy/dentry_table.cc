@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {

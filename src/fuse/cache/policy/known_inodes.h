@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "base/packed_map.h"
+#include "base/containers/packed_map.h"
 #include "fs/operations.h"
 
 namespace plumeria::fuse {

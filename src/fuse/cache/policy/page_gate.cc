@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/fault.h"
+#include "base/testing/fault.h"
 #include "fuse/page_size.h"
 
 namespace plumeria::fuse {

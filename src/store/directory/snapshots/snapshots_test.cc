@@ -11,8 +11,8 @@
 #include <map>
 #include <random>
 
-#include "base/async.h"
 #include "base/check.h"
+#include "base/coro/async.h"
 #include "os/file/host_file.h"
 #include "store/directory/control_files.h"
 #include "store/directory/directory_store.h"

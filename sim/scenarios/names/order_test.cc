@@ -1,0 +1,295 @@
+// What a program may rely on without fsync, and what it may not (docs/durability.md).
+//
+// The test of a rule lists the trees that a crash may leave, and finds no other at any moment. It
+// then breaks the rule with a planted fault, and must find one. The test of a gap finds the tree
+// that the document warns of.
+#include <absl/strings/str_cat.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <limits>
+#include <string>
+#include <vector>
+
+#include "sim/scenarios/crashes/test_crash_script.h"
+
+namespace plumeria::sim::scripts::order_test {
+namespace {
+
+constexpr Actor a{0}, b{1};
+// Sizes of files that lie in their inode, in small blocks, and in a data segment.
+constexpr std::size_t tiny = 100, small = 10'000, large = 100'000;
+
+using Crashes = std::vector<Crash>;
+const Crashes power_cuts = {embedded_power_cut, served_power_cut, pool_power_cut};
+const Crashes deaths_of_a = {served_mount_dies, pool_mount_dies};
+const Crashes crashes_of_two = {served_power_cut, pool_power_cut, served_mount_dies,
+                                pool_mount_dies};
+
+// A search for what must exist ends when it has found it, mostly with one of the first seeds.
+constexpr std::uint64_t seeds_of_a_search = 100;
+std::uint64_t seeds_of_a_rule() {
+  if (std::getenv("PLUMERIA_LONG") != nullptr) return 30;
+  return std::getenv("PLUMERIA_QUICK") != nullptr ? 1 : 5;
+}
+
+bool is_like(const std::string& tree, const std::string& pattern) {
+  return testing::Value(tree, testing::MatchesRegex(pattern));
+}
+
+struct Allowed {
+  std::string tree;  // a regular expression
+  // The tree is not allowed any more once so many steps have returned.
+  std::size_t until_steps = std::numeric_limits<std::size_t>::max();
+};
+
+struct Rule {
+  Script script;
+  std::vector<Allowed> trees;  // Only the last one is allowed when write-back has had its time.
+
+  bool is_broken_by(const Aftermath& found) const {
+    if (found.is_last) return !is_like(found.tree, trees.back().tree);
+    return std::ranges::none_of(trees, [&found](const Allowed& allowed) {
+      return found.steps_done < allowed.until_steps && is_like(found.tree, allowed.tree);
+    });
+  }
+  std::string find_breach(Crash crash, std::uint64_t seeds, Fault fault) const {
+    return find_aftermath(script, crash, seeds, fault,
+                          [this](const Aftermath& found) { return is_broken_by(found); });
+  }
+};
+
+void expect_kept(const Rule& rule, const Crashes& crashes) {
+  for (const Crash& crash : crashes) {
+    EXPECT_EQ(rule.find_breach(crash, seeds_of_a_rule(), Fault::none), "");
+  }
+}
+
+void expect_broken(const Rule& rule, Crash crash, Fault fault) {
+  EXPECT_NE(rule.find_breach(crash, seeds_of_a_search, fault), "") << crash.name;
+}
+
+void expect_possible(const Script& script, const Crashes& crashes, const std::string& tree) {
+  const auto is_it = [&tree](const Aftermath& found) { return is_like(found.tree, tree); };
+  for (const Crash& crash : crashes) {
+    EXPECT_NE(find_aftermath(script, crash, seeds_of_a_search, Fault::none, is_it), "")
+        << crash.name << " never leaves " << tree;
+  }
+}
+
+// --- One mount -----------------------------------------------------------------------------------
+
+TEST(OrderTest, NamesAndAttributesSurviveInTheOrderOfTheirCalls) {
+  Rule rule;
+  rule.script.setup = {a.mkdir("d"), a.write("d/f", 'a', tiny), a.write("g", 'b', tiny)};
+  rule.script.steps = {a.mkdir("e"),           a.chmod("g", 0600),  idle(300ms),
+                       a.rename("d/f", "e/f"), a.truncate("g", 40), idle(300ms),
+                       a.link("g", "d/g"),     a.unlink("g")};
+  rule.trees = {{"d/ d/f=a100 g=b100"},        {"d/ d/f=a100 e/ g=b100"},
+                {"d/ d/f=a100 e/ g:600=b100"}, {"d/ e/ e/f=a100 g:600=b100"},
+                {"d/ e/ e/f=a100 g:600=b40"},  {"d/ d/g:600=b40 e/ e/f=a100 g:600=b40"},
+                {"d/ d/g:600=b40 e/ e/f=a100"}};
+  expect_kept(rule, power_cuts);
+}
+
+TEST(OrderTest, WithDirsyncEachNameIsDurableWhenItsCallReturns) {
+  Rule rule;
+  rule.script.setup = {a.mkdir("d")};
+  rule.script.steps = {a.mkdir("d/e"), a.touch("f"), a.link("f", "g"), a.rename("g", "h"),
+                       a.unlink("f")};
+  rule.trees = {
+      {"d/", 1},     {"d/ d/e/", 2}, {"d/ d/e/ f=", 3}, {"d/ d/e/ f= g=", 4}, {"d/ d/e/ f= h=", 5},
+      {"d/ d/e/ h="}};
+  expect_broken(rule, served_power_cut, Fault::none);
+  rule.script.syncs_names = true;
+  expect_kept(rule, power_cuts);
+}
+
+TEST(OrderTest, AFileThatIsAppendedToEndsAfterOneOfTheWrites) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', tiny)};
+  rule.script.steps = {a.write("f", 'b', small - tiny, tiny), idle(800ms),
+                       a.write("f", 'c', large - small, small), idle(800ms),
+                       a.write("f", 'd', 5000, large)};
+  rule.trees = {
+      {"f=a100"}, {"f=a100,b9900"}, {"f=a100,b9900,c90000"}, {"f=a100,b9900,c90000,d5000"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, served_power_cut, Fault::release_before_flush);
+}
+
+TEST(OrderTest, ALargerSizeSurvivesOnlyWithTheOverwritesBeforeIt) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', 8192)};
+  rule.script.steps = {a.write("f", 'b', 4096), a.write("f", 'c', 4096, 8192)};
+  rule.trees = {{"f=([ab][0-9]+,)*a[0-9]+"}, {"f=b4096,a4096,c4096"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, served_power_cut, Fault::release_before_flush);
+}
+
+TEST(OrderTest, WhatWasCutOffDoesNotComeBackWhenTheFileGrows) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', large)};
+  rule.script.steps = {a.truncate("f", 5000), a.write("f", 'b', 100, 90'000)};
+  rule.trees = {{"f=a100000"}, {"f=a5000"}, {"f=a5000,_85000,b100"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, served_power_cut, Fault::stale_end_ignored);
+}
+
+TEST(OrderTest, AFileThatIsRenamedOverAnotherIsWhole) {
+  for (const std::size_t size : {tiny, small, large}) {
+    SCOPED_TRACE(size);
+    Rule rule;
+    rule.script.setup = {a.write("f", 'a', size)};
+    rule.script.steps = {a.write("new", 'b', size), a.rename("new", "f")};
+    rule.trees = {{absl::StrCat("f=a", size, "( new=(b", size, ")?)?")},
+                  {absl::StrCat("f=b", size)}};
+    expect_kept(rule, power_cuts);
+    expect_broken(rule, pool_power_cut, Fault::rename_before_data);
+  }
+}
+
+TEST(OrderTest, AFileThatIsRenamedOverAnotherHasItsOverwrites) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', tiny), a.write("new", 'x', small)};
+  rule.script.steps = {a.write("new", 'b', small), a.rename("new", "f")};
+  rule.trees = {{"f=a100 new=[xb0-9,]+"}, {"f=b10000"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, served_power_cut, Fault::rename_before_overwrite);
+}
+
+TEST(OrderTest, BothFilesOfAnExchangeAreWhole) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', tiny)};
+  rule.script.steps = {a.write("f", 'c', tiny, tiny), a.write("new", 'b', small),
+                       a.rename("new", "f", rename_exchange)};
+  rule.trees = {{"f=a100(,c100)?( new=(b10000)?)?"}, {"f=b10000 new=a100,c100"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, pool_power_cut, Fault::rename_before_data);
+}
+
+TEST(OrderTest, OnAQuietMountARewrittenFileIsNotLeftEmpty) {
+  Rule rule;
+  rule.script.setup = {a.write("f", 'a', small)};
+  rule.script.steps = {a.rewrite("f", 'b', 5000)};
+  rule.trees = {{"f=a10000"}, {"f=b5000"}};
+  expect_kept(rule, power_cuts);
+  expect_broken(rule, pool_power_cut, Fault::emptied_file_not_due);
+}
+
+TEST(OrderGapTest, ANewNameCanSurviveWithoutTheContents) {
+  Script script;
+  script.steps = {a.write("temporary", 'a', small), a.rename("temporary", "final"),
+                  a.touch("done")};
+  expect_possible(script, power_cuts, "done= final=");
+}
+
+TEST(OrderGapTest, ALaterNameCanSurviveWithoutATruncationThatExtends) {
+  Script script;
+  script.setup = {a.write("f", 'a', tiny)};
+  script.steps = {a.truncate("f", small), a.touch("done")};
+  expect_possible(script, power_cuts, "done= f=a100");
+}
+
+TEST(OrderGapTest, ARewrittenFileCanBeLeftEmpty) {
+  Script script;
+  script.setup = {a.write("f", 'a', small)};
+  script.steps = {a.rewrite("f", 'b', 5000), a.fsync_directory("")};
+  expect_possible(script, power_cuts, "f=");
+}
+
+TEST(OrderGapTest, AnOverwriteCanBeTornOnADirectoryStore) {
+  Script script;
+  script.setup = {a.write("f", 'a', small)};
+  script.steps = {a.write("f", 'b', 4096)};
+  expect_possible(script, {served_power_cut}, "f=a[0-9]+,b.*");
+}
+
+// So much goes to the disk at once.
+TEST(OrderGapTest, AnOverwriteCanSurviveWithoutTheChangeOfModeBeforeIt) {
+  Script script;
+  script.setup = {a.write("f", 'a', 1u << 20)};
+  script.steps = {a.chmod("f", 0600), a.write("f", 'b', 1u << 20)};
+  expect_possible(script, {served_power_cut, pool_power_cut}, "f=b.*");
+}
+
+// --- Two mounts ----------------------------------------------------------------------------------
+
+// B has looked at the way to q/f, so that its next look takes only the file's lock from A.
+Script with_a_shared_file() {
+  Script script;
+  script.setup = {a.mkdir("p"), a.mkdir("q"), a.write("q/f", 'a', tiny), a.sync(), b.stat("q/f")};
+  script.write_back_time = 1500ms;  // What travels with a lock may take a third interval.
+  return script;
+}
+
+TEST(SeenOrderTest, AChangeThatWasSeenIsDurableWithAllNamesBeforeIt) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.mkdir("p/x"), a.chmod("q/f", 0600), b.stat("q/f")};
+  rule.trees = {{"p/ q/ q/f=a100", 3}, {"p/ p/x/ q/ q/f=a100", 3}, {"p/ p/x/ q/ q/f:600=a100"}};
+  expect_kept(rule, crashes_of_two);
+  expect_broken(rule, served_mount_dies, Fault::block_before_log);
+  expect_broken(rule, pool_power_cut, Fault::block_before_log);
+}
+
+TEST(SeenOrderTest, WhatIsBuiltOnAnotherMountsNameSurvivesOnlyWithIt) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.mkdir("p/x"), a.mkdir("q/y"), b.mkdir("q/y/z"), b.fsync_directory("q/y")};
+  rule.trees = {{"p/ q/ q/f=a100", 3},
+                {"p/ p/x/ q/ q/f=a100", 3},
+                {"p/ p/x/ q/ q/f=a100 q/y/", 4},
+                {"p/ p/x/ q/ q/f=a100 q/y/ q/y/z/"}};
+  expect_kept(rule, crashes_of_two);
+}
+
+Rule append_and_read(std::size_t length) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.mkdir("p/x"), a.write("q/f", 'b', length, tiny), b.read("q/f")};
+  rule.trees = {{"p/ q/ q/f=a100", 3},
+                {"p/ p/x/ q/ q/f=a100", 3},
+                {absl::StrCat("p/ p/x/ q/ q/f=a100,b", length)}};
+  return rule;
+}
+
+TEST(SeenOrderTest, AWriteThatWasReadOutlivesItsMountWithAllNamesBeforeIt) {
+  const Rule rule = append_and_read(tiny);
+  expect_kept(rule, deaths_of_a);
+  expect_broken(rule, served_mount_dies, Fault::delta_before_log);
+}
+
+TEST(SeenOrderTest, WithoutDirtyTransferASmallWriteThatWasReadIsDurable) {
+  Rule rule = append_and_read(tiny);
+  expect_broken(rule, served_power_cut, Fault::none);
+  rule.script.mounts_without_transfer = 1;
+  expect_kept(rule, {served_power_cut, pool_power_cut});
+}
+
+TEST(SeenOrderTest, ALargeWriteThatWasReadIsDurable) {
+  const Rule rule = append_and_read(large);
+  expect_kept(rule, crashes_of_two);
+  expect_broken(rule, pool_mount_dies, Fault::block_before_log);
+}
+
+TEST(SeenOrderTest, ASyncOfTheReaderMakesDurableWhatItHasRead) {
+  Rule rule{with_a_shared_file()};
+  rule.script.steps = {a.write("q/f", 'b', tiny, tiny), b.read("q/f"), b.sync()};
+  rule.trees = {{"p/ q/ q/f=a100", 3}, {"p/ q/ q/f=a100,b100"}};
+  expect_kept(rule, {served_power_cut, pool_power_cut});
+}
+
+TEST(SeenOrderGapTest, APowerCutCanTakeASmallWriteAndLeaveWhatItsReaderDidNext) {
+  Script script = with_a_shared_file();
+  script.steps = {a.write("q/f", 'b', tiny, tiny), b.read("q/f"), b.mkdir("q/done"),
+                  b.fsync_directory("q")};
+  expect_possible(script, {served_power_cut, pool_power_cut}, "p/ q/ q/done/ q/f=a100");
+}
+
+TEST(SeenOrderGapTest, AWriteThatWasReadDoesNotBringTheWritesToOtherFiles) {
+  Script script = with_a_shared_file();
+  script.steps = {a.write("p/data", 'd', small), a.write("q/f", 'b', tiny, tiny), b.read("q/f")};
+  expect_possible(script, deaths_of_a, "p/ p/data= q/ q/f=a100,b100");
+}
+
+}  // namespace
+}  // namespace plumeria::sim::scripts::order_test

@@ -1,0 +1,204 @@
+// Data that the disk refuses (docs/durability.md): one rule for every kind of write and of store.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <linux/fs.h>
+
+#include <tuple>
+
+#include "sim/scenarios/crashes/test_crash_script.h"
+
+namespace plumeria::sim::scripts::refusal_test {
+namespace {
+
+enum class Kind { plain, travelling, from_inline, ranged };
+// The first mount takes no deltas, so its calls end every kind of waiting.
+constexpr std::size_t outsider = 0, writer = 1, partner = 2;
+
+// The writer has appended to "new" and closed it, and the disk has refused that for some seconds.
+class RefusalTest : public testing::TestWithParam<std::tuple<StoreKind, Kind>> {
+ protected:
+  void SetUp() override {
+    cluster_.start();
+    ASSERT_TRUE(play(Actor(outsider).write("good", 'g', 100)));
+    ASSERT_TRUE(play(Actor(outsider).write("new", 'a', size_)));
+    const Descriptor own = open(writer), other = open(partner);
+    for (int turn = 0; turn < 6 && kind_ == Kind::ranged; ++turn) {
+      write(partner, other, 0, 'a', 60'000);
+      write(writer, own, size_ - 60'000, 'a', 60'000);
+    }
+    write(writer, own, size_, 'b', added_);
+    if (travels()) {
+      EXPECT_TRUE(play(Actor(partner).stat("new")));
+    }
+    ASSERT_EQ(status(writer).clerk.range_grants > 0, kind_ == Kind::ranged);
+    ASSERT_EQ(status(writer).dirty_data == 0, travels());
+    set_full(true);
+    ASSERT_TRUE(cluster_.run(writer, cluster_.kernel(writer).close(own)));
+    ASSERT_TRUE(cluster_.run(partner, cluster_.kernel(partner).close(other)));
+    wait(3s);
+  }
+  void TearDown() override {
+    set_full(false);
+    for (const std::size_t mount : {outsider, writer, partner}) {
+      if (!cluster_.is_up(mount)) continue;
+      EXPECT_EQ(status(mount).rejoins, 0u);
+      EXPECT_TRUE(cluster_.stop_mount(mount));
+    }
+    EXPECT_THAT(cluster_.check(), testing::IsEmpty());
+  }
+
+  static ClusterOptions options() {
+    ClusterOptions chosen;
+    chosen.store = std::get<0>(GetParam());
+    chosen.mounts = 3;
+    chosen.mounts_without_transfer = 1;
+    return chosen;
+  }
+  bool travels() const { return kind_ == Kind::travelling || kind_ == Kind::from_inline; }
+  void set_full(bool is_full) {
+    if (options().store == StoreKind::pool) {
+      cluster_.pool_backend().pool().set_quota(is_full ? 1 : 1ull << 40);
+    } else {
+      cluster_.disk().refuse_file_data(is_full ? std::optional(Errc::no_space) : std::nullopt);
+    }
+  }
+  void make_room() {
+    set_full(false);
+    wait(20s);  // A pool reports its free space late.
+  }
+  void wait(Duration time) { cluster_.simulation().run_for(time); }
+  mount::MountStatus status(std::size_t mount) { return cluster_.mount(mount).status(); }
+  Status play(const Step& step) {
+    return cluster_.run(step.mount, step.call(&cluster_.kernel(step.mount)));
+  }
+  static std::optional<Errc> error_of(const Status& done) {
+    return done ? std::nullopt : std::optional(done.error().code);
+  }
+  Descriptor open(std::size_t mount) {
+    return cluster_.run(mount, cluster_.kernel(mount).open("new", losing::to_write(), 0)).value();
+  }
+  void write(std::size_t mount, Descriptor file, std::uint64_t at, char letter, std::size_t size) {
+    CHECK(
+        cluster_.run(mount, cluster_.kernel(mount).pwrite(file, at, losing::filled(size, letter))));
+  }
+  std::optional<Errc> fsync(std::size_t mount, bool data_only = false) {
+    const Descriptor file = open(mount);
+    const Status synced = cluster_.run(mount, cluster_.kernel(mount).fsync(file, data_only));
+    CHECK(cluster_.run(mount, cluster_.kernel(mount).close(file)));
+    return error_of(synced);
+  }
+  void lose() {
+    ASSERT_EQ(cluster_.run(outsider, cluster_.kernel(outsider).stat("new")).value().size, size_);
+    make_room();
+  }
+  void expect_whole() {
+    EXPECT_EQ(fsync(outsider), std::nullopt);
+    EXPECT_TRUE(play(Actor(outsider).rename("new", "good")));
+    Kernel* kernel = &cluster_.kernel(outsider);
+    EXPECT_EQ(runs_of(cluster_.run(outsider, losing::read_file(kernel, "good", 1u << 20)).value()),
+              absl::StrCat("a", size_, ",b", added_));
+  }
+
+  const Kind kind_ = std::get<1>(GetParam());
+  const std::size_t size_ = kind_ == Kind::ranged        ? 200'000
+                            : kind_ == Kind::from_inline ? 150
+                                                         : 10'000;
+  const std::size_t added_ = travels() ? 10'000 : 100'000;
+  Cluster cluster_{options()};
+};
+
+INSTANTIATE_TEST_SUITE_P(Writes, RefusalTest,
+                         testing::Combine(testing::Values(StoreKind::disk, StoreKind::pool),
+                                          testing::Values(Kind::plain, Kind::travelling,
+                                                          Kind::from_inline, Kind::ranged)));
+
+TEST_P(RefusalTest, TheDataAreKeptUntilThereIsRoomAndThenWrittenUnasked) {
+  wait(40s);
+  EXPECT_EQ(error_of(play(Actor(writer).sync())), Errc::no_space);
+  make_room();
+  EXPECT_EQ(status(writer).dirty_data + status(partner).dirty_data, 0u);
+  EXPECT_TRUE(play(Actor(writer).sync()));
+  expect_whole();
+}
+
+TEST_P(RefusalTest, ASnapshotCostsNoData) {
+  wait(5s);
+  EXPECT_TRUE(cluster_.run(outsider, cluster_.mount(outsider).create_snapshot("one")));
+  make_room();
+  expect_whole();
+}
+
+TEST_P(RefusalTest, ALossFailsEveryFsyncAndReplacesNothing) {
+  lose();
+  for (const std::size_t mount : {outsider, partner, writer}) {
+    for (const bool data_only : {false, true}) EXPECT_EQ(fsync(mount, data_only), Errc::no_space);
+    EXPECT_EQ(error_of(play(Actor(mount).rename("new", "good"))), Errc::no_space);
+    EXPECT_EQ(error_of(play(Actor(mount).rename("good", "new", RENAME_EXCHANGE))), Errc::no_space);
+  }
+  EXPECT_EQ(error_of(play(Actor(writer).sync())), Errc::no_space);
+  EXPECT_TRUE(play(Actor(outsider).rename("new", "aside")));
+  EXPECT_TRUE(play(Actor(outsider).rename("good", "aside")));
+}
+
+TEST_P(RefusalTest, TheLossShowsAlsoIfTheMountsThatKeptTheDataDieOrEnd) {
+  cluster_.crash_mount(partner);
+  EXPECT_FALSE(cluster_.stop_mount(writer));
+  make_room();
+  EXPECT_EQ(fsync(outsider), Errc::no_space);
+}
+
+TEST_P(RefusalTest, WhoWasToldMendsTheFileByWritingAndOpenFilesAreStillTold) {
+  lose();
+  const Descriptor bystander = open(outsider);
+  ASSERT_TRUE(play(Actor(writer).write("new", 'a', 1)));
+  EXPECT_EQ(fsync(writer), Errc::no_space);
+  EXPECT_EQ(fsync(writer), Errc::no_space) << "a write from before the report mends nothing";
+  ASSERT_TRUE(play(Actor(writer).write("new", 'b', added_, size_)));
+  EXPECT_EQ(fsync(writer), std::nullopt);
+  EXPECT_FALSE(cluster_.run(outsider, cluster_.kernel(outsider).fsync(bystander)));
+  expect_whole();
+}
+
+TEST_P(RefusalTest, AFileThatIsWrittenAnewLacksNothing) {
+  lose();
+  ASSERT_TRUE(play(Actor(outsider).rewrite("new", 'a', size_)));
+  ASSERT_TRUE(play(Actor(outsider).write("new", 'b', added_, size_)));
+  expect_whole();
+}
+
+TEST_P(RefusalTest, TheFileCanBeChangedAndRemovedWhileTheDiskIsFull) {
+  EXPECT_TRUE(play(Actor(partner).chmod("new", 0600)));
+  EXPECT_TRUE(play(Actor(partner).unlink("new")));
+  wait(3s);
+  EXPECT_EQ(status(writer).dirty_data + status(partner).dirty_data, 0u);
+}
+
+TEST(RefusedMemoryTest, WritersFailInsteadOfWaitingForDataThatCannotBeWritten) {
+  Cluster cluster({.mounts = 1, .embedded = true});
+  cluster.start();
+  cluster.disk().refuse_file_data(Errc::no_space);
+  Status written;
+  for (int i = 0; written && i < 200; ++i) {
+    written = cluster.run(0, put(&cluster.kernel(0), absl::StrCat(i), Bytes(900'000), 0, false));
+  }
+  ASSERT_FALSE(written);
+  EXPECT_EQ(written.error().code, Errc::no_space);
+  cluster.disk().refuse_file_data(std::nullopt);
+  EXPECT_TRUE(cluster.run(0, cluster.kernel(0).sync()));
+}
+
+TEST(RefusedMemoryTest, AMappedPageThatFindsNoSpaceFailsTheFsyncOfAnotherMount) {
+  Cluster cluster(losing::two_mounts());
+  cluster.start();
+  Kernel &kernel = cluster.kernel(0), &other = cluster.kernel(1);
+  const Descriptor file = cluster.run(0, kernel.open("f", losing::to_write(true), 0644)).value();
+  ASSERT_TRUE(cluster.run(0, kernel.ftruncate(file, 1u << 20)));
+  ASSERT_TRUE(cluster.run(0, kernel.store(file, 500'000, losing::filled(1, 'a'))));
+  cluster.disk().set_capacity(cluster.disk().used_bytes() + (8u << 20));
+  cluster.simulation().run_for(2s);
+  EXPECT_FALSE(cluster.run(0, kernel.msync(file)));
+  EXPECT_FALSE(cluster.run(1, other.fsync(cluster.run(1, other.open("f", {}, 0)).value())));
+}
+
+}  // namespace
+}  // namespace plumeria::sim::scripts::refusal_test

@@ -1,0 +1,147 @@
+// How often the file system waits for a pool, and how it copes with the pool's late figures.
+#include <absl/strings/str_cat.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+
+#include "sim/cluster/cluster.h"
+#include "sim/cluster/pool_backend.h"
+#include "sim/scenarios/crashes/test_losses.h"
+#include "sim/scenarios/test_write_file.h"
+
+namespace plumeria::sim::pool_costs_test {
+namespace {
+
+using losing::filled;
+
+constexpr std::uint64_t mebibyte = 1u << 20;
+
+class PoolCostsTest : public testing::Test {
+ protected:
+  PoolCostsTest() { cluster_.start(); }
+
+  Kernel& a() { return cluster_.kernel(0); }
+  Kernel& b() { return cluster_.kernel(1); }
+  SimPool& pool() { return cluster_.pool_backend().pool(); }
+  void write(std::string path, std::uint64_t size, std::uint64_t offset = 0) {
+    ASSERT_TRUE(cluster_.run(0, write_file(&a(), std::move(path), filled(size, 'a'), offset)));
+  }
+  void write_and_sync(std::string path, std::uint64_t size, std::uint64_t offset = 0) {
+    ASSERT_TRUE(
+        cluster_.run(0, losing::write_file(&a(), std::move(path), offset, filled(size, 'a'))));
+  }
+  void read_on_b(std::string path) {
+    ASSERT_TRUE(cluster_.run(1, losing::read_file(&b(), std::move(path), 100)));
+  }
+
+  // Runs `step` many times, so that first uses and the background's requests do not count.
+  void expect_requests(double writes, double reads, const std::function<void(int)>& step) {
+    constexpr int steps = 100;
+    step(0);
+    const PoolCounts before = pool().counts();
+    for (int i = 1; i <= steps; ++i) step(i);
+    const PoolCounts after = pool().counts();
+    EXPECT_NEAR(static_cast<double>(after.changes - before.changes) / steps, writes, 0.3);
+    EXPECT_NEAR(static_cast<double>(after.reads - before.reads) / steps, reads, 0.3);
+  }
+
+  // The long lease makes the coordinator's beats rare. Hand-overs are durable here, and
+  // transfer_test.cc has the others.
+  Cluster cluster_{{.store = StoreKind::pool,
+                    .mounts_without_transfer = 1,
+                    .lease = 100s,
+                    .log_size = wal::log_size_default,
+                    .cache_size = mount::MountOptions{}.cache_size,
+                    .pool = {.stragglers = 0}}};
+};
+
+TEST_F(PoolCostsTest, TheFsyncOfANewTinyFileIsOneWrite) {
+  expect_requests(1, 0, [this](int i) { write_and_sync(absl::StrCat(i), 100); });
+}
+
+TEST_F(PoolCostsTest, TheFsyncOfANewSmallFileWritesItsDataAndTheLog) {
+  expect_requests(2, 0, [this](int i) { write_and_sync(absl::StrCat(i), 8192); });
+}
+
+// The read makes sure that the new segment is empty.
+TEST_F(PoolCostsTest, TheFsyncOfANewLargeFileAlsoWritesTheIndex) {
+  expect_requests(3, 1, [this](int i) { write_and_sync(absl::StrCat(i), 100'000); });
+}
+
+TEST_F(PoolCostsTest, AFileThatGrowsWithoutHolesKnowsItsSpaceWithoutAsking) {
+  write_and_sync("log", 8192);  // These stay in small blocks.
+  write_and_sync("log", 100'000, 8192);
+  std::uint64_t size = 108'192;
+  expect_requests(2, 0,
+                  [&](int) { write_and_sync("log", 1000, std::exchange(size, size + 1000)); });
+  EXPECT_EQ(cluster_.run(1, b().stat("log")).value().blocks, (size + 4095) / 4096 * 8);
+}
+
+TEST_F(PoolCostsTest, AFileWithAHoleTakesLessSpaceThanItsSize) {
+  write_and_sync("sparse", 4096, 10 * mebibyte);
+  write_and_sync("sparse", 4096, 10 * mebibyte + 4096);
+  EXPECT_EQ(cluster_.run(1, b().stat("sparse")).value().blocks, 16u);
+}
+
+// Both mounts read the inode, because the writer releases its shared lock in order to upgrade it.
+TEST_F(PoolCostsTest, TheHandOverOfATinyFileWritesOnlyItsInode) {
+  expect_requests(1, 2, [this](int) {
+    write("file", 100);
+    read_on_b("file");
+  });
+}
+
+TEST_F(PoolCostsTest, TheHandOverOfASmallFileWritesItsDataAndItsInode) {
+  expect_requests(2, 3, [this](int) {
+    write("file", 8192);
+    read_on_b("file");
+  });
+}
+
+TEST_F(PoolCostsTest, WhatWasHandedOverWithoutTheLogSurvivesItsWriter) {
+  write_and_sync("file", 100);
+  write("file", 200);
+  read_on_b("file");
+  const wal::LogStatus log = cluster_.mount(0).status().log;
+  ASSERT_LT(log.durable, log.end);
+  cluster_.crash_mount(0);
+  cluster_.simulation().run_for(2 * cluster_.options().lease);
+  cluster_.start();
+  EXPECT_EQ(cluster_.run(0, a().stat("file")).value().size, 200u);
+}
+
+TEST_F(PoolCostsTest, RemovedFilesAreDiscardedSideBySide) {
+  constexpr int files = 64;
+  for (int i = 0; i < files; ++i) write_and_sync(absl::StrCat(i), 100'000);
+  const std::size_t objects = pool().objects().size();
+  pool().set_cut_off(cluster_.node(0), true);
+  for (int i = 0; i < files; ++i) ASSERT_TRUE(cluster_.run(0, a().unlink(absl::StrCat(i))));
+  pool().heal();
+  // One after the other, at four requests each, they would take twice as long.
+  EXPECT_TRUE(cluster_.simulation().run_until(
+      [&] { return pool().objects().size() <= objects - files; }, files * 2 * 300us));
+}
+
+TEST_F(PoolCostsTest, AWriterGoesOnWhileManyMebibytesAreOnTheirWay) {
+  write_and_sync("file", mebibyte);
+  pool().set_cut_off(cluster_.node(0), true);
+  write("file", 16 * mebibyte, mebibyte);
+  EXPECT_GE(cluster_.mount(0).status().dirty_data, 16 * mebibyte);
+  pool().heal();
+  EXPECT_EQ(cluster_.run(1, b().stat("file")).value().size, 17 * mebibyte);
+}
+
+TEST_F(PoolCostsTest, DataThatAFullPoolRefusesInTheBackgroundFailTheFsyncWithNoSpace) {
+  write("file", 100'000);
+  pool().set_quota(pool().used_bytes());
+  cluster_.simulation().run_for(3s);
+  ASSERT_EQ(cluster_.mount(0).status().losses_of_changes, 0u);
+  const Descriptor file = cluster_.run(0, a().open("file", OpenFlags{}, 0)).value();
+  const Status synced = cluster_.run(0, a().fsync(file));
+  ASSERT_FALSE(synced);
+  EXPECT_EQ(synced.error().code, Errc::no_space);
+  EXPECT_EQ(cluster_.mount(0).status().rejoins, 0u);
+}
+
+}  // namespace
+}  // namespace plumeria::sim::pool_costs_test

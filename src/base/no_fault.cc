@@ -1,7 +1,0 @@
-#include "base/fault.h"
-
-namespace plumeria {
-
-bool planted(Fault) { return false; }
-
-}  // namespace plumeria

@@ -1,0 +1,94 @@
+// Faults that the tests plant to prove that they would find them.
+//
+// The linker decides whether faults can be planted. The product links no_fault.cc, in which none
+// ever is, and the test programs link planted_fault.cc (CMake: `planted_faults`). That way the
+// tested code is, byte for byte, the shipped code.
+#pragma once
+
+#include <string_view>
+
+namespace plumeria {
+
+enum class Fault {
+  none,
+  no_fence,                      // the disk accepts writes of a fenced lease
+  release_before_flush,          // a lock is released before its data and log are durable
+  trim_before_flush,             // log records are trimmed before the blocks' write-back is flushed
+  replay_without_version_check,  // replay applies records to blocks of a higher version
+  delta_without_image,           // the first record of a block is a delta
+  gainer_grants_early,    // a restarted lock server grants before every live lease has reported
+  in_transition_ignored,  // the lock server grants while a revoke is on its way
+  kernel_invalidation_left_out,  // a lock is released without invalidating the kernel's cache
+  stale_end_ignored,             // a file grows over what lies behind its end
+  clean_data_survive_revoke,     // cached file data stay when their lock is released
+  // Data are overwritten in place while a replay would restore the old ones.
+  logged_data_overwritten,
+  renewal_counted_from_reply,  // the clerk counts its lease from the reply, not from the request
+  locked_out_of_order,         // an operation waits for a lock that others take first
+  old_server_believed,         // a clerk obeys a lock server that no longer has the lock
+  discard_before_trim,         // free metadata are discarded while other mounts' logs name them
+  broadcast_without_guard,     // a broadcast misses a mount that has just answered another one
+  lost_write_ignored,          // a block that is read is not compared with the version table
+  // Rules of dirty transfer (docs/protocol.md).
+  transfer_base_not_checked,          // a delta is applied to any version of its inode
+  transfer_request_without_delta,     // a request does not carry the copy
+  transfer_left_out_of_report,        // a report does not carry the copies
+  transfer_record_before_flush,       // the record that voids a delta precedes its data
+  transfer_fdatasync_without_record,  // fdatasync writes a delta and leaves it valid
+  transfer_copy_dropped_at_release,   // the sender of a delta keeps no copy
+  transfer_forgotten_after_failure,   // the version rises after a failed commit
+  transfer_not_adopted_at_read,       // an inode is read without adopting its delta
+  // Rules of byte ranges of files (docs/protocol.md).
+  range_released_before_flush,  // a range is released before its data are durable
+  range_size_before_data,       // a new size is logged before its data are durable
+  range_size_not_reloaded,      // a mount takes the end of a file and keeps its old size
+  range_clean_data_survive,     // cached data stay when their range is released
+  range_times_not_logged,       // the times of writes under ranges are not logged
+  // Rules of a store on a pool, and of its elected coordinator.
+  // A coordinator answers a renewal without a later compare-and-swap.
+  renewal_answered_from_memory,
+  // A new coordinator also replays the logs of living mounts.
+  live_logs_replayed,
+  // A claim ends the lease of a mount on the old coordinator's machine.
+  neighbour_expired_at_once,
+  // A replay begins before the former coordinator is fenced.
+  replay_before_fence,
+  // A coordinator that beats keeps its office, whoever reaches it.
+  coordinator_never_challenged,
+  // A mount that has lost its store keeps its lease.
+  stalled_mount_renewed,
+  // A rebuild takes a shared hold for proof that no dead mount has the lock.
+  shared_report_proves_lock,
+  // A fence blocklists, but does not read each placement group.
+  fence_without_barrier,
+  // A snapshot of a pool is cut while writers go on.
+  snapshot_without_freeze,
+  // What holds without fsync (docs/durability.md), shown by sim/scenarios/names/order_test.cc.
+  //
+  rename_before_data,       // a rename replaces a file by one that is not committed
+  rename_before_overwrite,  // or by one whose overwrites are not flushed
+  emptied_file_not_due,     // a rewritten file is committed later than its truncation is durable
+  delta_before_log,         // a delta is sent although earlier records are not durable
+  block_before_log,         // a lone block goes in place although earlier records are not durable
+  // Rules of the kernel's cache (docs/kernel.md), shown by the stress test of two real mounts.
+  //
+  // Pages are read under a shared lock although the file is open for writing.
+  fuse_pages_under_shared_with_writer,
+  fuse_parked_request_blocks_revoke,  // requests are not held back during a revoke
+  fuse_no_repeat,                     // ranges answered during an invalidation stay cached
+  fuse_dentries_not_checked,          // after a revoke, dentries stay until they time out
+  fuse_attributes_uncovered,          // attributes are cached though no lock covers them
+  fuse_unknown_not_told_again,        // an invalidation that precedes a reply is not repeated
+  fuse_append_not_invalidated,        // a relocated append leaves its bytes at the stale offset
+  fuse_write_range_not_invalidated,   // a WRITE that met an invalidation leaves its pages cached
+  fuse_size_told_once,                // sizes are sent in replies only, which may be ignored
+};
+
+bool planted(Fault fault);
+
+// Exists only where planted_fault.cc is linked. Call it before other threads start.
+void plant(Fault fault);
+// Plants a fault by the name of its enumerator. Returns false if there is none of that name.
+bool plant_named(std::string_view name);
+
+}  // namespace plumeria

@@ -1,0 +1,7 @@
+#include "base/testing/fault.h"
+
+namespace plumeria {
+
+bool planted(Fault) { return false; }
+
+}  // namespace plumeria

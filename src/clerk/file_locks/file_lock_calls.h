@@ -1,0 +1,59 @@
+// A clerk's outstanding calls for file locks. FileLockClient numbers and retries them, and this
+// class makes their callers wait for the answers.
+//
+// Ownership   Borrows the servers.
+// Threads     Every call comes from the executor.
+// Errors      Errc::again, deadlock and interrupted as in clerk/clerk.h, or the error that was
+//             given to lose().
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <cstdint>
+#include <vector>
+
+#include "base/coro/async.h"
+#include "base/result.h"
+#include "base/world.h"
+#include "clerk/file_locks/file_lock_client.h"
+#include "clerk/servers/lock_servers.h"
+
+namespace plumeria::clerk {
+
+class FileLockCalls {
+ public:
+  // `rearm` is called when next_tick() may have changed.
+  FileLockCalls(World world, LockServers& servers, Callback rearm);
+
+  // As in Clerk. Requires: the lease is not over.
+  Task<Status> set(FileLock lock, bool wait, std::uint64_t request);
+  void cancel(std::uint64_t request);
+  Task<Result<FileLock>> test(FileLock lock);
+  Task<Status> drop(std::uint64_t inode, bool is_flock, std::uint64_t owner);
+
+  void answered(const lock::FileLockAnswer& answer);
+  // Resends every unanswered call.
+  void ask_again();
+  // What was granted, for the report.
+  std::vector<FileLock> held() const { return client_.held(); }
+  // Whether a lock on this file is held or requested.
+  bool concerns(std::uint64_t inode) const { return client_.concerns(inode); }
+  // The lease is lost, and the locks with it. All waiting calls fail with `why`.
+  void lose(const Error& why);
+
+  void tick();
+  TimePoint next_tick() const { return client_.next_tick(); }
+
+ private:
+  using Answer = Result<lock::FileLockAnswer>;
+  Task<Answer> call(lock::FileLockKind kind, FileLock lock, bool wait, std::uint64_t request);
+  void send(const FileLockClient::Messages& messages);
+
+  World world_;
+  LockServers& servers_;
+  Callback rearm_;
+  FileLockClient client_;
+  absl::flat_hash_map<CallNumber, Promise<Answer>> waiting_;
+};
+
+}  // namespace plumeria::clerk
