@@ -11,7 +11,7 @@ set(quick applications/git applications/sqlite applications/tools
   security/rights security/unprivileged)
 list(APPEND quick commands/snapshot_directory)
 list(APPEND quick posix/space_back)
-list(APPEND quick commands/manners commands/subdir)
+list(APPEND quick commands/manners commands/manuals commands/subdir)
 list(APPEND quick commands/observe)
 list(APPEND quick commands/backup crash/dead_daemon)
 list(APPEND quick coherence/transfer coherence/former_names coherence/logs)

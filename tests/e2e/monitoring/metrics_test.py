@@ -53,7 +53,7 @@ class Metrics(harness.Case):
         text = "".join(map(web.metrics_text, daemons.addresses.values()))
         offered = set(re.findall(r"(?m)^# TYPE (\S+)", text))
         manual = (TREE / "man/plumeria-metrics.7").read_text()
-        self.assertEqual(set(re.findall(r"(?m)^\.BR? (plumeria_\w+)", manual)), offered)
+        self.assertEqual(set(re.findall(r"(?m)^\\fB(plumeria_\w+)", manual)), offered)
         for document in ("share/plumeria-alerts.yml", "docs/operations.md"):
             used = re.findall(r"\b(plumeria_(?!lock\b)\w+?)(?:_bucket)?\b",
                               (TREE / document).read_text())
