@@ -25,9 +25,10 @@ foreach(helper mount.fuse.plumeria umount.fuse.plumeria
     mount.fuseblk.plumeria umount.fuseblk.plumeria)
   install(PROGRAMS share/mount.fuse.plumeria RENAME ${helper} DESTINATION ${CMAKE_INSTALL_SBINDIR})
 endforeach()
-install(FILES README.md docs/durability.md docs/glossary.md docs/limits.md docs/operations.md
-  docs/tutorial.md
-  share/example.conf DESTINATION ${CMAKE_INSTALL_DOCDIR})
+# The documents keep their tree, so that their links work.
+install(FILES README.md ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md LICENSE share/example.conf
+  DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES share/ganesha.conf DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(FILES LICENSE RENAME copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 

@@ -79,7 +79,8 @@ mkdir -p /etc/plumeria
 cp /usr/share/doc/plumeria/example.conf /etc/plumeria/demo.conf
 systemd-analyze verify plumeria-serve@demo.service plumeria-lockd@demo.service
 systemd-analyze verify plumeria-snapshot@demo.service plumeria-snapshot@demo.timer
-sed -n '/^    \[Unit\]/,/^$/s/^    //p' /usr/share/doc/plumeria/operations.md >/tmp/mnt-b.mount
+sed -n '/^    \[Unit\]/,/^$/s/^    //p' /usr/share/doc/plumeria/docs/guide/setup.md \
+  >/tmp/mnt-b.mount
 grep -q '^Type=fuse.plumeria' /tmp/mnt-b.mount
 systemd-analyze verify /tmp/mnt-b.mount
 step completion
@@ -147,8 +148,8 @@ class Package(unittest.TestCase):
                   "/usr/include/plumeria/lock.hpp": "-rw-r--r--",
                   "/usr/lib/libplumeria-lock.so": "lrwxrwxrwx",
                   "/usr/lib/libplumeria-lock.so.1": "lrwxrwxrwx"}
-        for document in ("README", "durability", "glossary", "limits", "operations", "tutorial"):
-            wanted[f"/usr/share/doc/plumeria/{document}.md"] = "-rw-r--r--"
+        for document in (TREE / "README.md", *TREE.glob("docs/**/*.md")):
+            wanted[f"/usr/share/doc/plumeria/{document.relative_to(TREE)}"] = "-rw-r--r--"
         for page in (TREE / "man").iterdir():
             wanted[f"/usr/share/man/man{page.suffix[1:]}/{page.name}"] = "-rw-r--r--"
         for path, mode in wanted.items():

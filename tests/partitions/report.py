@@ -1,4 +1,4 @@
-"""What a trial has measured, and the table of docs/operations.md."""
+"""What a trial has measured, and the table of README.md here."""
 import dataclasses
 
 NOTICEABLE_SECONDS = 1

@@ -9,6 +9,8 @@
 // Threads     read() and begin() block, and come before all other calls. advance() and close()
 //             block, and may be called from any thread. position() and contains() never wait.
 // Errors      A record that is missing or damaged contains no position, so its clients are refused.
+//             So are clients that have waited through `incarnations_max` openings, and those of a
+//             store that was copied after its disk had lost unsynced writes without a reboot.
 #pragma once
 
 #include <atomic>

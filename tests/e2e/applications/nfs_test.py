@@ -14,7 +14,7 @@ F_TLOCK, F_ULOCK = 1, 2  # enum nfs4_lock_op of libnfs
 
 
 class Gateways(harness.Case):
-    mount_options = ("-o", "nosyncfs")  # as docs/operations.md has it
+    mount_options = ("-o", "nosyncfs")  # as docs/guide/nfs.md has it
 
     def setUp(self):
         super().setUp()

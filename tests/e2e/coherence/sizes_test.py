@@ -107,7 +107,7 @@ class Sizes(harness.SharedCase):
             self.assertEqual(os.pread(self.open(side / "f", os.O_RDONLY), PAGE, 0), wanted)
 
     def assert_stalled_write_survived_cut(self):
-        """Before Linux 6.6 the cut zeroes what the write has copied beyond it (docs/limits.md).
+        """Before Linux 6.6 the cut zeroes what the write copied beyond it (docs/guide/limits.md).
         Both mounts must still agree."""
         page = (self.b / "f").read_bytes()[:PAGE]
         is_zeroed = harness.KERNEL < (6, 6) and page[-1] == 0

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the examples of --help, the manual pages and docs/tutorial.md on throwaway machines.
+"""Runs the examples of --help and the manual pages on throwaway machines.
 Those that name a pool are run by pool/commands_test.py."""
 import re
 
@@ -110,22 +110,13 @@ class Examples(harness.Case):
             for example in examples_of(help_of(command)):
                 self.assertIn(re.split(" +#", example)[0], shown, page)
 
-    def test_of_the_tutorial(self):
-        # tests/install/package_test.py covers the two skipped blocks: installing, and the library.
-        examples = blocks(section("docs/tutorial.md", "Use it"))
-        _, one, several, snapshots, locks, _, closer = examples
-        self.assertIn("cert issue ca server", several)
-        machine = Machine(self.world)
-        said = machine.sh("\n".join((
-            one,
-            "rm -rf /etc/plumeria; mkdir /etc/plumeria; ln -s /root/server /etc/plumeria/tls",
-            several,
-            "mkdir /mnt.monday", snapshots, "plumeria umount /mnt.monday",
-            "echo configured >/mnt/config; ln -s /bin/true /usr/local/bin/sleep", locks,
-            "plumeria umount /mnt; pkill -x plumeria; while pgrep -x plumeria; do :; done",
-            closer)))
-        for words in ("mine, fence ", "configured\n", "/srv/store: clean"):
-            self.assertIn(words, said)
+    def test_of_the_setup_guide(self):
+        one, several = ("".join(blocks(section("docs/guide/setup.md", title)))
+                        for title in ("One machine", "Several machines"))
+        said = Machine(self.world).sh("\n".join((
+            one, "echo kept >/mnt/file; plumeria umount /mnt", CERTIFICATES, several,
+            "cat /mnt/file")))
+        self.assertRegex(said, "(?m)^kept$")
 
 
 if __name__ == "__main__":

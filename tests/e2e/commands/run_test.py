@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs ./run and the tours of README.md and docs/tutorial.md on a throwaway machine."""
+"""Runs ./run and the tour of README.md on a throwaway machine."""
 import re
 
 import harness
@@ -7,7 +7,6 @@ from harness import TREE
 from harness.throwaway import Machine, blocks, section
 
 DEMO = "/var/tmp/plumeria-demo"
-LEASE, REPLAY = 10, 10  # seconds; REPLAY allows for a busy machine
 # The build, what plumeria(1) names under FILES, and what mount(8) has for itself.
 STAYS = (f"{TREE}/build/", "/run/plumeria", "/var/log/plumeria.log", "/run/mount")
 
@@ -45,11 +44,13 @@ class Run(harness.Case):
 
         self.take_the_tour_of_the_readme()
         self.assertEqual(sorted(self.mounts()), ["a", "b"])
-        self.take_the_tour_of_the_tutorial()
+        self.machine.sh(f"""
+            cd {DEMO}; plumeria umount a; plumeria umount b; kill $(cat dashboard.pid serve.pid)
+            while pgrep plumeria; do sleep 1; done""")
         self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
 
         self.run_it()
-        self.assertEqual(self.machine.sh(f"cat {DEMO}/b/file"), "hello\nmore\n")
+        self.assertEqual(self.machine.sh(f"cat {DEMO}/b/saved"), "safe\n")
         said = self.run_it("--stop")
         self.assertIn(f"{DEMO}/store", said)
         self.assertEqual((self.mounts(), self.machine.processes()), ([], []))
@@ -151,29 +152,12 @@ END
         self.run_it("--clean", place=place)
         self.assertEqual(self.machine.sh("pgrep -a plumeria"), daemons)
 
-    def type_the_tour(self, document):
-        """Runs the section "A tour" of a document; returns the output of each of its blocks."""
-        tour = section(document, "A tour")
-        path = re.search(r"`(PATH=.*?)`", tour)[1]
-        typed = [f"cd {TREE}; {path}\n", *blocks(tour)]
-        said = self.machine.sh("echo; echo =====\n".join(typed), timeout=120).split("\n=====\n")
-        return said[1:]
-
     def take_the_tour_of_the_readme(self):
-        said, = self.type_the_tour("README.md")
+        tour = section("README.md", "A tour")
+        path = re.search(r"`(PATH=.*?)`", tour)[1]
+        said = self.machine.sh("".join((f"cd {TREE}; {path}\n", *blocks(tour))), timeout=120)
         self.assertRegex(said, r"(?ms)\Ahello\nhello\nagain\nb waited for the lock\n"
                                r".*^hello\nagain\n.*^safe$")
-
-    def take_the_tour_of_the_tutorial(self):
-        together, snapshots, death, end = self.type_the_tour("docs/tutorial.md")
-        self.assertRegex(together, rf"(?s)^hello\nhello\nmore\n.*\n{DEMO}/b/moved\n"
-                                   "after four seconds\n")
-        self.assertRegex(snapshots, r"(?m)^file$")
-        before, after = re.findall(r"(?m)^([0-9a-f]{64})  [ab]/precious$", death)
-        self.assertEqual(before, after)
-        minutes, seconds = re.search(r"(?m)^real\s+(\d+)m([\d.]+)s$", death).groups()
-        self.assertLess(int(minutes) * 60 + float(seconds), LEASE + REPLAY)
-        self.assertRegex(end, r"(?m)^\S*store: clean$")
 
 
 if __name__ == "__main__":

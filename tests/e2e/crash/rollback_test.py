@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A store has gone back in time. Clients that used its later state must notice, and must not change
-the copy. Also runs the commands of "Restoring a backup" in docs/operations.md."""
+the copy. Also runs the commands of "Restoring a backup" in docs/guide/backup.md."""
 import contextlib
 import errno
 import os
@@ -247,7 +247,7 @@ class CopyInUse(RollbackCase):
                 image = self.copy_of(disk.image)
             finally:
                 run("fsfreeze", "--unfreeze", disk.path)
-        time.sleep(1)  # The window that docs/operations.md names.
+        time.sleep(1)  # The window that docs/guide/limits.md names.
         overwrite_durably(fd, b"new")
         self.server.kill()
         disk.image = image
@@ -281,7 +281,7 @@ class Embedded(RollbackCase):
 class Document(RollbackCase):
     def commands(self, title):
         """The indented blocks of a section, with this test's paths and address."""
-        text = (TREE / "docs/operations.md").read_text()
+        text = (TREE / "docs/guide/backup.md").read_text()
         section = text.split(f"## {title}\n")[1].split("\n## ")[0]
         section = re.sub(r"/(srv|backup|run|mnt)\b", rf"{self.world.directory}/\1", section)
         return re.findall(r"(?m)(?<=\n\n)(?:^ {4,}\S.*\n)+",

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The server's machine loses power, and a standby takes over its disk and its floating address
-(docs/operations.md). The mounts wait, keep their leases, and lose nothing."""
+(docs/guide/setup.md). The mounts wait, keep their leases, and lose nothing."""
 import os
 import time
 from unittest import mock

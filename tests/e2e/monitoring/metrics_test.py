@@ -54,7 +54,7 @@ class Metrics(harness.Case):
         offered = set(re.findall(r"(?m)^# TYPE (\S+)", text))
         manual = (TREE / "man/plumeria-metrics.7").read_text()
         self.assertEqual(set(re.findall(r"(?m)^\\fB(plumeria_\w+)", manual)), offered)
-        for document in ("share/plumeria-alerts.yml", "docs/operations.md"):
+        for document in ("share/plumeria-alerts.yml", "docs/guide/monitoring.md"):
             used = re.findall(r"\b(plumeria_(?!lock\b)\w+?)(?:_bucket)?\b",
                               (TREE / document).read_text())
             self.assertEqual(set(used) - offered, set(), document)

@@ -179,10 +179,10 @@ class Commands(StoreCase):
 
 class Users(StoreCase):
     def make_user(self):
-        """Runs the command of docs/operations.md. Returns the user's name and keyring."""
+        """Runs the command of docs/guide/pool.md. Returns the user's name and keyring."""
         name, keyring = namespace_of(self.store), self.world.directory / "keyring"
         command, = re.findall(r"(?s)ceph auth get-or-create client.plumeria .*?-o ",
-                              (TREE / "docs/operations.md").read_text())
+                              (TREE / "docs/guide/pool.md").read_text())
         command = command.replace("client.plumeria", f"client.{name}").replace("=home", f"={name}")
         run("sh", "-c", f"{command}{keyring}")
         return name, keyring
@@ -210,8 +210,8 @@ class Users(StoreCase):
     @harness.slow
     def test_the_documented_read_only_user_reads_snapshots_and_changes_nothing(self):
         name, keyring = namespace_of(self.store), self.world.directory / "keyring"
-        command, = re.findall(r"`(ceph auth get-or-create client.backup .*?)`",
-                              (TREE / "docs/operations.md").read_text())
+        command, = re.findall(r"ceph auth get-or-create client.backup .*",
+                              (TREE / "docs/guide/security.md").read_text())
         run("sh", "-c", f"{command.replace('=home', f'={name}')} -o {keyring}")
         write_synced(self.world.mount(self.store, "m") / "f", b"x")
         run(PLUMERIA, "snapshot", "create", self.store, "monday")

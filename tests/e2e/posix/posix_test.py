@@ -136,7 +136,7 @@ def owners(t):
             for uid, gid in ((-1, -1), (OWNER, -1), (-1, OWNER), (-1, MEMBER), (STRANGER, -1),
                              (-1, STRANGER), (OWNER, MEMBER), (0, 0)):
                 if (user, uid, gid) == (STRANGER, -1, -1):
-                    continue  # See "Set-id bits differ in corner cases" in docs/limits.md.
+                    continue  # See "Set-id bits differ in corner cases" in docs/guide/limits.md.
                 if kind != "link":
                     t.chmod("f", 0o6555)
                 with t.user(user, user, *groups):
@@ -158,7 +158,7 @@ def set_ids_and_changes(t):
             for change in ("write", "append", "direct", "truncate", "ftruncate", "fallocate",
                            "open", "chown", "nothing"):
                 if change == "chown" and user not in (0, OWNER):
-                    continue  # See "Set-id bits differ in corner cases" in docs/limits.md.
+                    continue  # See "Set-id bits differ in corner cases" in docs/guide/limits.md.
                 t.make("f", b"content", 0o777)
                 t.chown("f", OWNER, OWNER)
                 t.chmod("f", mode)
@@ -419,7 +419,7 @@ def sticky_directories(t):
                     t.chmod("s", sticky)
                     t.mkdir("mine")
                     t.chown("mine", OWNER, OWNER)
-                    # A kernel learns of a new owner when it looks at the file (docs/limits.md).
+                    # A kernel learns of a new owner by looking at the file (docs/guide/limits.md).
                     for name in ("s/f", "s/f", "s/g", "s/g"):
                         t.lstat(name)
                     with t.user(OWNER, OWNER):
@@ -850,7 +850,7 @@ ALL = {script.__name__: script for script in (
     permissions, removal, opening, pipes, sizes, space, time_stamps, birth, extended_attributes,
     access_lists, inherited_access_lists, limits, running_programs, leases, locks, listing,
     sockets, times_of_the_future)}
-# The kernel of each mount decides these alone (docs/limits.md).
+# The kernel of each mount decides these alone (docs/guide/limits.md).
 OF_ONE_KERNEL = (pipes, running_programs, leases)
 
 
