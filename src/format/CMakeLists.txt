@@ -3,9 +3,10 @@ add_layer(format
     log_record.cc superblock.cc xattrs.cc
   LINKS base absl::strings)
 
-# The examples in docs/format.md are tested.
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/format.md)
-file(READ ${CMAKE_SOURCE_DIR}/docs/format.md FORMAT_DOCUMENT)
+# The examples in docs/reference/format.md are tested.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
+  ${CMAKE_SOURCE_DIR}/docs/reference/format.md)
+file(READ ${CMAKE_SOURCE_DIR}/docs/reference/format.md FORMAT_DOCUMENT)
 configure_file(document.h.in ${CMAKE_BINARY_DIR}/generated/format/document.h @ONLY)
 add_unit_tests(format
   SOURCES alloc_group_test.cc directory_test.cc document_test.cc log_chunk_test.cc
