@@ -10,7 +10,8 @@ seams      no clock, randomness, sleep, thread, mutex, socket or file call outsi
 contracts  a header that another directory includes opens with a comment
 names      no two files of a layer have names that differ only by underscores
 words      no retired word, and nothing that is left for later
-citations  every test that a document names as `Suite.Name` exists
+citations  what is cited exists: the target and anchor of a link, a document and the title quoted
+           beside it, a source path in a document or comment, a test named as `Suite.Name`
 layout     clang-format would change nothing
 width      no line of code or prose over 100 columns, no trailing space, no tab
 """
@@ -19,6 +20,8 @@ import pathlib
 import re
 import subprocess
 import sys
+
+import citations
 
 # The levels of ARCHITECTURE.md. A directory includes only directories of lower levels, and itself.
 LEVELS = {
@@ -104,7 +107,6 @@ SOURCE = {".cc", ".h"}
 TEXT = {".c", ".cc", ".h", ".hpp", ".py", ".sh", ".md", ".cmake", ".txt", ".1", ".3", ".8", ".json",
         ".pml", ".bash", ""}
 
-
 def tree(root):
     """The files under version control, and those that could be: everything but build/ and .git/."""
     listed = subprocess.run(
@@ -116,7 +118,6 @@ def tree(root):
     return sorted(p for p in root.rglob("*") if p.is_file()
                   and not {"build", ".git"} & set(p.relative_to(root).parts))
 
-
 def directory_of(root, path):
     parts = path.relative_to(root).parts
     if "/".join(parts).startswith(f"src/{POLICY}"):
@@ -124,7 +125,6 @@ def directory_of(root, path):
     if parts[0] == "src" and len(parts) > 2:
         return parts[1]
     return parts[0] if parts[0] in ("sim", "tests") else None
-
 
 def code_lines(text):
     """Yields (number, line) with comments and the contents of strings taken out."""
@@ -143,7 +143,6 @@ def code_lines(text):
             line, in_block = line.split("/*", 1)[0], True
         yield number, line.split("//", 1)[0]
 
-
 def own_include(root, line):
     """What a line includes of the project, however it is quoted; or None."""
     found = re.match(r'\s*#\s*include\s*(["<])([^">]+)[">]', line)
@@ -153,10 +152,8 @@ def own_include(root, line):
     is_own = quote == '"' or (root / "src" / name).exists() or (root / name).exists()
     return name if is_own else None
 
-
 def is_for_tests(path):
     return path.name.startswith("test_") or path.stem.endswith("_test")
-
 
 def check_levels(root, files):
     for path in files:
@@ -189,7 +186,6 @@ def check_levels(root, files):
             elif to in ("os", "store") and directory not in WORLDLY and directory not in PROGRAMS:
                 yield f"{where}:{number}: {directory} must not know the operating system"
 
-
 def check_seams(root, files):
     for path in files:
         directory = directory_of(root, path)
@@ -212,7 +208,6 @@ def check_seams(root, files):
                     yield (f"{path.relative_to(root)}:{number}: {what} in {directory}: "
                            f"{found.group(0).strip()}")
 
-
 def check_contracts(root, files):
     shared = set()
     for path in files:
@@ -225,14 +220,12 @@ def check_contracts(root, files):
         if not header.read_text().startswith(("//", "/*")):
             yield f"{header.relative_to(root)}:1: begin with its contract: others include it"
 
-
 def check_names(root, files):
     seen = {}
     for path in files:
         other = seen.setdefault((directory_of(root, path), path.name.replace("_", "")), path)
         if other.name != path.name:
             yield f"{path.relative_to(root)}:1: too much like {other.relative_to(root)}"
-
 
 def retired_words(line):
     """Yields (word, what to say instead)."""
@@ -242,7 +235,6 @@ def retired_words(line):
         for pattern, instead in RETIRED.items():
             if found := re.search(rf"\b({pattern})\b", text):
                 yield found[0], instead
-
 
 def check_words(root, files):
     for path in files:
@@ -258,32 +250,6 @@ def check_words(root, files):
                 for word, instead in retired_words(line):
                     yield f"{where}:{number}: '{word}': say {instead}"
 
-
-def defined_tests(files):
-    """The names Suite.Name of GoogleTest's tests and of the Python ones."""
-    names = set()
-    for path in files:
-        if path.name.endswith("_test.cc"):
-            found = re.findall(r"^TEST(?:_F|_P)?\((\w+),\s+(\w+)\)", path.read_text(), re.MULTILINE)
-            names |= {f"{suite}.{name}" for suite, name in found}
-        elif path.name.endswith("_test.py"):
-            for text in re.split(r"^class ", path.read_text(), flags=re.MULTILINE)[1:]:
-                suite = re.match(r"\w+", text)[0]
-                names |= {f"{suite}.{name}" for name in re.findall(r"def (test_\w+)", text)}
-    return names
-
-
-def check_citations(root, files):
-    defined = defined_tests(files)
-    for path in files:
-        if path.suffix != ".md":
-            continue
-        for number, line in enumerate(path.read_text().splitlines(), 1):
-            for name in re.findall(r"`([A-Z][a-z]\w*\.(?:[A-Z]|test_)\w+)`", line):
-                if name not in defined:
-                    yield f"{path.relative_to(root)}:{number}: there is no test {name}"
-
-
 def prose_lines(text):
     """Yields (number, line) of Markdown, but for what cannot be wrapped: tables, code and links."""
     in_code = False
@@ -291,7 +257,6 @@ def prose_lines(text):
         in_code ^= line.lstrip().startswith("```")
         if not in_code and not line.startswith(("|", "    ", "![")) and "://" not in line:
             yield number, line
-
 
 def check_width(root, files):
     for path in files:
@@ -307,7 +272,6 @@ def check_width(root, files):
             if line != line.rstrip() or "\t" in line:
                 yield f"{path.relative_to(root)}:{number}: trailing space or tab"
 
-
 def check_layout(root, files):
     sources = [str(p) for p in files if p.suffix in SOURCE]
     run = subprocess.run(["clang-format-14", "--dry-run", "--ferror-limit=1", *sources],
@@ -316,11 +280,9 @@ def check_layout(root, files):
         if "-Wclang-format-violations" in line:
             yield line.replace(str(root) + "/", "").split(": ")[0] + ": clang-format -i this file"
 
-
 RULES = {"levels": check_levels, "seams": check_seams, "contracts": check_contracts,
-         "names": check_names, "words": check_words, "citations": check_citations,
+         "names": check_names, "words": check_words, "citations": citations.check,
          "width": check_width, "layout": check_layout}
-
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__,
@@ -334,7 +296,6 @@ def main():
                 RULES[name](arguments.root, files)]
     print("\n".join(breaches) if breaches else f"{len(files)} files: no breach")
     return 1 if breaches else 0
-
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -67,6 +67,16 @@ BREACHES = [
         "int piece_of();", "class PinnedPiece;", "PATIENCE = 1", "// He waits.", "// two folders")),
     *(("citations", "docs/a.md", f"`{name}`") for name in (
         "UserTest.IsGone", "OtherTest.Reads", "Mounts.test_gone", "Others.test_reads")),
+    *(("citations", "docs/a.md", text) for text in (
+        "[a](gone.md)", "[a](locks.md)", "![a](gone.svg)", "[a](#gone)",
+        "[a](design/locks.md#gone)", "[a](design/locks.md#code)", "[a](design/locks.md#try-2)",
+        "`fs/gone.h`", "`src/gone`", "`wal/inode.h`", '`locks.md`, "Gone"')),
+    *(("citations", "src/fs/a.cc", text) for text in (
+        "// docs/locks.md", '// docs/design/locks.md, "Lock"', '// "Gone" in docs/design/locks.md',
+        '// docs/design/locks.md,\n//   "Gone"', '// docs/design/locks.md, "Lock\n// gone"',
+        '// docs/design/locks.md, "Try" and "Gone"', "int a;  // See fs/gone.h.", "/* gone.cc */")),
+    *(("citations", "tests/a.py", text) for text in (
+        "# tests/gone", '"""See\nfs/gone.h."""', 'read("docs/gone.md")')),
     ("width", "docs/a.md", "word " * 21),
     ("width", "src/fs/a.cc", "//" + "x" * 99),
     ("width", "tests/a.py", "a = 1 "),
@@ -81,6 +91,11 @@ CLEAN = {
     "docs/tests.md": "`UserTest.Reads`, `Mounts.test_reads`, `README.md`, `SEGMENT.SPAN`\n",
     "src/fuse/cache/policy/table.cc": '#include "fs/inode.h"\n#include "fuse/timeouts.h"\n',
     "sim/cluster/model.cc": '#include "fuse/cache/policy/table.h"\n',
+    "docs/design/locks.md": "# Lock `order`\n## Try\n## Try\n**Two phases.**\n```\n# code\n```\n",
+    "docs/links.md": "# Top\n[a](#top) [a](design/locks.md#lock-order) [a](design/locks.md#try-1)\n"
+                     "[a](../src/fs) [a](https://example.org/gone.md) `src/fs/` `src/fs/*.h`\n",
+    "src/fs/cites.cc": '// fs/inode.h, user.cc, <linux/fuse.h> (docs/design/locks.md, "Lock\n'
+                       '// order" and "Two phases").\nauto name = "rados://pool gone.h";\n',
     "docs/clean.md": "The history of this cache.\n\n| " + "cell " * 30 + "|\n",
     "src/fs/clean.cc": """#include <absl/strings/str_cat.h>
 #include <fcntl.h>
@@ -111,7 +126,6 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
     ".clang-format": (TREE / ".clang-format").read_text(encoding="utf-8"),
 }
 
-
 @contextlib.contextmanager
 def tree(files):
     with tempfile.TemporaryDirectory(prefix="plumeria-lint-") as directory:
@@ -120,7 +134,6 @@ def tree(files):
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).write_text(text, encoding="utf-8")
         yield root
-
 
 def build_libraries(root, text):
     """One for each directory, all empty but that of fs."""
@@ -132,7 +145,6 @@ def build_libraries(root, text):
     subprocess.run(["c++", "-std=c++20", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,
                    text=True, check=True)
     subprocess.run(["ar", "rc", root / "src/fs/libfs.a", root / "a.o"], check=True)
-
 
 class Lint(unittest.TestCase):
     def test_each_breach_is_seen(self):
@@ -184,7 +196,6 @@ class Lint(unittest.TestCase):
         self.assertCountEqual(done.stdout.splitlines(), [
             "cli/a: uses open", "cli/main.cc: uses open", "fs/a: uses open", "fs/a: uses puts",
             "library/client.cc: uses open", "library/client.cc: uses puts"])
-
 
 if __name__ == "__main__":
     unittest.main()
