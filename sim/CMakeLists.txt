@@ -43,6 +43,11 @@ add_unit_tests(backup
     backup/rollback_test.cc world/tell_run.cc
   LINKS sim_cluster)
 
+# The directory .snapshots (src/snapdir).
+add_unit_tests(snapdir
+  SOURCES ../src/snapdir/open_snapshots_test.cc ../src/snapdir/snapshot_names_test.cc
+    ../src/snapdir/snapshot_tree_test.cc)
+
 # The workload in which features meet.
 add_layer(sim_mixed
   SOURCES mixed/backups.cc mixed/clients.cc mixed/conditions.cc mixed/ledger.cc mixed/mixed_run.cc

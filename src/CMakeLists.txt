@@ -1,6 +1,6 @@
 # Levels from the bottom up; a directory links lower levels only.
 foreach(layer base format net lock stats disk os store diskd lockd clerk wal recovery cache
-    fsck fs mount serve backup library fuse cli)
+    fsck fs mount serve backup snapdir library fuse cli)
   add_subdirectory(${layer})
 endforeach()
 # The simulator, where the sanitizers spend their time, uses none of these.

@@ -4,7 +4,7 @@ find_package(nlohmann_json REQUIRED)
 add_subdirectory(dashboard)
 add_subdirectory(metrics)
 add_layer(cli
-  SOURCES command.cc in_process_snapshots.cc launch.cc lock_source.cc mount_source.cc runtime.cc
+  SOURCES command.cc launch.cc lock_source.cc mount_source.cc runtime.cc
     security.cc snapshot_series.cc space_watch.cc store.cc store_reader.cc unrecovered_store.cc
     admin/admin.cc admin/contact.cc admin/lock_store.cc admin/revocation.cc admin/snapshot_place.cc
     backup/byte_meter.cc backup/restored_store.cc bench/bench.cc bench/bench_lock.cc

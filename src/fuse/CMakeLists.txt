@@ -1,8 +1,7 @@
 add_subdirectory(cache/policy)
 
-# Of fs, mount, clerk and disk only interfaces are used: nothing to link.
 add_layer(fuse
-  SOURCES page_size.cc session.cc subdirectory.cc
+  SOURCES page_size.cc session.cc
     cache/attribute_cache.cc cache/dentry_cache.cc cache/directory_checks.cc
     cache/directory_moves.cc cache/former_names.cc
     cache/kernel_cache.cc cache/kernel_sizes.cc cache/kernel_state.cc
@@ -19,11 +18,8 @@ add_layer(fuse
     handlers/placeholders.cc
     handlers/snapshot_requests.cc handlers/statfs_requests.cc handlers/sync_requests.cc
     handlers/status_request.cc handlers/xattr_requests.cc
-    snapshots/open_snapshots.cc snapshots/snapshot_names.cc snapshots/snapshot_tree.cc
-  LINKS base fuse_policy lock os stats absl::btree absl::flat_hash_map absl::flat_hash_set
-    absl::strings absl::str_format Threads::Threads)
+  LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
+    absl::flat_hash_set absl::strings absl::str_format Threads::Threads)
 add_unit_tests(fuse
   SOURCES connection/encode_test.cc connection/syncfs_route_test.cc connection/thread_pool_test.cc
-    connection/kernel_locks_test.cc connection/request_test.cc
-    snapshots/open_snapshots_test.cc snapshots/snapshot_names_test.cc
-    snapshots/snapshot_tree_test.cc)
+    connection/kernel_locks_test.cc connection/request_test.cc)

@@ -12,8 +12,8 @@
 #include "fuse/connection/try_thread.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"
-#include "fuse/subdirectory.h"
 #include "fuse/timeouts.h"
+#include "mount/subdirectory.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -41,7 +41,7 @@ Session::Session(os::RealExecutor& executor, std::unique_ptr<Device> device, Ses
 Session::~Session() { connection_.close(); }
 
 Task<Status> Session::show_only(fs::Operations& operations, std::string path) {
-  CO_TRY(subdirectory_, co_await find_subdirectory(operations, path));
+  CO_TRY(subdirectory_, co_await mount::find_subdirectory(operations, path));
   connection_.device().set_root(raw(subdirectory_->value.inode), std::move(path));
   co_return Status();
 }

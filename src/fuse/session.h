@@ -4,7 +4,6 @@
 //   connection/  the device, the protocol's encoding, threads, the mount table
 //   handlers/    one class for each group of requests
 //   cache/       what the kernel caches, and its invalidation
-//   snapshots/   what the directory .snapshots shows, and which snapshots are open
 //
 // Life       open() mounts, and requests queue in the kernel. start() serves them until the file
 //            system is unmounted or abort() ends it; then `ended` is called once. Destroy it only
@@ -25,11 +24,11 @@
 #include "fuse/connection/connection.h"
 #include "os/loop/real_world.h"
 #include "os/process/huge_heap.h"
+#include "snapdir/snapshot_store.h"
 
 namespace plumeria::fuse {
 
 class Dispatcher;
-class SnapshotStore;
 
 struct SessionOptions {
   MountPoint mount_point;
@@ -45,7 +44,7 @@ struct SessionOptions {
   // Returns the value of status_attribute (fuse/connection/wire.h). Without it there is none.
   std::function<std::string()> status = {};
   // What .snapshots shows; null: there is no such directory. Outlives the session.
-  SnapshotStore* snapshots = nullptr;
+  snapdir::SnapshotStore* snapshots = nullptr;
 };
 
 struct SessionStatistics {

@@ -1,3 +1,4 @@
 add_layer(mount
   SOURCES format_store.cc lost_paths.cc mapped_writes.cc mount.cc reconnecting_proxy.cc snapshot.cc
+    subdirectory.cc
   LINKS base cache fsck clerk disk format fs lock net recovery wal)

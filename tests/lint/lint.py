@@ -33,9 +33,10 @@ LEVELS = {
     "cache": 5, "recovery": 5,
     "fs": 6, "fsck": 6,
     "mount": 7, "serve": 7, "backup": 7, "policy": 7,
-    "fuse": 8, "library": 8, "sim": 8,
-    "cli": 9,
-    "tests": 10,
+    "snapdir": 8,
+    "fuse": 9, "library": 9, "sim": 9,
+    "cli": 10,
+    "tests": 11,
 }
 # What decides in the kernel layer. Its name in LEVELS is "policy", and the simulator runs it too.
 POLICY = "fuse/cache/policy/"

@@ -19,7 +19,6 @@
 #include "cli/command.h"
 #include "cli/dead_daemon.h"
 #include "cli/discovery/discovery.h"
-#include "cli/in_process_snapshots.h"
 #include "cli/launch.h"
 #include "cli/metrics/metrics_endpoint.h"
 #include "cli/mount_source.h"
@@ -36,13 +35,14 @@
 #include "fuse/connection/thread_state.h"
 #include "fuse/connection/watchdog.h"
 #include "fuse/session.h"
-#include "fuse/subdirectory.h"
 #include "lock/lease_clock.h"
 #include "mount/mount.h"
+#include "mount/subdirectory.h"
 #include "os/file/host_path.h"
 #include "os/net/asio_transport.h"
 #include "os/net/transfer_meter.h"
 #include "os/process/this_process.h"
+#include "snapdir/in_process_snapshots.h"
 
 namespace plumeria::cli {
 namespace {
@@ -90,7 +90,7 @@ std::string apply_option(std::string_view option, Wanted& wanted) {
   } else if (option.starts_with("subdir=")) {
     const std::string path(option.substr(option.find('=') + 1));
     if (path.empty()) return "-o: subdir= needs the path of a directory in the store";
-    const Result<std::string> normal = fuse::normal_subdirectory(path);
+    const Result<std::string> normal = mount::normal_subdirectory(path);
     if (!normal) return "-o: " + normal.error().message();
     wanted.subdirectory = *normal;
   } else if (option == "dirsync") {
@@ -185,7 +185,7 @@ struct Mounted {
   std::unique_ptr<os::SocketNote> certificate_note, id_note;
   std::unique_ptr<os::LifeNote> life_note;
   std::unique_ptr<MountSource> source;
-  std::unique_ptr<InProcessSnapshots> snapshots;
+  std::unique_ptr<snapdir::InProcessSnapshots> snapshots;
   std::unique_ptr<fuse::Session> session;
   std::unique_ptr<mount::Mount> mount;
   std::optional<SpaceWatch> space_watch;
@@ -244,13 +244,13 @@ Result<bool> open_source(Mounted& mounted) {
 }
 
 // Returns null if the mount has no snapshot directory. Requires: the source has started.
-std::unique_ptr<InProcessSnapshots> snapshots_of(Mounted& mounted,
-                                                 const mount::MountOptions& options) {
+std::unique_ptr<snapdir::InProcessSnapshots> snapshots_of(Mounted& mounted,
+                                                          const mount::MountOptions& options) {
   disk::VirtualDisk* const disk = mounted.source->disk_with_snapshots();
   if (disk == nullptr || !mounted.wants_snapshot_directory) return nullptr;
-  const InProcessSnapshots::Options each{
+  const snapdir::InProcessSnapshots::Options each{
       .label = options.label, .cache_size = std::max(options.cache_size / 8, cache_size_min)};
-  return std::make_unique<InProcessSnapshots>(mounted.runtime.world(), *disk, each);
+  return std::make_unique<snapdir::InProcessSnapshots>(mounted.runtime.world(), *disk, each);
 }
 
 // After a mistyped path the mount leaves in good order, so that nobody waits for its lease.

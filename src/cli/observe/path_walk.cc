@@ -10,8 +10,8 @@
 #include "cli/observe/json_fields.h"
 #include "cli/runtime.h"
 #include "fs/operations.h"
-#include "fuse/snapshots/snapshot_tree.h"
 #include "os/file/host_path.h"
+#include "snapdir/snapshot_tree.h"
 
 namespace plumeria::cli {
 namespace {
@@ -101,7 +101,7 @@ class PathWalk {
     } else {
       places_.push_back({path, parent.mount, codec::member<std::uint64_t>(*answer, "inode")});
       if (places_.back().inode != 0) return true;
-      if (name != fuse::snapshot_directory_name || !exists_for_kernel()) return false;
+      if (name != snapdir::snapshot_directory_name || !exists_for_kernel()) return false;
       return fail(Errc::invalid, text_ + " is part of a snapshot, which no mount can change");
     }
     return true;

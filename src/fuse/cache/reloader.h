@@ -18,12 +18,14 @@
 
 #include "fuse/cache/kernel_state.h"
 #include "fuse/connection/self_calls.h"
+#include "snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
 
 class Reloader {
  public:
   static constexpr fs::InodeNumber private_directory{1ull << 63};
+  static_assert(!snapdir::is_in_snapshots(private_directory));
 
   // `on_answer` is called with a size before the reply that the kernel may take it from.
   using OnAnswer = std::function<void(fs::InodeNumber, std::uint64_t size)>;

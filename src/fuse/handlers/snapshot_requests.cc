@@ -8,8 +8,8 @@
 #include <cerrno>
 
 #include "fuse/handlers/xattr_requests.h"
-#include "fuse/subdirectory.h"
 #include "fuse/timeouts.h"
+#include "mount/subdirectory.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -189,7 +189,7 @@ Task<void> SnapshotRequests::lookup_snapshot(Request request, std::string name) 
   if (!*id) co_return (void) replies_.with(request, encode_absence({}));
   const SnapshotInode root{**id, fs::root_inode};
   const auto call = [this](fs::Operations& files, fs::InodeNumber) {
-    return find_subdirectory(files, root_path_);
+    return mount::find_subdirectory(files, root_path_);
   };
   const auto found = co_await in_snapshot(root.number(), call);
   if (!found) co_return replies_.failed(request, found.error());

@@ -12,11 +12,13 @@
 
 #include "fuse/connection/connection.h"
 #include "fuse/handlers/lock_requests.h"
-#include "fuse/snapshots/open_snapshots.h"
-#include "fuse/snapshots/snapshot_names.h"
-#include "fuse/snapshots/snapshot_tree.h"
+#include "snapdir/open_snapshots.h"
+#include "snapdir/snapshot_names.h"
+#include "snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
+
+using namespace snapdir;
 
 class SnapshotRequests {
  public:

@@ -1,8 +1,8 @@
-#include "fuse/snapshots/snapshot_names.h"
+#include "snapdir/snapshot_names.h"
 
-#include "fuse/snapshots/snapshot_tree.h"
+#include "snapdir/snapshot_tree.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 Task<Result<bool>> SnapshotNames::has_directory() {
   if (!has_appeared_) CO_TRY_STATUS(co_await list());
@@ -35,4 +35,4 @@ std::optional<disk::SnapshotId> SnapshotNames::last_listed(const std::string& na
   return found->second;
 }
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "base/world.h"
-#include "fuse/snapshots/snapshot_store.h"
+#include "snapdir/snapshot_store.h"
 
-namespace plumeria::cli {
+namespace plumeria::snapdir {
 
-class InProcessSnapshots final : public fuse::SnapshotStore {
+class InProcessSnapshots final : public SnapshotStore {
  public:
   struct Options {
     std::string label;             // of the mount, for messages
@@ -30,7 +30,7 @@ class InProcessSnapshots final : public fuse::SnapshotStore {
 
   Task<Result<std::vector<disk::Snapshot>>> list() override { return disk_.list_snapshots(); }
   Task<Result<bool>> exists(disk::SnapshotId id) override;
-  Task<Result<std::unique_ptr<fuse::OpenSnapshot>>> open(disk::SnapshotId id) override;
+  Task<Result<std::unique_ptr<OpenSnapshot>>> open(disk::SnapshotId id) override;
 
  private:
   const World world_;
@@ -38,4 +38,4 @@ class InProcessSnapshots final : public fuse::SnapshotStore {
   const Options options_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::snapdir

@@ -18,7 +18,7 @@
 #include "disk/disk.h"
 #include "fs/operations.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 constexpr std::string_view snapshot_directory_name = ".snapshots";
 constexpr int inode_number_bits = 37;
@@ -62,4 +62,4 @@ std::vector<fs::DirectoryEntry> list_snapshot_directory(
 // Whether the mode makes a program run as its owner or its group.
 bool is_set_id_program(std::uint32_t mode);
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

@@ -1,11 +1,11 @@
-#include "fuse/snapshots/open_snapshots.h"
+#include "snapdir/open_snapshots.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "fuse/snapshots/test_snapshot_store.h"
+#include "snapdir/test_snapshot_store.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 namespace {
 
 class OpenSnapshotsTest : public testing::Test {
@@ -99,4 +99,4 @@ TEST_F(OpenSnapshotsTest, AnOperationThatMeetsARevokeIsRepeated) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

@@ -2,8 +2,8 @@
 //
 // With `-o subdir=PATH` the kernel's root, whose node id is always 1, is another inode than the
 // store's. The two swap their numbers where requests come in and where notifications go out
-// (`Device::swap_roots`). Everything in between, and `st_ino`, has the store's numbers, which also
-// name the locks. A bind mount would need no code, but needs root.
+// (`fuse::Device::swap_roots`). Everything in between, and `st_ino`, has the store's numbers, which
+// also name the locks. A bind mount would need no code, but needs root.
 //
 // The daemon counts one lookup of the subdirectory that the kernel never forgets. If another mount
 // removes the directory, it therefore stays as an empty one, like a working directory.
@@ -21,7 +21,7 @@
 #include "base/result.h"
 #include "fs/operations.h"
 
-namespace plumeria::fuse {
+namespace plumeria::mount {
 
 // Turns what a user has written into "/a/b", or into "" for the root of the store. Errc::invalid if
 // it has "..", whose meaning would depend on symbolic links.
@@ -33,4 +33,4 @@ Result<std::string> normal_subdirectory(const std::string& path);
 Task<Result<fs::Covered<fs::Attributes>>> find_subdirectory(fs::Operations& operations,
                                                             std::string path);
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::mount

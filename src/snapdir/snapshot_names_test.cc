@@ -1,11 +1,11 @@
-#include "fuse/snapshots/snapshot_names.h"
+#include "snapdir/snapshot_names.h"
 
 #include <gtest/gtest.h>
 
-#include "fuse/snapshots/snapshot_tree.h"
-#include "fuse/snapshots/test_snapshot_store.h"
+#include "snapdir/snapshot_tree.h"
+#include "snapdir/test_snapshot_store.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 namespace {
 
 class SnapshotNamesTest : public testing::Test {
@@ -54,4 +54,4 @@ TEST_F(SnapshotNamesTest, AnIdThatFitsIntoNoInodeNumberIsNotShown) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

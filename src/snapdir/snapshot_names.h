@@ -11,9 +11,9 @@
 #include <string>
 #include <vector>
 
-#include "fuse/snapshots/snapshot_store.h"
+#include "snapdir/snapshot_store.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 class SnapshotNames {
  public:
@@ -35,4 +35,4 @@ class SnapshotNames {
   bool has_appeared_ = false;
 };
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

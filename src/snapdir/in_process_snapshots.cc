@@ -1,4 +1,4 @@
-#include "cli/in_process_snapshots.h"
+#include "snapdir/in_process_snapshots.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -15,7 +15,7 @@
 #include "net/loopback.h"
 #include "serve/server.h"
 
-namespace plumeria::cli {
+namespace plumeria::snapdir {
 namespace {
 
 // Nobody else can want the locks of a snapshot, so its lease need not end when the daemon stalls.
@@ -40,7 +40,7 @@ class NothingToInvalidate final : public mount::KernelCache {
   bool is_rename_source(fs::Dentry, fs::InodeNumber) const override { return false; }
 };
 
-class InProcessSnapshot final : public fuse::OpenSnapshot {
+class InProcessSnapshot final : public OpenSnapshot {
  public:
   InProcessSnapshot(World world, disk::VirtualDisk& disk, disk::SnapshotId id)
       : outer_(world), executor_(world.executor), view_(disk, id), loopback_(executor_) {}
@@ -91,16 +91,16 @@ Task<Result<bool>> InProcessSnapshots::exists(disk::SnapshotId id) {
   co_return found.has_value();
 }
 
-Task<Result<std::unique_ptr<fuse::OpenSnapshot>>> InProcessSnapshots::open(disk::SnapshotId id) {
+Task<Result<std::unique_ptr<OpenSnapshot>>> InProcessSnapshots::open(disk::SnapshotId id) {
   mount::MountOptions options;
   options.label = absl::StrCat(options_.label, ", snapshot ", raw(id));
   options.cache_size = options_.cache_size;
   options.is_read_only = true;  // Otherwise it would free the snapshot's orphans, in memory.
   auto snapshot = std::make_unique<InProcessSnapshot>(world_, disk_, id);
   const Status started = co_await snapshot->start(std::move(options));
-  if (started) co_return std::unique_ptr<fuse::OpenSnapshot>(std::move(snapshot));
+  if (started) co_return std::unique_ptr<OpenSnapshot>(std::move(snapshot));
   co_await snapshot->close();
   co_return fail(started.error());
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::snapdir

@@ -1,20 +1,18 @@
-#include "fuse/snapshots/snapshot_tree.h"
+#include "snapdir/snapshot_tree.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <set>
 
-#include "fuse/cache/reloader.h"
-
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 namespace {
 
 constexpr fs::InodeNumber last_inode{(1ull << inode_number_bits) - 1};
 constexpr disk::SnapshotId seventh{7};
 
 TEST(SnapshotTree, NumbersDifferFromAllOthersAndLeadBack) {
-  std::set<fs::InodeNumber> seen{fs::root_inode, last_inode, Reloader::private_directory};
+  std::set<fs::InodeNumber> seen{fs::root_inode, last_inode, fs::InodeNumber{1ull << 63}};
   for (const fs::InodeNumber other : seen) EXPECT_FALSE(is_in_snapshots(other));
   EXPECT_TRUE(seen.insert(snapshot_directory).second);
   EXPECT_TRUE(is_in_snapshots(snapshot_directory));
@@ -64,4 +62,4 @@ TEST(SnapshotTree, SetGroupIdCountsOnlyIfTheGroupMayExecute) {
 }
 
 }  // namespace
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

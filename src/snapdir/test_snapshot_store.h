@@ -8,9 +8,9 @@
 
 #include "base/coro/async.h"
 #include "base/testing/test_executor.h"
-#include "fuse/snapshots/snapshot_store.h"
+#include "snapdir/snapshot_store.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 class FakeSnapshotStore : public SnapshotStore {
  public:
@@ -78,4 +78,4 @@ class FakeSnapshotStore : public SnapshotStore {
   }
 };
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

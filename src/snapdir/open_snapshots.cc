@@ -1,4 +1,4 @@
-#include "fuse/snapshots/open_snapshots.h"
+#include "snapdir/open_snapshots.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -8,7 +8,7 @@
 
 #include "base/number.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 namespace {
 
 Task<void> close_and_destroy(std::unique_ptr<OpenSnapshot> snapshot) { co_await snapshot->close(); }
@@ -57,4 +57,4 @@ void OpenSnapshots::close_idle() {
   }
 }
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

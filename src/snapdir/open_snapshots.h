@@ -15,9 +15,9 @@
 
 #include "base/coro/alarm.h"
 #include "base/coro/async.h"
-#include "fuse/snapshots/snapshot_store.h"
+#include "snapdir/snapshot_store.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 class OpenSnapshots {
  public:
@@ -79,4 +79,4 @@ std::invoke_result_t<Call&, OpenSnapshot&> OpenSnapshots::run(disk::SnapshotId i
   co_return fail(explained);
 }
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

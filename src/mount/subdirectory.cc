@@ -1,4 +1,4 @@
-#include "fuse/subdirectory.h"
+#include "mount/subdirectory.h"
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
@@ -6,7 +6,7 @@
 
 #include <vector>
 
-namespace plumeria::fuse {
+namespace plumeria::mount {
 namespace {
 
 std::vector<std::string> components_of(const std::string& path) {
@@ -42,4 +42,4 @@ Task<Result<fs::Covered<fs::Attributes>>> find_subdirectory(fs::Operations& oper
   co_return reached;
 }
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::mount

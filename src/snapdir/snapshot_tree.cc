@@ -1,4 +1,4 @@
-#include "fuse/snapshots/snapshot_tree.h"
+#include "snapdir/snapshot_tree.h"
 
 #include <sys/stat.h>
 
@@ -6,7 +6,7 @@
 
 #include "format/alloc_group.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 static_assert(format::alloc_group_limit * format::units_per_alloc_group(format::Unit::inode) <=
               1ull << inode_number_bits);
@@ -45,4 +45,4 @@ bool is_set_id_program(std::uint32_t mode) {
   return (mode & S_ISUID) != 0 || ((mode & S_ISGID) != 0 && (mode & S_IXGRP) != 0);
 }
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir

@@ -1,4 +1,4 @@
-// What the snapshot directory needs of a store. cli/in_process_snapshots.h implements it.
+// What the snapshot directory needs of a store. snapdir/in_process_snapshots.h implements it.
 //
 // Threads    The executor's.
 // Errors     Those of the disk. A snapshot that is deleted while it is open fails with Errc::io.
@@ -12,7 +12,7 @@
 #include "disk/disk.h"
 #include "fs/operations.h"
 
-namespace plumeria::fuse {
+namespace plumeria::snapdir {
 
 // The files of one snapshot. Destroy it only after close(), or with the executor stopped.
 class OpenSnapshot {
@@ -36,4 +36,4 @@ class SnapshotStore {
   virtual Task<Result<std::unique_ptr<OpenSnapshot>>> open(disk::SnapshotId id) = 0;
 };
 
-}  // namespace plumeria::fuse
+}  // namespace plumeria::snapdir
