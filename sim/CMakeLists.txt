@@ -46,7 +46,9 @@ add_unit_tests(backup
 # The directory .snapshots (src/snapdir).
 add_unit_tests(snapdir
   SOURCES ../src/snapdir/open_snapshots_test.cc ../src/snapdir/snapshot_names_test.cc
-    ../src/snapdir/snapshot_tree_test.cc)
+    ../src/snapdir/snapshot_tree_test.cc scenarios/stores/snapshot_directory_test.cc
+    world/tell_run.cc
+  LINKS sim_cluster)
 
 # The workload in which features meet.
 add_layer(sim_mixed

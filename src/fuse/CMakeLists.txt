@@ -15,8 +15,7 @@ add_layer(fuse
     connection/thread_state.cc connection/watchdog.cc
     handlers/attribute_requests.cc handlers/data_requests.cc handlers/dispatcher.cc
     handlers/killed_callers.cc handlers/lock_requests.cc handlers/name_requests.cc
-    handlers/placeholders.cc
-    handlers/snapshot_requests.cc handlers/statfs_requests.cc handlers/sync_requests.cc
+    handlers/placeholders.cc handlers/statfs_requests.cc handlers/sync_requests.cc
     handlers/status_request.cc handlers/xattr_requests.cc
   LINKS base fuse_policy lock mount os snapdir stats absl::btree absl::flat_hash_map
     absl::flat_hash_set absl::strings absl::str_format Threads::Threads)

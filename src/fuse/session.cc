@@ -2,6 +2,7 @@
 
 #include <absl/strings/str_cat.h>
 #include <sys/utsname.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -14,6 +15,7 @@
 #include "fuse/handlers/status_request.h"
 #include "fuse/timeouts.h"
 #include "mount/subdirectory.h"
+#include "snapdir/router.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -55,7 +57,13 @@ void Session::hold_subdirectory(KernelState& kernel) {
 }
 
 void Session::start(fs::Operations& operations, Duration lease_margin, Callback ended) {
-  operations_ = &operations;
+  if (options_.snapshots != nullptr) {
+    const snapdir::Directory::Options place{root(), connection_.device().root_path(), ::geteuid(),
+                                            ::getegid()};
+    snapshots_.emplace(connection_.executor(), connection_.executor(), *options_.snapshots, place);
+    router_ = std::make_unique<snapdir::Router>(operations, *snapshots_);
+  }
+  operations_ = router_ != nullptr ? router_.get() : &operations;
   lease_margin_ = lease_margin;
   ended_ = std::move(ended);
   Connection::Listener listener;
@@ -93,8 +101,7 @@ void Session::initialize(const Request& request, const fuse_init_in& in) {
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,
       .caches_absence = invalidates_negative_dentries(),
       .allows_idmap = (out.flags2 & allow_idmap_2) != 0};
-  dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out,
-                                             options_.snapshots);
+  dispatcher_ = std::make_unique<Dispatcher>(cache_.begin(connection_, *operations_, cache), out);
   if (subdirectory_) hold_subdirectory(cache_.parts()->kernel);
   connection_.replies().with(request, out);
   // With two READs in flight, the disk works on one while the other is copied. Only root may set
@@ -111,7 +118,7 @@ void Session::end() {
 SessionStatistics Session::statistics() {
   SessionStatistics statistics{connection_.requests(), connection_.replies().errors()};
   if (const CacheParts* parts = cache_.parts()) statistics.cache = parts->kernel.statistics;
-  if (dispatcher_ != nullptr) statistics.open_snapshots = dispatcher_->open_snapshots();
+  if (snapshots_) statistics.open_snapshots = snapshots_->open_snapshots();
   return statistics;
 }
 

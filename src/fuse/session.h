@@ -24,7 +24,7 @@
 #include "fuse/connection/connection.h"
 #include "os/loop/real_world.h"
 #include "os/process/huge_heap.h"
-#include "snapdir/snapshot_store.h"
+#include "snapdir/directory.h"
 
 namespace plumeria::fuse {
 
@@ -105,6 +105,8 @@ class Session {
 
   const SessionOptions options_;
   Connection connection_;
+  std::optional<snapdir::Directory> snapshots_;
+  std::unique_ptr<fs::Operations> router_;  // to snapshots_ and the live files
   KernelCache cache_;
   std::unique_ptr<Dispatcher> dispatcher_;  // from INIT on
   fs::Operations* operations_ = nullptr;

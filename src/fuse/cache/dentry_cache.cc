@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "fuse/timeouts.h"
+#include "snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
 namespace {
@@ -143,7 +144,8 @@ bool DentryCache::lets_paths_pass(const fs::Attributes& attributes) const {
 bool DentryCache::may_give(const Request& request, fs::Dentry dentry, const fs::Attributes& file,
                            bool is_covered) {
   if (is_dot(dentry.name)) return request.opcode == FUSE_LOOKUP;
-  if (kernel_.is_alone() || kernel_.inodes.generation(file.inode) != file.generation) return true;
+  if (kernel_.is_alone() || snapdir::is_in_snapshots(file.inode)) return true;
+  if (kernel_.inodes.generation(file.inode) != file.generation) return true;
   if (!S_ISDIR(file.mode)) return former_names_.are_gone(dentry, file, is_covered);
   if (moves_.may_give(request.thread, dentry, file.inode)) return true;
   moves_.start(file.inode, dentry);

@@ -115,13 +115,14 @@ Task<void> AttributeRequests::getattr(Request request, bool is_for_handle) {
     const Duration timeout = cache_.attributes.grant(
         request, attributes, is_covered && cache_.dentries.lets_paths_pass(attributes),
         Effect::caches_attributes);
-    if (request.opcode == opcode_statx) {
-      replies_.with(request, encode_statx(attributes, timeout));
-    } else {
-      replies_.with(request, encode_attributes(attributes, timeout));
-    }
-    co_return;
+    co_return reply_attributes(request, attributes, timeout);
   }
+}
+
+Task<void> AttributeRequests::getattr_in_snapshots(Request request) {
+  const Found found = co_await operations_.getattr(request.inode);
+  if (!found) co_return replies_.failed(request, found.error());
+  reply_attributes(request, found->value, timeouts_in_snapshots(request.inode).attributes);
 }
 
 void AttributeRequests::direct_write_failed(const Request& request, const fuse_write_in& in) {

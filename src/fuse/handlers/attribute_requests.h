@@ -15,6 +15,7 @@ class AttributeRequests : public Handler {
 
   // `is_for_handle`: a read or a seek asks, and no check of permissions follows.
   Task<void> getattr(Request request, bool is_for_handle);
+  Task<void> getattr_in_snapshots(Request request);
   Task<void> setattr(Request request, fuse_setattr_in in);
 
   // The attributes of the turn's file, under a lock of at least `mode`.

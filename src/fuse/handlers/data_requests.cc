@@ -74,14 +74,15 @@ Task<void> DataRequests::release(Request request, fuse_release_in in) {
 }
 
 Task<void> DataRequests::read(Request request, fuse_read_in in) {
-  return is_direct(in) ? read_directly(std::move(request), in) : read_pages(std::move(request), in);
+  const bool needs_gate = !is_direct(in) && !is_in_snapshots(request.inode);
+  return needs_gate ? read_pages(std::move(request), in) : read_directly(std::move(request), in);
 }
 
 // The thread that replies to an asynchronous READ locks the pages of the buffer. If those are a
 // mapping of this mount, their holder may be waiting for a reply.
 Task<void> DataRequests::read_directly(Request request, fuse_read_in in) {
   Result<Bytes> bytes = co_await operations_.read_direct(request.inode, in.offset, in.size);
-  if (kernel_.handles.may_have_mapped_pages()) {
+  if (is_direct(in) && kernel_.handles.may_have_mapped_pages()) {
     replies_.send_from_pool(request, std::move(bytes));
   } else if (bytes) {
     replies_.send(request, bytes->data(), bytes->size());

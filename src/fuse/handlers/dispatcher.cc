@@ -7,12 +7,8 @@
 
 namespace plumeria::fuse {
 
-Dispatcher::Dispatcher(CacheParts& cache, const fuse_init_out& init, SnapshotStore* snapshots)
-    : Handler(cache),
-      is_setxattr_extended_((init.flags & FUSE_SETXATTR_EXT) != 0),
-      snapshots_(snapshots == nullptr ? nullptr
-                                      : std::make_unique<SnapshotRequests>(
-                                            *snapshots, kernel_.connection, locks_, tasks_)) {}
+Dispatcher::Dispatcher(CacheParts& cache, const fuse_init_out& init)
+    : Handler(cache), is_setxattr_extended_((init.flags & FUSE_SETXATTR_EXT) != 0) {}
 
 void Dispatcher::stop() {
   cache_.gates.stop();
@@ -33,10 +29,7 @@ void Dispatcher::dispatch(Request request, Arguments& arguments) {
   if (const std::optional<fs::InodeNumber> node = placeholders_.named_by(request, arguments)) {
     return tasks_.spawn(placeholders_.answer(std::move(request), *node));
   }
-  const bool is_in_snapshot = snapshots_ != nullptr && SnapshotRequests::owns(request, arguments);
-  if (is_in_snapshot && snapshots_->dispatch(request, arguments)) return;
-  Task<void> handler =
-      is_in_snapshot ? handle_rest(request, arguments) : handle_names(request, arguments);
+  Task<void> handler = handle_names(request, arguments);
   if (arguments.ok()) return tasks_.spawn(std::move(handler));
   replies_.failed(request, fail_because(Errc::io, "its arguments are cut short").value());
 }
@@ -134,6 +127,7 @@ Task<void> Dispatcher::handle_data(Request& request, Arguments& arguments) {
     case FUSE_GETATTR:
     case opcode_statx: {  // Its arguments begin like those of GETATTR.
       const std::uint32_t flags = arguments.get<fuse_getattr_in>().getattr_flags;
+      if (is_in_snapshots(request.inode)) return attributes_.getattr_in_snapshots(request);
       return attributes_.getattr(request, (flags & FUSE_GETATTR_FH) != 0);
     }
     case FUSE_SETATTR:

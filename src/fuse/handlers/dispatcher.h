@@ -9,7 +9,6 @@
 #include "fuse/handlers/killed_callers.h"
 #include "fuse/handlers/lock_requests.h"
 #include "fuse/handlers/name_requests.h"
-#include "fuse/handlers/snapshot_requests.h"
 #include "fuse/handlers/statfs_requests.h"
 #include "fuse/handlers/sync_requests.h"
 #include "fuse/handlers/xattr_requests.h"
@@ -18,8 +17,8 @@ namespace plumeria::fuse {
 
 class Dispatcher : public Handler {
  public:
-  // `init` is the reply to INIT. Without `snapshots` there is no snapshot directory.
-  Dispatcher(CacheParts& cache, const fuse_init_out& init, SnapshotStore* snapshots);
+  // `init` is the reply to INIT.
+  Dispatcher(CacheParts& cache, const fuse_init_out& init);
 
   void dispatch(Request request, Arguments& arguments);
   Task<Status> sync(std::uint32_t uid) { return syncs_.sync(uid); }
@@ -27,7 +26,6 @@ class Dispatcher : public Handler {
   void stop();
   // Without killed requests, which may wait until the mount is stopped.
   std::size_t running() const { return tasks_.running() - replies_.killed(); }
-  std::size_t open_snapshots() const { return snapshots_ ? snapshots_->open_snapshots() : 0; }
 
  private:
   // Returns false if the request needs a reply.
@@ -43,9 +41,8 @@ class Dispatcher : public Handler {
   AttributeRequests attributes_{cache_};
   LockRequests locks_{operations_, replies_, attributes_};
   DataRequests data_{cache_, attributes_, locks_};
-  const std::unique_ptr<SnapshotRequests> snapshots_;
   Placeholders placeholders_{cache_};
-  NameRequests names_{cache_, placeholders_, snapshots_.get()};
+  NameRequests names_{cache_, placeholders_};
   XattrRequests xattrs_{cache_};
   SyncRequests syncs_{cache_};
   StatfsRequests statfs_{cache_};

@@ -4,6 +4,9 @@
 // A reply that the kernel may cache is sent in the same step of the executor in which its operation
 // has ended, before the pins that cover it are dropped.
 //
+// What is in .snapshots never changes and is never invalidated. So the kernel may cache it without
+// pins, and fuse/cache keeps no record of its names, attributes or pages.
+//
 // Threads    The executor's.
 // Ownership  Borrows the CacheParts.
 #pragma once
@@ -11,8 +14,18 @@
 #include "base/number.h"
 #include "fuse/cache/kernel_cache.h"
 #include "fuse/connection/encode.h"
+#include "fuse/timeouts.h"
+#include "snapdir/snapshot_tree.h"
 
 namespace plumeria::fuse {
+
+using snapdir::is_in_snapshots;
+
+// For an inode of .snapshots: how long the kernel may cache the names in it, and its attributes.
+inline Timeouts timeouts_in_snapshots(fs::InodeNumber inode) {
+  if (inode == snapdir::snapshot_directory) return {.name = {}, .attributes = cache_timeout_max};
+  return {.name = for_ever, .attributes = for_ever};
+}
 
 class Handler {
  public:
@@ -26,6 +39,15 @@ class Handler {
   // A killed request no longer holds its inode in the kernel. Its handler still has to reply, but
   // must record nothing about what the kernel caches.
   bool is_killed(const Request& request) const { return replies_.is_killed(request.unique); }
+  // Answers a GETATTR or a STATX.
+  void reply_attributes(const Request& request, const fs::Attributes& attributes,
+                        Duration timeout) {
+    if (request.opcode == opcode_statx) {
+      replies_.with(request, encode_statx(attributes, timeout));
+    } else {
+      replies_.with(request, encode_attributes(attributes, timeout));
+    }
+  }
 
   CacheParts& cache_;
   KernelState& kernel_;

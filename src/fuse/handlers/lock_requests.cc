@@ -6,10 +6,7 @@ namespace plumeria::fuse {
 
 Task<void> LockRequests::test(Request request, fuse_lk_in in) {
   auto found = co_await operations_.test_file_lock(decode_lock(raw(request.inode), in));
-  if (!found) {
-    replies_.failed(request, found.error());
-    co_return;
-  }
+  if (!found) co_return replies_.failed(request, found.error());
   replies_.with(request, encode_lock(*found));
 }
 

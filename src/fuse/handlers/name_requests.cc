@@ -7,7 +7,6 @@
 #include <cerrno>
 
 #include "fuse/connection/thread_state.h"
-#include "fuse/handlers/snapshot_requests.h"
 #include "fuse/timeouts.h"
 
 namespace plumeria::fuse {
@@ -30,6 +29,10 @@ absl::flat_hash_set<fs::InodeNumber> covered_by(const std::vector<clerk::Pin>& p
 
 fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view name,
                                        const fs::Attributes& attributes, Covered covered) {
+  if (is_in_snapshots(attributes.inode)) {
+    return encode_entry(attributes, {add_absence(request, name, /*is_covered=*/false),
+                                     timeouts_in_snapshots(attributes.inode).attributes});
+  }
   const bool is_found = request.opcode == FUSE_LOOKUP || request.opcode == FUSE_READDIRPLUS;
   if (!is_found) cache_.attributes.changed(request.inode);
   const bool is_new = kernel_.inodes.add(attributes);
@@ -50,6 +53,11 @@ fuse_entry_out NameRequests::add_entry(const Request& request, std::string_view 
     entry.generation = 0;
   }
   return entry;
+}
+
+Duration NameRequests::add_absence(const Request& request, std::string_view name, bool is_covered) {
+  if (is_in_snapshots(request.inode)) return timeouts_in_snapshots(request.inode).name;
+  return cache_.dentries.replied(request, {request.inode, name}, nullptr, is_covered);
 }
 
 // A file handle, or a directory that another mount has moved, can lead out of a subdirectory that
@@ -112,27 +120,13 @@ Task<void> NameRequests::lookup(Request request, std::string name) {
   if (found->attributes && is_beyond_root(name, found->attributes->inode)) {
     co_return replies_.failed(request, ESTALE);
   }
-  if (!found->attributes && snapshots_ != nullptr && snapshots_->is_its_name(dentry)) {
-    found->pins.clear();
-    co_return co_await lookup_snapshot_directory(request, dentry);
-  }
   const bool is_covered = covers(found->pins, request.inode);
   if (!found->attributes) {
-    const Duration timeout = cache_.dentries.replied(request, dentry, nullptr, is_covered);
-    replies_.with(request, encode_absence(timeout));
+    replies_.with(request, encode_absence(add_absence(request, name, is_covered)));
     co_return;
   }
   reply_found(request, name, *found->attributes,
               {is_covered, covers(found->pins, found->attributes->inode)});
-}
-
-// The snapshot directory's dentry is never cached, so DentryCache need not know of it. It has only
-// to learn that a real entry of that name is gone.
-Task<void> NameRequests::lookup_snapshot_directory(const Request& request, fs::Dentry dentry) {
-  if (kernel_.names.inode_at(dentry) != no_inode) {
-    cache_.dentries.replied(request, dentry, nullptr, /*is_covered=*/false);
-  }
-  return snapshots_->lookup_directory(request);
 }
 
 Task<void> NameRequests::readdir(Request request, fuse_read_in in) {

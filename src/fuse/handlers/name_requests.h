@@ -11,13 +11,10 @@
 
 namespace plumeria::fuse {
 
-class SnapshotRequests;
-
 class NameRequests : public Handler {
  public:
-  // `snapshots` is null if the mount has no snapshot directory.
-  NameRequests(CacheParts& cache, Placeholders& placeholders, SnapshotRequests* snapshots)
-      : Handler(cache), placeholders_(placeholders), snapshots_(snapshots) {}
+  NameRequests(CacheParts& cache, Placeholders& placeholders)
+      : Handler(cache), placeholders_(placeholders) {}
 
   Task<void> lookup(Request request, std::string name);
   Task<void> readdir(Request request, fuse_read_in in);
@@ -39,6 +36,8 @@ class NameRequests : public Handler {
   // Records an entry that the next reply gives to the kernel, and encodes it.
   fuse_entry_out add_entry(const Request& request, std::string_view name,
                            const fs::Attributes& attributes, Covered covered);
+  // Records that the next reply gives no live file for this name, and returns the timeout.
+  Duration add_absence(const Request& request, std::string_view name, bool is_covered);
   void reply_entry(const Request& request, std::string_view name, const fs::Attributes& attributes,
                    Covered covered);
   void reply_found(const Request& request, std::string_view name, const fs::Attributes& attributes,
@@ -47,12 +46,10 @@ class NameRequests : public Handler {
                       const fs::Covered<fs::Attributes>& made);
   Task<void> repeat_what_is_held(Request request, std::string name);
   void reply_made(const Request& request, std::string_view name, const Made& made);
-  Task<void> lookup_snapshot_directory(const Request& request, fs::Dentry dentry);
   bool is_beyond_root(std::string_view name, fs::InodeNumber inode) const;
   bool is_second_create(const Request& request, const std::string& name);
 
   Placeholders& placeholders_;
-  SnapshotRequests* const snapshots_;
   // The names whose CREATE was refused with ESTALE, and when.
   std::map<std::pair<fs::InodeNumber, std::string>, TimePoint> refused_creates_;
 };

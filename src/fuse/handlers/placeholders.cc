@@ -38,13 +38,8 @@ Task<void> Placeholders::answer(Request request, fs::InodeNumber node) {
     // A placeholder does not keep its file from being freed.
     const auto found = co_await operations_.getattr(file.inode);
     if (found && found->value.generation == file.generation) {
-      if (target) {
-        replies_.send(request, target->data(), target->size());
-      } else if (request.opcode == opcode_statx) {
-        replies_.with(request, encode_statx(found->value, {}));
-      } else {
-        replies_.with(request, encode_attributes(found->value, {}));
-      }
+      if (!target) co_return reply_attributes(request, found->value, {});
+      replies_.send(request, target->data(), target->size());
       co_return;
     }
   }

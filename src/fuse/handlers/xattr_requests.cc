@@ -27,24 +27,8 @@ void reply_bytes(Replies& replies, const Request& request, std::uint32_t size, B
 
 void reply_xattr_value(Replies& replies, const Request& request, std::uint32_t size,
                        const std::optional<Bytes>& value) {
-  if (value) {
-    reply_bytes(replies, request, size, *value);
-  } else {
-    replies.failed(request, ENODATA);
-  }
-}
-
-void reply_xattr_names(Replies& replies, Request request, std::uint32_t size,
-                       const std::vector<std::string>& names) {
-  std::string all;
-  for (const std::string& name : names) {
-    if (name.starts_with(for_root_alone)) {
-      identify(request.caller);
-      if (request.caller.uid != 0) continue;
-    }
-    all.append(name).push_back('\0');
-  }
-  reply_bytes(replies, request, size, as_bytes(all));
+  if (!value) return replies.failed(request, ENODATA);
+  reply_bytes(replies, request, size, *value);
 }
 
 Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string name) {
@@ -55,11 +39,10 @@ Task<void> XattrRequests::get(Request request, std::uint32_t size, std::string n
 // A list, or that there is none, is cached by the kernel, and invalidated with the attributes.
 Task<void> XattrRequests::get_acl(Request request, std::uint32_t size, std::string name) {
   auto found = co_await operations_.getxattr(request.inode, std::move(name));
-  if (!found) {
-    replies_.failed(request, found.error());
-    co_return;
+  if (!found) co_return replies_.failed(request, found.error());
+  if (!is_killed(request) && !is_in_snapshots(request.inode)) {
+    cache_.attributes.acl_replied(request.inode);
   }
-  if (!is_killed(request)) cache_.attributes.acl_replied(request.inode);
   reply_xattr_value(replies_, request, size, found->value);
 }
 
@@ -70,20 +53,22 @@ Task<void> XattrRequests::get_other(Request request, std::uint32_t size, std::st
     return operations_.getxattr_unless_revoked(request.inode, name, access);
   };
   const auto found = co_await turn.run(call);
-  if (!found) {
-    replies_.failed(request, found.error());
-  } else {
-    reply_xattr_value(replies_, request, size, *found);
-  }
+  if (!found) co_return replies_.failed(request, found.error());
+  reply_xattr_value(replies_, request, size, *found);
 }
 
 Task<void> XattrRequests::list(Request request, std::uint32_t size) {
   auto names = co_await operations_.listxattr(request.inode);
-  if (!names) {
-    replies_.failed(request, names.error());
-    co_return;
+  if (!names) co_return replies_.failed(request, names.error());
+  std::string all;
+  for (const std::string& name : *names) {
+    if (name.starts_with(for_root_alone)) {
+      identify(request.caller);
+      if (request.caller.uid != 0) continue;
+    }
+    all.append(name).push_back('\0');
   }
-  reply_xattr_names(replies_, request, size, *names);
+  reply_bytes(replies_, request, size, as_bytes(all));
 }
 
 Task<void> XattrRequests::change(Request request, Task<Status> operation) {

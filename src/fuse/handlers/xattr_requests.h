@@ -3,7 +3,6 @@
 
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "fuse/handlers/handler.h"
 
@@ -25,10 +24,8 @@ class XattrRequests : public Handler {
   Task<void> change(Request request, Task<Status> operation);
 };
 
-// The replies to GETXATTR and LISTXATTR. `size` is as above.
+// The reply to GETXATTR. `size` is as above.
 void reply_xattr_value(Replies& replies, const Request& request, std::uint32_t size,
                        const std::optional<Bytes>& value);
-void reply_xattr_names(Replies& replies, Request request, std::uint32_t size,
-                       const std::vector<std::string>& names);
 
 }  // namespace plumeria::fuse
