@@ -8,18 +8,19 @@
 #include <utility>
 #include <vector>
 
-#include "disk/disk.h"
+#include "disk/forwarding_disk.h"
 #include "disk/unflushed.h"
 #include "disk/write_and_flush.h"
 #include "mount/store_watch.h"
 
 namespace plumeria::mount {
 
-class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
+class CountingDisk : public disk::ForwardingDisk, public disk::FlushesWrites {
  public:
-  CountingDisk(World world, disk::VirtualDisk& below) : below_(below), watch_(world, below) {}
+  CountingDisk(World world, disk::VirtualDisk& store)
+      : ForwardingDisk(store), watch_(world, store) {}
   StoreWatch& watch() { return watch_; }
-  bool is_remote() const { return dynamic_cast<const disk::FlushesWrites*>(&below_) != nullptr; }
+  bool is_remote() const { return dynamic_cast<const disk::FlushesWrites*>(&below()) != nullptr; }
   std::uint64_t fenced() const { return fenced_; }
   // Called at each refusal, within the call that is refused.
   void on_fenced(std::function<void(disk::LeaseNumber)> callback) {
@@ -32,11 +33,11 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   void log_is(disk::Segment segment) { log_ = segment; }
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
-    return watch_.watched(below_.read(from, length));
+    return watch_.watched(below().read(from, length));
   }
   Task<Status> write(disk::Address to, SharedBytes data, disk::LeaseNumber lease,
                      disk::Durability durability) override {
-    Task<Status> writing = below_.write(to, std::move(data), lease, durability);
+    Task<Status> writing = below().write(to, std::move(data), lease, durability);
     if (durability == disk::Durability::logged) {
       return in_place(counted(std::move(writing), lease), to);
     }
@@ -45,18 +46,18 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     return to.segment == log_ ? needed(std::move(writing)) : std::move(writing);
   }
   Task<Status> discard(disk::Address from, std::uint64_t length, disk::LeaseNumber lease) override {
-    return noted(below_.discard(from, length, lease), from.segment, lease);
+    return noted(below().discard(from, length, lease), from.segment, lease);
   }
-  Task<Status> flush() override { return needed(below_.flush()); }
+  Task<Status> flush() override { return needed(below().flush()); }
   Task<Status> flush_segments(std::vector<disk::Segment> segments) override {
-    return needed(below_.flush_segments(std::move(segments)));
+    return needed(below().flush_segments(std::move(segments)));
   }
   Task<Status> flush_retained() override {
     const disk::Unflushed::Mark mark = unflushed_.begin();
     std::vector<disk::Segment> segments = unflushed_.segments();
     if (segments.empty()) co_return Status();
     const bool singly = segments.size() <= disk::flushed_singly_max;
-    Task<Status> flushing = singly ? below_.flush_segments(std::move(segments)) : below_.flush();
+    Task<Status> flushing = singly ? below().flush_segments(std::move(segments)) : below().flush();
     CO_TRY_STATUS(co_await needed(std::move(flushing)));
     unflushed_.covered(mark);
     co_return Status();
@@ -75,7 +76,7 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
       co_return co_await flush_retained();
     }
     Task<Status> writing =
-        disk::write_and_flush(below_, to, std::move(data), lease, std::move(segments));
+        disk::write_and_flush(below(), to, std::move(data), lease, std::move(segments));
     const Status done = co_await counted(std::move(writing), lease);
     if (done && is_all) unflushed_.covered(mark);
     if (done) co_return done;
@@ -89,45 +90,30 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
   }
   Task<Status> preallocate(disk::Address from, std::uint64_t length,
                            disk::LeaseNumber lease) override {
-    return noted(below_.preallocate(from, length, lease), from.segment, lease);
+    return noted(below().preallocate(from, length, lease), from.segment, lease);
   }
   Task<Result<std::uint64_t>> allocated(disk::Segment segment) override {
-    return watch_.watched(below_.allocated(segment));
+    return watch_.watched(below().allocated(segment));
   }
   Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment,
                                                         std::uint64_t from) override {
-    return watch_.watched(below_.next_extent(segment, from));
+    return watch_.watched(below().next_extent(segment, from));
   }
   Task<Result<std::vector<disk::Segment>>> list_segments(disk::Segment first,
                                                          std::size_t limit) override {
-    return watch_.watched(below_.list_segments(first, limit));
+    return watch_.watched(below().list_segments(first, limit));
   }
-  Task<Result<disk::Usage>> usage() override { return watch_.watched(below_.usage()); }
+  Task<Result<disk::Usage>> usage() override { return watch_.watched(below().usage()); }
   Task<Result<disk::Register>> read_register(std::string_view name) override {
-    return watch_.watched(below_.read_register(name));
-  }
-  Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
-                                             Bytes value, disk::LeaseNumber lease) override {
-    return below_.write_register(name, expected, std::move(value), lease);
+    return watch_.watched(below().read_register(name));
   }
   Task<Result<disk::SnapshotId>> create_snapshot(std::string name, WallTime created,
                                                  disk::LeaseNumber lease) override {
-    return watch_.watched(below_.create_snapshot(std::move(name), created, lease));
+    return watch_.watched(below().create_snapshot(std::move(name), created, lease));
   }
   Task<Status> delete_snapshot(disk::SnapshotId id, disk::LeaseNumber lease) override {
-    return counted(below_.delete_snapshot(id, lease), lease);
+    return counted(below().delete_snapshot(id, lease), lease);
   }
-  Task<Result<std::vector<disk::Snapshot>>> list_snapshots() override {
-    return below_.list_snapshots();
-  }
-  Task<Status> admit(disk::LeaseNumber lease) override { return below_.admit(lease); }
-  Task<Status> fence(disk::LeaseNumber lease) override { return below_.fence(lease); }
-  disk::Traits traits() const override { return below_.traits(); }
-  Task<Status> unbind(disk::LeaseNumber lease) override { return below_.unbind(lease); }
-  Task<Status> probe() override { return below_.probe(); }
-  std::uint64_t discard_progress() const override { return below_.discard_progress(); }
-  Task<Status> prepare_snapshot() override { return below_.prepare_snapshot(); }
-  void forget(disk::LeaseNumber lease) override { below_.forget(lease); }
 
  private:
   // How often a write of metadata to one address may fail before that is reported.
@@ -161,7 +147,6 @@ class CountingDisk : public disk::VirtualDisk, public disk::FlushesWrites {
     co_return status;
   }
 
-  disk::VirtualDisk& below_;
   StoreWatch watch_;
   std::function<void(disk::LeaseNumber)> on_fenced_;
   std::function<void(const Error&)> on_failure_;
