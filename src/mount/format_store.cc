@@ -51,9 +51,9 @@ Task<Status> format_store(disk::VirtualDisk& disk, FormatOptions options) {
     co_return fail(Errc::invalid,
                    absl::StrCat("inode size ", inode_size, " is not 512, 1024, 2048 or 4096"));
   }
-  auto old = co_await disk.read({disk::Segment{format::superblock_segment}, 0}, format::block_size);
-  if (!old) co_return fail(std::move(old).error());
-  if (!all_zero(*old)) co_return fail_because(Errc::exist, "the store already holds a file system");
+  const disk::Address start{disk::Segment{format::superblock_segment}, 0};
+  CO_TRY(const Bytes old, co_await disk.read(start, format::block_size));
+  if (!all_zero(old)) co_return fail_because(Errc::exist, "the store already holds a file system");
   Bytes alloc_group(format::block_size);
   format::format_alloc_group(alloc_group, 0, 1);
   format::AllocGroupEditor(alloc_group).set_used(format::Unit::inode, raw(fs::root_inode), true);

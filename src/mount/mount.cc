@@ -150,18 +150,17 @@ Task<Result<std::unique_ptr<LeaseScope>>> Mount::State::new_scope(Duration timeo
   fresh->clerk =
       std::make_unique<clerk::Clerk>(world, transport, lock_server, std::move(clerk_options));
   fresh->clerk->set_handler(this);
-  auto member = co_await fresh->clerk->join(timeout);
-  if (!member) co_return fail(std::move(member).error());
-  const lock::LeaseNumber lease = member->lease;
-  if (disk.is_remote()) disk.watch().start(member->lease_duration, options.is_transferring);
+  CO_TRY(const auto member, co_await fresh->clerk->join(timeout));
+  const lock::LeaseNumber lease = member.lease;
+  if (disk.is_remote()) disk.watch().start(member.lease_duration, options.is_transferring);
   CO_TRY_STATUS(co_await check_not_restored(lease));
-  fresh->log = std::make_unique<wal::Log>(world, disk, member->slot, superblock.log_size, lease,
+  fresh->log = std::make_unique<wal::Log>(world, disk, member.slot, superblock.log_size, lease,
                                           options.trim_log_above);
   Status begun;
   if (options.is_read_only) {
     fresh->log->start_read_only();
   } else {
-    disk.log_is(disk::Segment{format::log_segment(member->slot)});
+    disk.log_is(disk::Segment{format::log_segment(member.slot)});
     begun = co_await fresh->log->start();
   }
   if (!begun) {
@@ -498,9 +497,7 @@ Task<Status> Mount::start() {
   CHECK(!state_->serving);
   CO_TRY(state_->restore_version, co_await disk::check_not_half_restored(state_->disk));
   CO_TRY(state_->superblock, co_await fsck::read_superblock(state_->disk));
-  auto scope = co_await state_->new_scope(state_->options.join_timeout);
-  if (!scope) co_return fail(std::move(scope).error());
-  state_->scope = std::move(*scope);
+  CO_TRY(state_->scope, co_await state_->new_scope(state_->options.join_timeout));
   CO_TRY_STATUS(co_await state_->scope->file_system->start());
   if (state_->scope->clerk->status().lost || state_->has_given_up()) {
     co_return fail_because(Errc::lost, "the lease ended before the mount was up");

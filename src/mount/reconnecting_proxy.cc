@@ -87,9 +87,9 @@ void ReconnectingProxy::revoke_waits(InodeNumber inode, bool waits) {
 // the next lease begins only after the revokes of the lost one have ended, and a revoke may be
 // waiting for this very request. To avoid that deadlock such a request returns Errc::again, or
 // Errc::lost if it is already being answered under the revoke.
-template <class R, class Call>
-Task<R> ReconnectingProxy::run(Call call, std::optional<BlockingRequest> request,
-                               const bool* is_interrupted) {
+template <class Call>
+std::invoke_result_t<Call, FileSystem&> ReconnectingProxy::run(
+    Call call, std::optional<BlockingRequest> request, const bool* is_interrupted) {
   const auto is_called_off = [=] { return is_interrupted != nullptr && *is_interrupted; };
   const auto must_leave = [&] {
     return is_called_off() || (request && revokes_.contains(request->inode));
@@ -112,7 +112,7 @@ Task<R> ReconnectingProxy::run(Call call, std::optional<BlockingRequest> request
     if (file_system_ == nullptr) co_return fail(*refusal_);
     FileSystem* const before = file_system_;
     ++running_;
-    R result = co_await call(*before);
+    auto result = co_await call(*before);
     --running_;
     if (running_ == 0) changed_.notify_all();
     if (result || result.error().code != Errc::lost) co_return result;
@@ -131,7 +131,7 @@ Task<R> ReconnectingProxy::after_late_writes(std::optional<InodeNumber> inode, T
 
 Task<Result<ReconnectingProxy::LookupReply>> ReconnectingProxy::lookup(InodeNumber parent,
                                                                        std::string name) {
-  return run<Result<LookupReply>>([=](FileSystem& f) { return f.lookup(parent, name); });
+  return run([=](FileSystem& f) { return f.lookup(parent, name); });
 }
 void ReconnectingProxy::forget(InodeNumber inode) {
   if (file_system_ != nullptr) file_system_->forget(inode);
@@ -140,80 +140,70 @@ void ReconnectingProxy::postpone_revoke(InodeNumber inode, Duration time) {
   if (file_system_ != nullptr) file_system_->postpone_revoke(inode, time);
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr(InodeNumber inode) {
-  return run<Result<Covered<Attributes>>>([=](FileSystem& f) { return f.getattr(inode); });
+  return run([=](FileSystem& f) { return f.getattr(inode); });
 }
 Task<Result<Covered<std::vector<InodeNumber>>>> ReconnectingProxy::find_names(
     InodeNumber directory, std::vector<std::string> names) {
-  return run<Result<Covered<std::vector<InodeNumber>>>>(
-      [=](FileSystem& f) { return f.find_names(directory, names); });
+  return run([=](FileSystem& f) { return f.find_names(directory, names); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_under_revoke(InodeNumber inode) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.getattr_under_revoke(inode); },
-      BlockingRequest{inode, Access::under_revoke});
+  return run([=](FileSystem& f) { return f.getattr_under_revoke(inode); },
+             BlockingRequest{inode, Access::under_revoke});
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::getattr_unless_revoked(InodeNumber inode,
                                                                             lock::Mode mode) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.getattr_unless_revoked(inode, mode); });
+  return run([=](FileSystem& f) { return f.getattr_unless_revoked(inode, mode); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::setattr(InodeNumber inode, fs::Changes changes,
                                                              Caller caller, Access access) {
-  using Reply = Result<Covered<Attributes>>;
   if (!changes.size) {
-    return after_late_writes(inode, run<Reply>([=](FileSystem& f) {
-                               return f.setattr(inode, changes, caller, access);
-                             }));
+    return after_late_writes(
+        inode, run([=](FileSystem& f) { return f.setattr(inode, changes, caller, access); }));
   }
-  return run<Reply>(
+  return run(
       [=, this](FileSystem& f) {
         return mapped_writes_.truncate(&f, inode, changes, caller, access);
       },
       BlockingRequest{inode, access});
 }
 Task<Result<std::string>> ReconnectingProxy::readlink(InodeNumber inode) {
-  return run<Result<std::string>>([=](FileSystem& f) { return f.readlink(inode); });
+  return run([=](FileSystem& f) { return f.readlink(inode); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mknod(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, std::uint32_t rdev,
                                                            Caller caller) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
+  return run([=](FileSystem& f) { return f.mknod(parent, name, mode, rdev, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::mkdir(InodeNumber parent, std::string name,
                                                            std::uint32_t mode, Caller caller) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
+  return run([=](FileSystem& f) { return f.mkdir(parent, name, mode, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::symlink(InodeNumber parent, std::string name,
                                                              std::string target, Caller caller) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
+  return run([=](FileSystem& f) { return f.symlink(parent, name, target, caller); });
 }
 Task<Result<Covered<Attributes>>> ReconnectingProxy::link(InodeNumber inode, InodeNumber parent,
                                                           std::string name, std::uint64_t request) {
-  return run<Result<Covered<Attributes>>>(
-      [=](FileSystem& f) { return f.link(inode, parent, name, request); });
+  return run([=](FileSystem& f) { return f.link(inode, parent, name, request); });
 }
 Task<Status> ReconnectingProxy::unlink(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run<Status>([=](FileSystem& f) { return f.unlink(parent, name, caller); });
+  return run([=](FileSystem& f) { return f.unlink(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rmdir(InodeNumber parent, std::string name, fs::Caller caller) {
-  return run<Status>([=](FileSystem& f) { return f.rmdir(parent, name, caller); });
+  return run([=](FileSystem& f) { return f.rmdir(parent, name, caller); });
 }
 Task<Status> ReconnectingProxy::rename(InodeNumber parent, std::string name, InodeNumber new_parent,
                                        std::string new_name, std::uint32_t flags,
                                        fs::Caller caller) {
-  return run<Status>(
+  return run(
       [=](FileSystem& f) { return f.rename(parent, name, new_parent, new_name, flags, caller); });
 }
 Task<Result<ReconnectingProxy::CreateReply>> ReconnectingProxy::create(
     InodeNumber parent, std::string name, std::uint32_t mode, std::uint32_t flags, Caller caller) {
-  return run<Result<CreateReply>>(
-      [=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
+  return run([=](FileSystem& f) { return f.create(parent, name, mode, flags, caller); });
 }
 Task<Result<fs::HandleId>> ReconnectingProxy::open(InodeNumber inode, std::uint32_t flags) {
-  return run<Result<fs::HandleId>>([=](FileSystem& f) { return f.open(inode, flags); });
+  return run([=](FileSystem& f) { return f.open(inode, flags); });
 }
 // A file can be closed without a lease, so that nobody has to wait for one to unmount.
 Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
@@ -223,18 +213,18 @@ Task<Status> ReconnectingProxy::release(fs::HandleId handle) {
     released_.insert(handle);
     co_return Status();
   }
-  co_return co_await run<Status>([=](FileSystem& f) { return f.release(handle); });
+  co_return co_await run([=](FileSystem& f) { return f.release(handle); });
 }
 Task<Result<Bytes>> ReconnectingProxy::read(InodeNumber inode, std::uint64_t offset,
                                             std::uint32_t size, Access access) {
-  return after_late_writes(
-      inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read(inode, offset, size, access); },
-                                BlockingRequest{inode, access}));
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.read(inode, offset, size, access); },
+                               BlockingRequest{inode, access}));
 }
 Task<Result<Bytes>> ReconnectingProxy::read_direct(InodeNumber inode, std::uint64_t offset,
                                                    std::uint32_t size) {
-  return after_late_writes(
-      inode, run<Result<Bytes>>([=](FileSystem& f) { return f.read_direct(inode, offset, size); }));
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.read_direct(inode, offset, size); }));
 }
 std::vector<InodeNumber> ReconnectingProxy::take_refused() {
   const std::set<InodeNumber> refused = std::exchange(refused_, {});
@@ -268,7 +258,7 @@ Task<Result<fs::WriteReply>> ReconnectingProxy::write(InodeNumber inode, std::ui
                                                       SharedBytes data, bool append,
                                                       const fs::Unprivileged* by, bool durable,
                                                       Access access, std::uint64_t request) {
-  return after_late_writes(inode, run<Result<fs::WriteReply>>(
+  return after_late_writes(inode, run(
                                       [=](FileSystem& f) {
                                         return f.write(inode, offset, data, append, by, durable,
                                                        access, request);
@@ -279,7 +269,7 @@ Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offse
                                           std::uint64_t length, std::uint32_t mode,
                                           const fs::Unprivileged* by, Access access,
                                           std::uint64_t request) {
-  return after_late_writes(inode, run<Status>(
+  return after_late_writes(inode, run(
                                       [=](FileSystem& f) {
                                         return f.fallocate(inode, offset, length, mode, by, access,
                                                            request);
@@ -288,17 +278,15 @@ Task<Status> ReconnectingProxy::fallocate(InodeNumber inode, std::uint64_t offse
 }
 Task<Result<std::uint64_t>> ReconnectingProxy::seek(InodeNumber inode, std::uint64_t offset,
                                                     bool hole, Access access) {
-  return after_late_writes(
-      inode,
-      run<Result<std::uint64_t>>([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
-                                 BlockingRequest{inode, access}));
+  return after_late_writes(inode,
+                           run([=](FileSystem& f) { return f.seek(inode, offset, hole, access); },
+                               BlockingRequest{inode, access}));
 }
 Task<Status> ReconnectingProxy::fsync(InodeNumber inode, bool data_only) {
-  return after_late_writes(inode,
-                           run<Status>([=](FileSystem& f) { return f.fsync(inode, data_only); }));
+  return after_late_writes(inode, run([=](FileSystem& f) { return f.fsync(inode, data_only); }));
 }
 Task<Status> ReconnectingProxy::commit_everything() {
-  return after_late_writes({}, run<Status>([](FileSystem& f) { return f.commit_everything(); }));
+  return after_late_writes({}, run([](FileSystem& f) { return f.commit_everything(); }));
 }
 // Calls that were running when the pause began can end during the first commit.
 Task<Status> ReconnectingProxy::pause_and_commit() {
@@ -315,8 +303,7 @@ Task<Status> ReconnectingProxy::pause_and_commit() {
 }
 Task<Result<std::optional<fs::FoundName>>> ReconnectingProxy::find_entry(InodeNumber directory,
                                                                          std::string name) {
-  return run<Result<std::optional<fs::FoundName>>>(
-      [=](FileSystem& f) { return f.find_entry(directory, name); });
+  return run([=](FileSystem& f) { return f.find_entry(directory, name); });
 }
 Task<Status> ReconnectingProxy::sync_everything() {
   if (mapped_writes_.any_late()) co_await mapped_writes_.wait_for_late({});
@@ -340,41 +327,38 @@ Task<Status> ReconnectingProxy::sync_everything() {
 }
 Task<Result<Covered<std::vector<fs::DirectoryEntry>>>> ReconnectingProxy::readdir(
     InodeNumber inode, std::uint64_t cookie, std::size_t max, bool plus) {
-  return run<Result<Covered<std::vector<fs::DirectoryEntry>>>>(
-      [=](FileSystem& f) { return f.readdir(inode, cookie, max, plus); });
+  return run([=](FileSystem& f) { return f.readdir(inode, cookie, max, plus); });
 }
 Task<Result<fs::FileSystemStatistics>> ReconnectingProxy::statfs() {
-  return run<Result<fs::FileSystemStatistics>>([](FileSystem& f) { return f.statfs(); });
+  return run([](FileSystem& f) { return f.statfs(); });
 }
 Task<Result<Covered<std::optional<Bytes>>>> ReconnectingProxy::getxattr(InodeNumber inode,
                                                                         std::string name) {
-  return run<Result<Covered<std::optional<Bytes>>>>(
-      [=](FileSystem& f) { return f.getxattr(inode, name); });
+  return run([=](FileSystem& f) { return f.getxattr(inode, name); });
 }
 Task<Result<std::optional<Bytes>>> ReconnectingProxy::getxattr_unless_revoked(InodeNumber inode,
                                                                               std::string name,
                                                                               Access access) {
-  return run<Result<std::optional<Bytes>>>(
-      [=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
-      BlockingRequest{inode, access});
+  return run([=](FileSystem& f) { return f.getxattr_unless_revoked(inode, name, access); },
+             BlockingRequest{inode, access});
 }
 Task<Result<std::vector<std::string>>> ReconnectingProxy::listxattr(InodeNumber inode) {
-  return run<Result<std::vector<std::string>>>([=](FileSystem& f) { return f.listxattr(inode); });
+  return run([=](FileSystem& f) { return f.listxattr(inode); });
 }
 Task<Status> ReconnectingProxy::setxattr(InodeNumber inode, std::string name, Bytes value,
                                          std::uint32_t flags, bool kill_sgid, fs::Caller caller) {
-  return run<Status>(
+  return run(
       [=](FileSystem& f) { return f.setxattr(inode, name, value, flags, kill_sgid, caller); });
 }
 Task<Status> ReconnectingProxy::removexattr(InodeNumber inode, std::string name,
                                             fs::Caller caller) {
-  return run<Status>([=](FileSystem& f) { return f.removexattr(inode, name, caller); });
+  return run([=](FileSystem& f) { return f.removexattr(inode, name, caller); });
 }
 Task<Status> ReconnectingProxy::set_file_lock(clerk::FileLock lock, bool wait,
                                               std::uint64_t request) {
   const bool& is_interrupted = lock_calls_[request];
-  Task<Status> call = run<Status>(
-      [=](FileSystem& f) { return f.set_file_lock(lock, wait, request); }, {}, &is_interrupted);
+  Task<Status> call =
+      run([=](FileSystem& f) { return f.set_file_lock(lock, wait, request); }, {}, &is_interrupted);
   Status done = co_await call;
   lock_calls_.erase(request);
   co_return done;
@@ -388,13 +372,12 @@ void ReconnectingProxy::cancel_file_lock(std::uint64_t request) {
   if (file_system_ != nullptr) file_system_->cancel_file_lock(request);
 }
 Task<Result<clerk::FileLock>> ReconnectingProxy::test_file_lock(clerk::FileLock lock) {
-  return run<Result<clerk::FileLock>>([=](FileSystem& f) { return f.test_file_lock(lock); });
+  return run([=](FileSystem& f) { return f.test_file_lock(lock); });
 }
 Task<Status> ReconnectingProxy::drop_file_locks(InodeNumber inode, bool is_flock,
                                                 std::uint64_t owner) {
   if (file_system_ == nullptr && refusal_) co_return Status();  // They went with the lease.
-  co_return co_await run<Status>(
-      [=](FileSystem& f) { return f.drop_file_locks(inode, is_flock, owner); });
+  co_return co_await run([=](FileSystem& f) { return f.drop_file_locks(inode, is_flock, owner); });
 }
 
 }  // namespace plumeria::mount

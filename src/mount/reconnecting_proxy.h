@@ -13,6 +13,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -139,9 +140,10 @@ class ReconnectingProxy : public fs::Operations {
     fs::InodeNumber inode{};
     fs::Access access = fs::Access::normal;
   };
-  template <class R, class Call>
-  Task<R> run(Call call, std::optional<BlockingRequest> request = {},
-              const bool* is_interrupted = nullptr);
+  template <class Call>
+  std::invoke_result_t<Call, fs::FileSystem&> run(Call call,
+                                                  std::optional<BlockingRequest> request = {},
+                                                  const bool* is_interrupted = nullptr);
   // Runs `call` after the late writes (mount/mapped_writes.h) of this file, or of all files.
   template <class R>
   Task<R> after_late_writes(std::optional<fs::InodeNumber> inode, Task<R> call);

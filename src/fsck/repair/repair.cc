@@ -390,7 +390,7 @@ Task<Result<RepairReport>> repair(World world, disk::VirtualDisk& disk, RepairOp
   const Status status =
       co_await repair_with(world, disk, superblock, options, reporter, owner, report);
   co_await owner.drain_writes();
-  if (!status) co_return fail(status.error());
+  CO_TRY_STATUS(status);
   report.repairs = reporter.repairs();
   report.losses = reporter.losses();
   co_return report;

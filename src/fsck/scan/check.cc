@@ -115,9 +115,7 @@ class Checker {
   Task<Status> read_view() {
     CO_TRY(const disk::Register view, co_await disk_.read_register(lock::view_register));
     if (view.version == 0) co_return Status{};  // Never mounted.
-    Result<lock::View> decoded = lock::decode_view(view.value);
-    if (!decoded) co_return fail(std::move(decoded).error());
-    view_ = *std::move(decoded);
+    CO_TRY(view_, lock::decode_view(view.value));
     co_return Status{};
   }
 

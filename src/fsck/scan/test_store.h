@@ -113,6 +113,11 @@ class TestStore : public wal::TestWorld {
     std::string problem;
   };
   std::vector<Mistake> mistakes() {
+    std::vector<Mistake> all = mistakes_in_inodes();
+    for (Mistake& one : mistakes_in_other_blocks()) all.push_back(std::move(one));
+    return all;
+  }
+  std::vector<Mistake> mistakes_in_inodes() {
     return {
         {[&] { edit_inode(file, [](auto& inode) { inode.links(3); }); },
          "inode 2 has 3 links, counted are 2"},
@@ -141,6 +146,10 @@ class TestStore : public wal::TestWorld {
                       " of inode 7 will be handed out once more by allocation group 0")},
         {[&] { edit_inode(orphan, [](auto& inode) { inode.links(1); }); },
          "inode 8 has 1 links, but no entry names it"},
+    };
+  }
+  std::vector<Mistake> mistakes_in_other_blocks() {
+    return {
         {[&] { edit(orphan_list, [](auto block) { format::set_orphan(block, 7, {}); }); },
          "inode 8 has no links and stands in no orphan list"},
         {[&] {

@@ -21,7 +21,6 @@ class AttributeCache {
   // nothing else forbids it. `effect` is caches_attributes or creates.
   Duration grant(const Request& request, const fs::Attributes& attributes, bool may_cache,
                  Effect effect);
-  bool may_be_cached(fs::InodeNumber inode) const { return cached_.contains(inode); }
   // The kernel caches an access control list, or that there is none, along with the attributes.
   void acl_replied(fs::InodeNumber inode) { cached_.insert(inode); }
 

@@ -43,9 +43,8 @@ constexpr std::uint32_t ioctl_sync = _IO('P', 0xf1);
 // attributes, and asking the root works while the store is away. It is not listed.
 constexpr const char* status_attribute = "system.plumeria.status";
 
-// Flags of WRITE and OPEN that tell to clear set-user-id and set-group-id bits.
+// The flag of WRITE that tells to clear set-user-id and set-group-id bits.
 constexpr std::uint32_t write_kill_suidgid = 1u << 2;
-constexpr std::uint32_t open_kill_suidgid = 1u << 0;
 
 // Since 7.39: a GETATTR whose caller also wants the birth time.
 constexpr std::uint32_t opcode_statx = 52;

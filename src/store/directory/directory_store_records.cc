@@ -55,9 +55,8 @@ Task<Result<std::uint64_t>> DirectoryStore::update_register(std::string name,
       [directory = state.path + "/registers", file_name = register_file_name(name), shared] {
         return SlotFile::create(directory, file_name, *shared, 1);
       });
-  Result<SlotFile> made = co_await making;
-  if (!made) co_return fail(made.error());
-  StoredRegister created{*std::move(made), disk::Register{1, *shared}};
+  CO_TRY(SlotFile made, co_await making);
+  StoredRegister created{std::move(made), disk::Register{1, *shared}};
   state.directory.registers.emplace(std::move(name), std::move(created));
   co_return std::uint64_t{1};
 }
