@@ -11,6 +11,10 @@ add_unit_tests(sim
     checkers/whole_history_test.cc world/contract_test.cc world/disk_test.cc world/hardware_test.cc
     world/network_test.cc world/tell_run.cc world/world_test.cc)
 
+add_subdirectory(election)
+add_subdirectory(locks)
+add_subdirectory(transcripts/fuse)
+
 # The disk on a pool (src/disk/object), on the simulated pool.
 add_unit_tests(object_disk
   SOURCES pool/fence_test.cc pool/index_test.cc pool/lifetime_test.cc pool/pool_contract_test.cc

@@ -42,6 +42,8 @@ LEVELS = {
 POLICY = "fuse/cache/policy/"
 # The headers with values that it shares with the rest of the kernel layer.
 FUSE_VALUES = {"fuse/page_size.h", "fuse/timeouts.h", "fuse/connection/thread_state.h"}
+# Tests that are kept as text files, which their players read.
+TRANSCRIPTS = "sim/transcripts"
 # Directories whose business is the operating system.
 WORLDLY = {"os", "store", "fuse", "tests"}
 # Directories that put parts together for a real process. They may include `os`, `store` and these
@@ -193,7 +195,7 @@ def check_seams(root, files):
         if path.suffix not in SOURCE or directory is None or directory in WORLDLY:
             continue
         is_test = path.name.endswith("_test.cc")
-        if is_test and directory in PROGRAMS:
+        if (is_test and directory in PROGRAMS) or path.is_relative_to(root / TRANSCRIPTS):
             continue
         rules = SEAMS if is_test else [*SEAMS, GENERATORS]
         for number, line in code_lines(path.read_text()):

@@ -1,4 +1,4 @@
-// More of the clerk's conversations are in tests/lock/testdata.
+// More of the clerk's conversations are in sim/transcripts/lock/testdata.
 #include "clerk/locks/clerk_core.h"
 
 #include <gtest/gtest.h>

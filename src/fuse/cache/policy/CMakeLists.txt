@@ -1,5 +1,5 @@
 # What decides, without threads, clocks or system calls (tests/lint checks that). The simulator
-# links it too. Transcript tests are in tests/fuse.
+# links it too. Transcript tests are in sim/transcripts/fuse.
 add_layer(fuse_policy
   SOURCES dentry_table.cc inode_names.cc known_inodes.cc new_files.cc open_handles.cc page_gate.cc
     contended_files.cc pending_writes.cc range.cc replies_in_flight.cc

@@ -11,7 +11,7 @@
 #include "base/testing/rare.h"
 #include "lock/layout.h"
 #include "lockd/members/groups.h"
-#include "service_fixture.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::servers_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "core_world.h"
+#include "sim/locks/cores/core_world.h"
 
 #include <absl/strings/str_cat.h>
 

@@ -13,8 +13,8 @@
 #include "base/testing/fault.h"
 #include "base/testing/test_random.h"
 #include "clerk/ranges/range_core.h"
-#include "flags.h"
 #include "lockd/table/lock_table.h"
+#include "sim/locks/flags.h"
 
 namespace plumeria::lock_test::range_test {
 namespace {

@@ -8,8 +8,8 @@
 #include <set>
 
 #include "fuse/page_size.h"
-#include "player.h"
-#include "tests/transcript/transcript.h"
+#include "sim/transcripts/fuse/player.h"
+#include "sim/transcripts/transcript.h"
 
 const std::uint64_t plumeria::fuse::page_size = 4096;
 

@@ -4,7 +4,7 @@
 #include "fuse/cache/policy/dentry_table.h"
 #include "fuse/cache/policy/replies_in_flight.h"
 #include "fuse/timeouts.h"
-#include "player.h"
+#include "sim/transcripts/fuse/player.h"
 
 namespace plumeria::fuse_test {
 namespace {

@@ -2,8 +2,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "cluster.h"
 #include "serve/vacancy_watch.h"
+#include "sim/election/cluster.h"
 
 namespace plumeria::election_test {
 namespace {

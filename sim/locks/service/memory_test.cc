@@ -6,7 +6,7 @@
 #include "clerk/ranges/range_core.h"
 #include "clerk/servers/lock_servers.h"
 #include "lockd/members/groups.h"
-#include "service_fixture.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::memory_test {
 namespace {

@@ -12,9 +12,9 @@
 #include <vector>
 
 #include "clerk/clerk.h"
-#include "gated_disk.h"
 #include "serve/candidate.h"
 #include "serve/coordinator_finder.h"
+#include "sim/election/gated_disk.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
 #include "sim/world/world.h"

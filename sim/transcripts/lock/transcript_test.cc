@@ -1,13 +1,13 @@
 // Conversations of clerks and a lock server, kept as files: below each command all that follows.
 //
 //   lock_service_test --rewrite   writes the files anew; review the difference
-#include "tests/transcript/transcript.h"
+#include "sim/transcripts/transcript.h"
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
 #include <gtest/gtest.h>
 
-#include "core_world.h"
+#include "sim/locks/cores/core_world.h"
 
 namespace plumeria::lock_test::transcript_test {
 

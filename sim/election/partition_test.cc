@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "cluster.h"
+#include "sim/election/cluster.h"
 
 namespace plumeria::election_test {
 namespace {

@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "lock/open_locks.h"
-#include "service_fixture.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::rebuild_test {
 namespace {

@@ -4,8 +4,8 @@
 #include <cstdio>
 
 #include "base/testing/fault.h"
-#include "flags.h"
-#include "service_fixture.h"
+#include "sim/locks/flags.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::service_random_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "service_world.h"
+#include "sim/locks/service/service_world.h"
 
 #include <absl/strings/str_cat.h>
 

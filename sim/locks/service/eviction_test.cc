@@ -2,7 +2,7 @@
 // that of a mount does whose write-back hangs.
 #include <gtest/gtest.h>
 
-#include "service_fixture.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::eviction_test {
 namespace {

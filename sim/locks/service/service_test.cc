@@ -6,7 +6,7 @@
 #include "base/number.h"
 #include "base/testing/fault.h"
 #include "lock/view.h"
-#include "service_fixture.h"
+#include "sim/locks/service/service_fixture.h"
 
 namespace plumeria::lock_test::service_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "player.h"
+#include "sim/transcripts/fuse/player.h"
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>

@@ -6,8 +6,8 @@
 
 #include "base/testing/fault.h"
 #include "base/testing/test_random.h"
-#include "core_world.h"
-#include "flags.h"
+#include "sim/locks/cores/core_world.h"
+#include "sim/locks/flags.h"
 
 namespace plumeria::lock_test::random_test {
 namespace {

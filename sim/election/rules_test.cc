@@ -2,7 +2,7 @@
 // store_claim_test.cc.
 #include <gtest/gtest.h>
 
-#include "cluster.h"
+#include "sim/election/cluster.h"
 
 namespace plumeria::election_test {
 namespace {

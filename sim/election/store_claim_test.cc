@@ -4,9 +4,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "cluster.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/test_store.h"
+#include "sim/election/cluster.h"
 
 namespace plumeria::election_test {
 namespace {

@@ -1,5 +1,5 @@
 // Flags of lock_service_test. Besides these: --marks tells how often rare paths were taken, and
-// --rewrite is that of tests/transcript/transcript.h.
+// --rewrite is that of sim/transcripts/transcript.h.
 #pragma once
 
 #include <cstdint>

@@ -6,8 +6,8 @@
 #include <string_view>
 
 #include "base/testing/rare.h"
-#include "flags.h"
-#include "tests/transcript/transcript.h"
+#include "sim/locks/flags.h"
+#include "sim/transcripts/transcript.h"
 
 namespace plumeria::lock_test {
 std::uint64_t first_seed = 1;

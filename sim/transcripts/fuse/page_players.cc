@@ -6,7 +6,7 @@
 #include "fuse/cache/policy/open_handles.h"
 #include "fuse/cache/policy/page_gate.h"
 #include "fuse/cache/policy/size_belief.h"
-#include "player.h"
+#include "sim/transcripts/fuse/player.h"
 
 namespace plumeria::fuse_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "cluster.h"
+#include "sim/election/cluster.h"
 
 #include <absl/strings/str_cat.h>
 

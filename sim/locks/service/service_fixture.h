@@ -8,7 +8,7 @@
 
 #include "base/log/log.h"
 #include "base/number.h"
-#include "service_world.h"
+#include "sim/locks/service/service_world.h"
 
 namespace plumeria::lock_test {
 

@@ -1,0 +1,24 @@
+# Clerks and lock servers without a file system. In cores/ the test carries each message between
+# their state machines. In service/ they run whole, on simulated machines.
+add_executable(lock_service_test main.cc cores/core_world.cc cores/file_lock_order_test.cc
+  cores/lease_test.cc cores/random_test.cc cores/range_test.cc service/eviction_test.cc
+  service/groups_test.cc service/memory_test.cc service/rebuild_test.cc service/servers_test.cc
+  service/service_random_test.cc service/service_test.cc service/service_world.cc
+  ../transcripts/lock/transcript_test.cc ../world/tell_run.cc)
+target_link_libraries(lock_service_test PRIVATE planted_faults clerk lockd sim
+  GTest::gmock GTest::gtest)
+set_source_files_properties(../transcripts/lock/transcript_test.cc PROPERTIES
+  COMPILE_DEFINITIONS PLUMERIA_LOCK_TESTDATA="${CMAKE_SOURCE_DIR}/sim/transcripts/lock/testdata")
+add_program_test(NAME lock.service COMMAND lock_service_test --marks --gtest_filter=-*Death*
+  VARIANTS release asan LABELS lock TIMEOUT 1200 COST 600
+  BUILDS lock_service_test)
+# 2,000 seeds of the random runs; `./test --long` makes it 100,000, in parts that run side by side.
+set(run_seeds lock_service_test --marks --gtest_filter=*UnderFaults*)
+add_program_test(NAME lock.seeds COMMAND ${run_seeds} --seeds 2000
+  TIER full LABELS lock TIMEOUT 1800 COST 500 BUILDS lock_service_test)
+foreach(first RANGE 2001 100000 7000)
+  add_program_test(NAME lock.seeds_from_${first} COMMAND ${run_seeds} --seed ${first} --seeds 7000
+    TIER long LABELS lock TIMEOUT 7200 COST 1000 BUILDS lock_service_test)
+endforeach()
+add_program_test(NAME planted.lock COMMAND lock_service_test --gtest_filter=*Death*
+  TIER full LABELS planted BUILDS lock_service_test)
