@@ -30,15 +30,15 @@ endif()
 
 # Whole clusters of production code in it, what runs on them, and the verdicts.
 add_layer(sim_cluster
-  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc cluster/cluster.cc
-    cluster/damage_run.cc cluster/disk_backend.cc cluster/disk_nemesis.cc
-    cluster/kernel_dentries.cc cluster/kernel_files.cc cluster/kernel_gate.cc
-    cluster/kernel_model.cc cluster/kernel_names.cc cluster/kernel_revokes.cc
-    cluster/lasting_faults.cc cluster/nemesis.cc cluster/pool_backend.cc cluster/pool_nemesis.cc
-    cluster/rollback_run.cc cluster/run.cc cluster/snapshot_look.cc cluster/trouble.cc
-    workloads/ace_run.cc workloads/ace_sequence.cc workloads/file_workload.cc
-    workloads/name_workload.cc workloads/operation_workload.cc workloads/part_workload.cc
-    workloads/tree_run.cc workloads/workload.cc
+  SOURCES checkers/lock_order.cc checkers/pool_writers.cc checkers/reference.cc
+    cluster/backends/disk_backend.cc cluster/backends/pool_backend.cc cluster/cluster.cc
+    cluster/faults/disk_nemesis.cc cluster/faults/lasting_faults.cc cluster/faults/nemesis.cc
+    cluster/faults/pool_nemesis.cc cluster/faults/trouble.cc cluster/kernel/dentries.cc
+    cluster/kernel/files.cc cluster/kernel/gate.cc cluster/kernel/model.cc cluster/kernel/names.cc
+    cluster/kernel/revokes.cc cluster/runs/damage_run.cc cluster/runs/rollback_run.cc
+    cluster/runs/run.cc cluster/snapshot_look.cc workloads/ace_run.cc workloads/ace_sequence.cc
+    workloads/file_workload.cc workloads/name_workload.cc workloads/operation_workload.cc
+    workloads/part_workload.cc workloads/tree_run.cc workloads/workload.cc
   LINKS sim fsck clerk fs fuse_policy lockd mount net object_disk recovery serve wal)
 
 # Send, receive and rollback (src/backup), between simulated stores of both kinds.
@@ -86,7 +86,7 @@ foreach(workload andrew idle recovery failover)
 endforeach()
 
 add_unit_tests(sim_cluster
-  SOURCES checkers/lock_order_test.cc cluster/run_test.cc scenarios/crashes/ace_test.cc
+  SOURCES checkers/lock_order_test.cc cluster/runs/run_test.cc scenarios/crashes/ace_test.cc
     scenarios/crashes/alone_test.cc scenarios/crashes/logged_data_test.cc
     scenarios/crashes/loss_test.cc scenarios/crashes/power_cut_test.cc
     scenarios/crashes/sync_test.cc scenarios/damage/damage_test.cc

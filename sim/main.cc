@@ -3,8 +3,8 @@
 //   plumeria-sim --seed N                     one run
 //   plumeria-sim --seeds A-B                  many, until the first failure
 //   --store disk|pool                         default: disk
-//   --workload NAME                           of sim/cluster/run.h; default: by the seed
-//   --fault NAME                              of sim/cluster/trouble.h; default: by the seed
+//   --workload NAME                           of sim/cluster/runs/run.h; default: by the seed
+//   --fault NAME                              of sim/cluster/faults/trouble.h; default: by the seed
 //   --calls N                                 of the workload tree; default: 400
 //   --features A,B|none                       of the workload mixed; default: by the seed
 //   --lock-servers N                          processes of `lockd`; default: by the seed
@@ -32,8 +32,8 @@
 #include "base/log/log.h"
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
-#include "sim/cluster/damage_run.h"
-#include "sim/cluster/run.h"
+#include "sim/cluster/runs/damage_run.h"
+#include "sim/cluster/runs/run.h"
 #include "sim/mixed/mixed_run.h"
 #include "sim/world/which_run.h"
 

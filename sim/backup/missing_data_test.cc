@@ -6,7 +6,7 @@
 #include "format/inode.h"
 #include "fsck/repair/repair.h"
 #include "sim/backup/test_stores.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim::backup_test {
 namespace {

@@ -3,7 +3,7 @@
 #include <absl/strings/str_cat.h>
 
 #include "sim/backup/test_stores.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim::backup_test {
 namespace {

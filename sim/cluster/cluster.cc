@@ -6,7 +6,7 @@
 #include "fsck/scan/check.h"
 #include "lock/open_locks.h"
 #include "sim/checkers/lock_order.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim {
 namespace {

@@ -2,7 +2,7 @@
 // kernel, on a backend that has the store and its coordinator.
 //
 //   mount node i     StoreLink ── mount::Mount ── Kernel
-//   the others       see sim/cluster/disk_backend.h and sim/cluster/pool_backend.h
+//   the others       see sim/cluster/backends/disk_backend.h and sim/cluster/backends/pool_backend.h
 //
 // A process can crash (kill -9), be paused, or stop cleanly. It can then be restarted, as a new
 // process on the same node. A mount's Kernel and file descriptors die with it.
@@ -20,10 +20,10 @@
 #include <vector>
 
 #include "mount/mount.h"
-#include "sim/cluster/backend.h"
+#include "sim/cluster/backends/backend.h"
+#include "sim/cluster/backends/disk_backend.h"
 #include "sim/cluster/cluster_options.h"
-#include "sim/cluster/disk_backend.h"
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {
 

@@ -4,7 +4,7 @@
 #include <cstdint>
 
 #include "format/geometry.h"
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 #include "sim/world/disk.h"
 #include "sim/world/network.h"
 #include "sim/world/objects.h"
@@ -14,8 +14,8 @@
 namespace plumeria::sim {
 
 enum class StoreKind {
-  disk,  // behind one server (sim/cluster/disk_backend.h)
-  pool,  // which every process reaches directly (sim/cluster/pool_backend.h)
+  disk,  // behind one server (sim/cluster/backends/disk_backend.h)
+  pool,  // which every process reaches directly (sim/cluster/backends/pool_backend.h)
 };
 
 struct ClusterOptions {

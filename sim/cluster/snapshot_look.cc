@@ -9,7 +9,7 @@
 #include "mount/mount.h"
 #include "net/loopback.h"
 #include "serve/server.h"
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 #include "sim/workloads/tree_run.h"
 
 namespace plumeria::sim {

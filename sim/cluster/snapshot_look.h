@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "sim/cluster/backend.h"
+#include "sim/cluster/backends/backend.h"
 
 namespace plumeria::sim {
 

@@ -4,7 +4,7 @@
 
 #include "base/testing/rare.h"
 #include "sim/backup/lone_store.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/mixed/feature.h"
 

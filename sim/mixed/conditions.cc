@@ -4,8 +4,8 @@
 #include "disk/space.h"
 #include "format/alloc_group.h"
 #include "fsck/scan/check.h"
-#include "sim/cluster/pool_backend.h"
-#include "sim/cluster/run.h"
+#include "sim/cluster/backends/pool_backend.h"
+#include "sim/cluster/runs/run.h"
 #include "sim/mixed/feature.h"
 
 namespace plumeria::sim::mixed {

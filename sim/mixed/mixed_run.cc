@@ -7,7 +7,7 @@
 #include <algorithm>
 
 #include "base/checksum.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/mixed/feature.h"
 #include "sim/workloads/tree_run.h"
 

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "sim/cluster/run.h"
+#include "sim/cluster/runs/run.h"
 
 namespace plumeria::sim::mixed {
 

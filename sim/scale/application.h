@@ -8,7 +8,7 @@
 #include <cstdint>
 #include <string>
 
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 #include "sim/world/hardware.h"
 
 namespace plumeria::sim::scale {

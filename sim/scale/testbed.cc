@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/testing/heap_size.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim::scale {
 namespace {

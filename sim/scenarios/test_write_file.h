@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {
 

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/nemesis.h"
+#include "sim/cluster/faults/nemesis.h"
 
 namespace plumeria::sim {
 

@@ -22,8 +22,8 @@
 #include <vector>
 
 #include "base/testing/fault.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/pool_backend.h"
 #include "sim/scenarios/crashes/test_losses.h"
 #include "sim/workloads/posix.h"
 

@@ -8,8 +8,8 @@
 #include <algorithm>
 #include <random>
 
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/pool_backend.h"
 #include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim::data_cache_test {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "base/number.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/pool_backend.h"
 
 namespace plumeria::sim::times_test {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <functional>
 
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/pool_backend.h"
 #include "sim/scenarios/crashes/test_losses.h"
 #include "sim/scenarios/test_write_file.h"
 

@@ -6,8 +6,8 @@
 #include <set>
 
 #include "base/testing/fault.h"
+#include "sim/cluster/backends/pool_backend.h"
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/pool_backend.h"
 #include "sim/scenarios/crashes/test_losses.h"
 
 namespace plumeria::sim::pool_test {

@@ -1,4 +1,4 @@
-#include "sim/cluster/disk_backend.h"
+#include "sim/cluster/backends/disk_backend.h"
 
 #include <absl/strings/str_cat.h>
 

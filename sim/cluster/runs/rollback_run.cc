@@ -1,4 +1,4 @@
-#include "sim/cluster/rollback_run.h"
+#include "sim/cluster/runs/rollback_run.h"
 
 #include <absl/strings/str_cat.h>
 

@@ -1,4 +1,4 @@
-#include "sim/cluster/damage_run.h"
+#include "sim/cluster/runs/damage_run.h"
 
 #include <absl/strings/match.h>
 #include <absl/strings/str_join.h>
@@ -12,7 +12,7 @@
 #include "format/log_chunk.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/store_reader.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim {
 namespace {

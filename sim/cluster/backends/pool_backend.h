@@ -16,7 +16,7 @@
 #include "serve/candidate.h"
 #include "serve/coordinator_finder.h"
 #include "sim/checkers/pool_writers.h"
-#include "sim/cluster/backend.h"
+#include "sim/cluster/backends/backend.h"
 #include "sim/cluster/cluster_options.h"
 
 namespace plumeria::sim {

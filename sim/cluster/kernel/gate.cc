@@ -1,4 +1,4 @@
-#include "sim/cluster/kernel_gate.h"
+#include "sim/cluster/kernel/gate.h"
 
 #include "fuse/timeouts.h"
 

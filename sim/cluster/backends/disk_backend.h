@@ -14,7 +14,7 @@
 
 #include "lockd/members/member.h"
 #include "serve/server.h"
-#include "sim/cluster/backend.h"
+#include "sim/cluster/backends/backend.h"
 #include "sim/cluster/cluster_options.h"
 
 namespace plumeria::sim {

@@ -44,7 +44,7 @@
 #include "fuse/cache/policy/pending_writes.h"
 #include "fuse/timeouts.h"
 #include "mount/kernel_cache.h"
-#include "sim/cluster/kernel_gate.h"
+#include "sim/cluster/kernel/gate.h"
 #include "sim/world/world.h"
 
 namespace plumeria::sim {
@@ -280,7 +280,7 @@ class Kernel final : public mount::KernelCache {
     Use use;           // of the parent
   };
 
-  // kernel_model.cc
+  // model.cc
   TimePoint now() const { return world_.clock.now(); }
   bool is_alone() const { return options_.cache_timeout == fuse::for_ever; }
   TimePoint valid_until(Duration timeout) const;
@@ -294,7 +294,7 @@ class Kernel final : public mount::KernelCache {
   Task<Status> refresh_size(InodeNumber inode);
   Task<Status> change_attributes(std::string path, fs::Changes changes);
 
-  // kernel_dentries.cc
+  // dentries.cc
   Task<Result<Found>> look_up(InodeNumber parent, std::string name);
   Found take_inode(const Attributes& attributes, const Pins& pins);
   // `is_new`: the request has made the name.
@@ -312,7 +312,7 @@ class Kernel final : public mount::KernelCache {
   Task<void> look_up_new_path(InodeNumber directory, std::shared_ptr<bool> is_done);
   Task<Result<std::string>> true_path_of(InodeNumber directory);
 
-  // kernel_names.cc
+  // names.cc
   Task<Result<Resolved>> resolve(std::string path);
   Task<Result<Found>> find(std::string path);
   Task<Result<Used>> must_find(std::string path);
@@ -320,7 +320,7 @@ class Kernel final : public mount::KernelCache {
   Task<Status> try_rename(Resolved source, Resolved target, std::uint32_t flags);
   void directory_removed(InodeNumber directory);
 
-  // kernel_files.cc
+  // files.cc
   Task<Result<Descriptor>> create(InodeNumber parent, std::string name, OpenFlags flags,
                                   std::uint32_t mode);
   Task<Result<Descriptor>> open_found(InodeNumber inode, OpenFlags flags);
@@ -342,7 +342,7 @@ class Kernel final : public mount::KernelCache {
   Task<Status> write_back_page(InodeNumber inode, std::uint64_t page);
   Task<void> write_back_later(InodeNumber inode, Duration delay);
 
-  // kernel_revokes.cc
+  // revokes.cc
   // `is_revoke`: the lock is held and is being revoked. Otherwise it is for discard().
   Task<void> drop_pages(InodeNumber inode, mount::Invalidation what, bool is_revoke);
   Task<void> wait_for_round(InodeNumber inode, bool is_revoke);

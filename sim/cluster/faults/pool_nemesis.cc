@@ -1,7 +1,7 @@
 // The faults of a pool, and of the candidates for its coordinator.
 #include "base/testing/rare.h"
-#include "sim/cluster/nemesis.h"
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
+#include "sim/cluster/faults/nemesis.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,4 +1,4 @@
-#include "sim/cluster/trouble.h"
+#include "sim/cluster/faults/trouble.h"
 
 #include <algorithm>
 

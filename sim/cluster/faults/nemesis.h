@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/trouble.h"
+#include "sim/cluster/faults/trouble.h"
 #include "sim/workloads/workload.h"
 
 namespace plumeria::sim {

@@ -1,4 +1,4 @@
-#include "sim/cluster/run.h"
+#include "sim/cluster/runs/run.h"
 
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_join.h>
@@ -7,9 +7,9 @@
 #include <set>
 
 #include "base/testing/rare.h"
-#include "sim/cluster/damage_run.h"
-#include "sim/cluster/lasting_faults.h"
-#include "sim/cluster/rollback_run.h"
+#include "sim/cluster/faults/lasting_faults.h"
+#include "sim/cluster/runs/damage_run.h"
+#include "sim/cluster/runs/rollback_run.h"
 #include "sim/cluster/snapshot_look.h"
 #include "sim/workloads/tree_run.h"
 #include "sim/workloads/workload.h"

@@ -1,4 +1,4 @@
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 
 #include <absl/strings/str_cat.h>
 

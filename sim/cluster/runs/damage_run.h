@@ -12,7 +12,7 @@
 #include <string>
 
 #include "sim/cluster/cluster.h"
-#include "sim/cluster/trouble.h"
+#include "sim/cluster/faults/trouble.h"
 
 namespace plumeria::sim {
 

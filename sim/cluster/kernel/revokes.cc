@@ -2,7 +2,7 @@
 // fuse/cache/page_cache.cc and fuse/cache/lease_invalidation.cc.
 #include <algorithm>
 
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {
 

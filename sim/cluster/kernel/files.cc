@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "base/number.h"
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 
 namespace plumeria::sim {
 namespace {

@@ -1,4 +1,4 @@
-#include "sim/cluster/nemesis.h"
+#include "sim/cluster/faults/nemesis.h"
 
 #include <absl/strings/str_cat.h>
 

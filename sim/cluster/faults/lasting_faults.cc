@@ -1,10 +1,10 @@
-#include "sim/cluster/lasting_faults.h"
+#include "sim/cluster/faults/lasting_faults.h"
 
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
 
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 namespace plumeria::sim {
 

@@ -28,7 +28,7 @@
 #include <string_view>
 #include <vector>
 
-#include "sim/cluster/nemesis.h"
+#include "sim/cluster/faults/nemesis.h"
 
 namespace plumeria::sim {
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "sim/cluster/kernel_model.h"
+#include "sim/cluster/kernel/model.h"
 #include "sim/workloads/posix.h"
 
 namespace plumeria::sim {

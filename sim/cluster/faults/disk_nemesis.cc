@@ -2,7 +2,7 @@
 #include <utility>
 
 #include "base/testing/rare.h"
-#include "sim/cluster/nemesis.h"
+#include "sim/cluster/faults/nemesis.h"
 
 namespace plumeria::sim {
 namespace {

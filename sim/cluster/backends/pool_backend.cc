@@ -1,4 +1,4 @@
-#include "sim/cluster/pool_backend.h"
+#include "sim/cluster/backends/pool_backend.h"
 
 #include <absl/strings/str_cat.h>
 

@@ -1,5 +1,5 @@
 // Seeds of whole simulated runs, some twice.
-#include "sim/cluster/run.h"
+#include "sim/cluster/runs/run.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -19,7 +19,7 @@ enum class Trouble {
   calm,         // a mixture of faults that must cause no loss
   all,
 
-  // Damage (sim/cluster/damage_run.h).
+  // Damage (sim/cluster/runs/damage_run.h).
   lost_write,       // A metadata block goes back to an earlier version.
   forged_block,     // It has wrong contents, with a good checksum.
   garbled_message,  // Peers send wrong values.
@@ -28,7 +28,7 @@ enum class Trouble {
   restart,   // kill -9 of the server
   power,     // power cut of the server's machine
   disk,      // errors of reads, writes and flushes, some or all, for a while
-  rollback,  // an older copy of the store is served (sim/cluster/rollback_run.h)
+  rollback,  // an older copy of the store is served (sim/cluster/runs/rollback_run.h)
 
   // Only on a pool.
   coordinator_crash,
@@ -41,7 +41,7 @@ enum class Trouble {
   mount_without_pool,          // Its requests arrive late, even if it has died meanwhile.
   stall,                       // A placement group does not answer.
   monitors,                    // They are away.
-  lasting,                     // After `all`, links break for good (sim/cluster/lasting_faults.h).
+  lasting,  // After `all`, links break for good (sim/cluster/faults/lasting_faults.h).
 };
 
 std::optional<Trouble> trouble_of(const std::string& name);
