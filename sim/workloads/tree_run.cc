@@ -105,6 +105,22 @@ std::string text_of(const Attributes& a) {
                       was_set(a.atime) ? absl::StrCat(" atime ", raw(a.atime)) : "",
                       was_set(a.mtime) ? absl::StrCat(" mtime ", raw(a.mtime)) : "");
 }
+std::string text_of(const std::string& text) { return text; }
+std::string text_of(std::uint64_t number) { return absl::StrCat(number); }
+std::string text_of(const Bytes& data) {
+  return absl::StrCat(data.size(), " bytes, ", checksum(data));
+}
+std::string text_of(const std::vector<ListedName>& entries) {
+  std::string text;
+  for (const ListedName& entry : entries) {
+    absl::StrAppend(&text, entry.name, ":", absl::Hex(entry.type), " ");
+  }
+  return text;
+}
+template <class T>
+std::string text_of(const Result<T>& result) {
+  return result ? text_of(*result) : text_of_error(result);
+}
 
 Bytes pattern(std::uint64_t number, std::uint64_t size) {
   Bytes bytes(size);
@@ -144,128 +160,108 @@ Task<Status> store_mapped(Kernel* kernel, Descriptor file, std::uint64_t offset,
   co_return Status();
 }
 
-// What a call answers, as text; a descriptor that it opened goes to `opened`.
-Task<std::string> perform(Kernel* kernel, Call call, std::optional<Descriptor>* opened) {
+Task<std::string> perform_on_path(Kernel* kernel, Call call) {
+  const std::string& path = call.path;
   switch (call.what) {
-    case Do::make_file:
-    case Do::open: {
-      auto result = co_await kernel->open(call.path, call.open_flags, 0644);
-      if (!result) co_return text_of_error(result);
-      *opened = *result;
-      co_return "ok";
-    }
-    case Do::close:
-      co_return text_of(co_await kernel->close(*call.descriptor));
-    case Do::write: {
-      Bytes data = pattern(call.number, call.size);
-      auto result = co_await kernel->pwrite(*call.descriptor, call.offset, std::move(data));
-      if (!result) co_return text_of_error(result);
-      co_return absl::StrCat("wrote ", *result);
-    }
-    case Do::read: {
-      auto result = co_await kernel->pread(*call.descriptor, call.offset,
-                                           static_cast<std::uint32_t>(call.size));
-      if (!result) co_return text_of_error(result);
-      co_return absl::StrCat("read ", result->size(), " bytes, ", checksum(*result));
-    }
     case Do::truncate:
-      co_return text_of(co_await kernel->truncate(call.path, call.size));
+      co_return text_of(co_await kernel->truncate(path, call.size));
     case Do::sync:
       co_return text_of(co_await kernel->sync());
-    case Do::make_directory:
-      co_return text_of(co_await kernel->mkdir(call.path, 0755));
-    case Do::remove_directory:
-      co_return text_of(co_await kernel->rmdir(call.path));
-    case Do::unlink:
-      co_return text_of(co_await kernel->unlink(call.path));
-    case Do::rename:
-      co_return text_of(co_await kernel->rename(call.path, call.other, call.flags));
-    case Do::link:
-      co_return text_of(co_await kernel->link(call.path, call.other));
-    case Do::symlink:
-      co_return text_of(co_await kernel->symlink(call.other, call.path));
-    case Do::read_link: {
-      auto result = co_await kernel->readlink(call.path);
-      if (!result) co_return text_of_error(result);
-      co_return *result;
-    }
-    case Do::stat: {
-      auto result = co_await kernel->stat(call.path);
-      if (!result) co_return text_of_error(result);
-      co_return text_of(*result);
-    }
-    case Do::list: {
-      auto result = co_await kernel->list(call.path);
-      if (!result) co_return text_of_error(result);
-      std::string text;
-      for (const ListedName& entry : *result) {
-        absl::StrAppend(&text, entry.name, ":", absl::Hex(entry.type), " ");
-      }
-      co_return text;
-    }
-    case Do::change_mode:
-      co_return text_of(co_await kernel->chmod(call.path, call.flags));
-    case Do::space:
-      co_return text_of(
-          co_await kernel->fallocate(*call.descriptor, call.offset, call.size, call.flags));
-    case Do::set_xattr: {
-      const auto found = co_await kernel->stat(call.path);
-      if (found && S_ISLNK(found->mode) && found->size > short_target_max) co_return "left out";
-      co_return text_of(co_await kernel->setxattr(call.path, call.other, call.value, call.flags));
-    }
-    case Do::remove_xattr:
-      co_return text_of(co_await kernel->removexattr(call.path, call.other));
-    case Do::map_store: {
-      Bytes data = pattern(call.number, call.size);
-      co_return text_of(
-          co_await store_mapped(kernel, *call.descriptor, call.offset, std::move(data)));
-    }
-    case Do::map_load: {
-      auto result = co_await kernel->load(*call.descriptor, call.offset,
-                                          static_cast<std::uint32_t>(call.size));
-      if (!result) co_return text_of_error(result);
-      co_return absl::StrCat("loaded ", checksum(*result));
-    }
-    case Do::see_xattrs: {
-      auto result = co_await describe_xattrs(kernel, call.path);
-      if (!result) co_return text_of_error(result);
-      co_return *result;
-    }
     case Do::sync_directory:
-      co_return text_of(co_await kernel->fsync_directory(call.path));
+      co_return text_of(co_await kernel->fsync_directory(path));
+    case Do::make_directory:
+      co_return text_of(co_await kernel->mkdir(path, 0755));
     case Do::make_node:
       co_return text_of(
-          co_await kernel->mknod(call.path, call.flags, static_cast<std::uint32_t>(call.number)));
+          co_await kernel->mknod(path, call.flags, static_cast<std::uint32_t>(call.number)));
+    case Do::remove_directory:
+      co_return text_of(co_await kernel->rmdir(path));
+    case Do::unlink:
+      co_return text_of(co_await kernel->unlink(path));
+    case Do::rename:
+      co_return text_of(co_await kernel->rename(path, call.other, call.flags));
+    case Do::link:
+      co_return text_of(co_await kernel->link(path, call.other));
+    case Do::symlink:
+      co_return text_of(co_await kernel->symlink(call.other, path));
+    case Do::read_link:
+      co_return text_of(co_await kernel->readlink(path));
+    case Do::stat:
+      co_return text_of(co_await kernel->stat(path));
+    case Do::list:
+      co_return text_of(co_await kernel->list(path));
+    case Do::change_mode:
+      co_return text_of(co_await kernel->chmod(path, call.flags));
     case Do::change_owner:
-      co_return text_of(co_await kernel->chown(call.path, call.uid, call.gid));
+      co_return text_of(co_await kernel->chown(path, call.uid, call.gid));
     case Do::set_times:
-      co_return text_of(co_await kernel->utimens(call.path, call.atime, call.mtime));
-    case Do::seek:
-      co_return text_of(co_await check_next_hole(kernel, *call.descriptor, call.offset));
-    case Do::stat_open: {
-      auto result = co_await kernel->fstat(*call.descriptor);
-      if (!result) co_return text_of_error(result);
-      co_return text_of(*result);
+      co_return text_of(co_await kernel->utimens(path, call.atime, call.mtime));
+    case Do::set_xattr: {
+      const auto found = co_await kernel->stat(path);
+      if (found && S_ISLNK(found->mode) && found->size > short_target_max) co_return "left out";
+      co_return text_of(co_await kernel->setxattr(path, call.other, call.value, call.flags));
     }
-    case Do::link_open:
-      co_return text_of(co_await kernel->link_open(*call.descriptor, call.path));
-    case Do::sync_open:
-      co_return text_of(co_await kernel->fsync(*call.descriptor, call.number % 2 == 0));
-    case Do::truncate_open:
-      co_return text_of(co_await kernel->ftruncate(*call.descriptor, call.size));
-    case Do::flock:
-      co_return text_of(co_await kernel->flock(*call.descriptor, call.mode, false));
-    case Do::lock_bytes:
-      co_return text_of(co_await kernel->lock_bytes(*call.descriptor, call.offset,
-                                                    call.offset + call.size, call.mode));
-    case Do::test_bytes: {
-      auto result = co_await kernel->could_lock_bytes(*call.descriptor, call.offset,
-                                                      call.offset + call.size, call.mode);
-      if (!result) co_return text_of_error(result);
-      co_return *result ? "free" : "locked";
-    }
+    case Do::remove_xattr:
+      co_return text_of(co_await kernel->removexattr(path, call.other));
+    default:
+      CHECK(call.what == Do::see_xattrs);
+      co_return text_of(co_await describe_xattrs(kernel, path));
   }
-  co_return "?";
+}
+
+Task<std::string> perform_on_file(Kernel* kernel, Descriptor file, Call call) {
+  const auto size = static_cast<std::uint32_t>(call.size);
+  const std::uint64_t offset = call.offset;
+  switch (call.what) {
+    case Do::close:
+      co_return text_of(co_await kernel->close(file));
+    case Do::read:
+      co_return text_of(co_await kernel->pread(file, offset, size));
+    case Do::map_load:
+      co_return text_of(co_await kernel->load(file, offset, size));
+    case Do::seek:
+      co_return text_of(co_await check_next_hole(kernel, file, offset));
+    case Do::stat_open:
+      co_return text_of(co_await kernel->fstat(file));
+    case Do::link_open:
+      co_return text_of(co_await kernel->link_open(file, call.path));
+    case Do::sync_open:
+      co_return text_of(co_await kernel->fsync(file, call.number % 2 == 0));
+    case Do::flock:
+      co_return text_of(co_await kernel->flock(file, call.mode, false));
+    case Do::lock_bytes:
+      co_return text_of(co_await kernel->lock_bytes(file, offset, offset + size, call.mode));
+    case Do::test_bytes:
+      co_return text_of(co_await kernel->could_lock_bytes(file, offset, offset + size, call.mode));
+    case Do::write: {
+      Bytes data = pattern(call.number, size);
+      co_return text_of(co_await kernel->pwrite(file, offset, std::move(data)));
+    }
+    case Do::map_store: {
+      Bytes data = pattern(call.number, size);
+      co_return text_of(co_await store_mapped(kernel, file, offset, std::move(data)));
+    }
+    case Do::space:
+      co_return text_of(co_await kernel->fallocate(file, offset, size, call.flags));
+    default:
+      CHECK(call.what == Do::truncate_open);
+      co_return text_of(co_await kernel->ftruncate(file, size));
+  }
+}
+
+Task<std::string> perform_open(Kernel* kernel, Call call, std::optional<Descriptor>* opened) {
+  const auto result = co_await kernel->open(call.path, call.open_flags, 0644);
+  if (!result) co_return text_of_error(result);
+  *opened = *result;
+  co_return "ok";
+}
+
+// What a call answers, as text; a descriptor that it opened goes to `opened`.
+Task<std::string> perform(Kernel* kernel, const Call& call, std::optional<Descriptor>* opened) {
+  if (call.descriptor) return perform_on_file(kernel, *call.descriptor, call);
+  if (call.what == Do::make_file || call.what == Do::open)
+    return perform_open(kernel, call, opened);
+  return perform_on_path(kernel, call);
 }
 
 std::string text_of(const Call& call, std::size_t mount) {
