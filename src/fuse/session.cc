@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "base/log/log.h"
+#include "base/testing/fault.h"
 #include "fuse/connection/try_thread.h"
 #include "fuse/handlers/dispatcher.h"
 #include "fuse/handlers/status_request.h"
@@ -95,7 +96,7 @@ void Session::initialize(const Request& request, const fuse_init_in& in) {
   fuse_init_out out =
       encode_init(in, options_.is_alone, device.syncfs_route() == SyncfsRoute::init_flag,
                   options_.mount_point.wants_idmap);
-  if (!options_.wants_direct_map) out.flags2 &= ~direct_io_allow_mmap_2;
+  if (planted(Fault::fuse_writers_cached)) out.flags2 &= ~direct_io_allow_mmap_2;
   const CacheOptions cache{
       .timeout = options_.is_alone ? for_ever : std::min(cache_timeout_max, lease_margin_),
       .direct_may_map = (out.flags2 & direct_io_allow_mmap_2) != 0,

@@ -39,8 +39,6 @@ struct SessionOptions {
   bool poll_before_sleeping = false;
   // The disk needs many reads in flight to reach its bandwidth (disk::Traits::is_write_through).
   bool reads_far_ahead = false;
-  // Tests clear this to get the cached O_RDWR handles of a kernel before Linux 6.6.
-  bool wants_direct_map = true;
   // Returns the value of status_attribute (fuse/connection/wire.h). Without it there is none.
   std::function<std::string()> status = {};
   // What .snapshots shows; null: there is no such directory. Outlives the session.

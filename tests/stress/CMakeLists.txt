@@ -1,8 +1,4 @@
-# The kernel protocol under stress: a file system in memory, mounted twice for real, and a program
-# that looks for stale bytes and stalls on any two mounts of one file system.
-add_executable(plumeria-fake-mounts fake_fs.cc fake_locks.cc fake_mounts.cc)
-target_link_libraries(plumeria-fake-mounts PRIVATE planted_faults fuse os lock base)
-
+# A program that looks for stale bytes and stalls on any two mounts of one file system.
 add_executable(plumeria-coherence-stress coherence_stress.cc watch.cc work.cc
   append.cc halves.cc history.cc late.cc locks.cc mixed.cc model.cc names.cc pages.cc ranges.cc
   sizes.cc small_writes.cc truncate.cc)
@@ -14,13 +10,7 @@ target_link_libraries(stress_history_test PRIVATE plumeria_options GTest::gtest_
 add_program_test(NAME stress.history COMMAND stress_history_test LABELS stress
   BUILDS stress_history_test)
 
-add_program_test(NAME stress.kernel_protocol
-  COMMAND sh -c
-    "exec ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} \${PLUMERIA_STRESS_SECONDS:-30}"
-  TIER full ALONE LABELS stress fuse TIMEOUT 600
-  BUILDS plumeria-fake-mounts plumeria-coherence-stress)
-
-# The same stress over real mounts of a served store.
+# The stress over real mounts of a served store.
 set(stress_program PLUMERIA_COHERENCE_STRESS=$<TARGET_FILE:plumeria-coherence-stress>)
 add_mount_test(NAME stress.real_mounts SCRIPT real_mounts_test.py ENVIRONMENT ${stress_program}
   LABELS stress fuse BUILDS plumeria-coherence-stress)
@@ -29,31 +19,13 @@ add_mount_test(NAME stress.harsh SCRIPT real_mounts_test.py ALONE LABELS stress 
   BUILDS plumeria-coherence-stress)
 
 # Each rule of the protocol left out on purpose must be noticed, and nothing be found without that.
-# The parts of the stress to run, if not all.
-set(kernel_invalidation_left_out --only pages)
-set(fuse_unknown_not_told_again --only late)
-set(fuse_append_not_invalidated --only append)
-set(fuse_write_range_not_invalidated --only halves)
-# These rules are for cached O_RDWR handles, which kernels before 6.6 have.
-set(with_cached_writers fuse_append_not_invalidated fuse_write_range_not_invalidated)
+add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/cli/main.cc plant_from_environment.cc)
+target_link_libraries(plumeria-planted PRIVATE planted_faults cli)
 foreach(fault fuse_pages_under_shared_with_writer fuse_parked_request_blocks_revoke fuse_no_repeat
     fuse_dentries_not_checked fuse_attributes_uncovered fuse_unknown_not_told_again
     fuse_append_not_invalidated fuse_write_range_not_invalidated kernel_invalidation_left_out
     fuse_size_told_once busy_daemon)
-  set(environment)
-  if(fault IN_LIST with_cached_writers)
-    set(environment PLUMERIA_CACHED_WRITERS=1)
-  endif()
-  add_program_test(NAME planted.stress.${fault}
-    COMMAND ${CMAKE_COMMAND} -E env ${environment}
-      ${CMAKE_CURRENT_SOURCE_DIR}/run.sh ${CMAKE_CURRENT_BINARY_DIR} 120
-      --fault ${fault} ${${fault}}
-    TIER full ALONE LABELS planted TIMEOUT 400
-    BUILDS plumeria-fake-mounts plumeria-coherence-stress)
+  add_mount_test(NAME planted.stress.${fault} SCRIPT planted_mounts_test.py PROGRAM plumeria-planted
+    ALONE ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=${fault}
+    LABELS planted BUILDS plumeria-coherence-stress)
 endforeach()
-# The file system has a part in this one.
-add_executable(plumeria-planted ${CMAKE_SOURCE_DIR}/src/cli/main.cc plant_from_environment.cc)
-target_link_libraries(plumeria-planted PRIVATE planted_faults cli)
-add_mount_test(NAME planted.real_mounts SCRIPT planted_mounts_test.py PROGRAM plumeria-planted ALONE
-  ENVIRONMENT ${stress_program} PLUMERIA_STRESS_FAULT=fuse_pages_under_shared_with_writer
-  LABELS planted BUILDS plumeria-coherence-stress)

@@ -1,5 +1,5 @@
-// Linked to the product to make plumeria-planted: the same program, in which the fault that
-// PLUMERIA_FAULT names (base/testing/fault.h) is planted before main().
+// Linked to the product to make plumeria-planted: the same program, in which the faults that
+// PLUMERIA_FAULT names (base/testing/fault.h) are planted before main().
 #include <cstdio>
 #include <cstdlib>
 

@@ -10,6 +10,7 @@ import pathlib
 import signal
 import subprocess
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
 import harness  # pylint: disable=wrong-import-position
@@ -33,6 +34,22 @@ def asleep(session, daemons):
         except OSError:
             pass  # It has ended.
     return found
+
+
+def wait_until_awake(session, daemons, seconds=5):
+    """A thread that is stuck shows in every sample. Others, as in umount(2), sleep only briefly."""
+    harness.wait_until(lambda: not asleep(session, daemons), seconds,
+                       f"nothing sleeps in the kernel: {asleep(session, daemons)}")
+
+
+def served_pair(world, in_memory):
+    """With the store in memory, locks change hands more often, and races are more frequent."""
+    name = "store"
+    if in_memory:
+        harness.run("mount", "--mkdir", "-t", "tmpfs", "none", world.directory / "memory")
+        name = "memory/store"
+    server = world.serve(world.mkfs(name))
+    return server, world.mount(server, "a"), world.mount(server, "b")
 
 
 def run_stress(world, a, b, seconds, *options):
@@ -72,6 +89,11 @@ class RealMounts(harness.Case):
     def test_nothing_is_stale_and_nothing_stalls(self):
         self.stress(*(["--hangs-only"] if harness.QUICK else []))
 
+    @harness.alone
+    @harness.not_on_a_pool("the store is in a tmpfs")
+    def test_nothing_is_stale_when_locks_change_hands_quickly(self):
+        self.stress(in_memory=True)
+
     def test_small_writes_without_a_pause_never_hang(self):
         self.stress("--only", "small", "--hangs-only")
 
@@ -81,15 +103,11 @@ class RealMounts(harness.Case):
         self.stress("--only", "ranges", "--hangs-only", uses_ranges=harness.KERNEL >= (6, 6),
                     seconds=SECONDS if harness.LONG else min(SECONDS, 10))
 
-    def stress(self, *options, uses_ranges=False, seconds=SECONDS):
-        server = self.world.serve(self.world.mkfs())
-        a = self.world.mount(server, "a")
-        b = self.world.mount(server, "b")
+    def stress(self, *options, uses_ranges=False, seconds=SECONDS, in_memory=False):
+        server, a, b = served_pair(self.world, in_memory)
         code, session, _ = run_stress(self.world, a, b, seconds, *options)
         self.assertEqual(code, 0, "exit code of the stress")
-        daemons = {process.popen.pid for process in (server, a, b)}
-        harness.wait_until(lambda: not asleep(session, daemons), 5,
-                           f"nothing sleeps in the kernel: {asleep(session, daemons)}")
+        wait_until_awake(session, {process.popen.pid for process in (server, a, b)})
         for mount in (a, b):
             self.assertEqual(mount.status()["mount"]["rejoins"], 0)
             if uses_ranges:
@@ -100,6 +118,34 @@ class RealMounts(harness.Case):
             mount.umount()
         server.stop()
         print(self.world.fsck(server.store).stdout.strip().splitlines()[-1])
+
+
+@harness.slow
+class Sleepers(harness.Case):
+    def start_sleeper(self):
+        """Returns a process that is in state D, as the parent of vfork(2), and what wakes it."""
+        fifo = self.world.directory / "fifo"
+        os.mkfifo(fifo)
+        sleeper = subprocess.Popen([sys.executable, "-c", f"""import os
+os.posix_spawn("/bin/true", ["true"], {{}},
+               file_actions=[(os.POSIX_SPAWN_OPEN, 0, "{fifo}", os.O_RDONLY, 0)])"""])
+        self.addCleanup(sleeper.wait)
+        harness.wait_until(lambda: harness.run("pgrep", "-P", sleeper.pid, check=False).stdout, 10,
+                           "it has forked")
+        return sleeper.pid, lambda: fifo.write_bytes(b"")
+
+    def test_a_thread_that_stays_asleep_is_named(self):
+        pid, wake = self.start_sleeper()
+        try:
+            with self.assertRaisesRegex(harness.Hung, str(pid)):
+                wait_until_awake(None, {pid}, seconds=0.2)
+        finally:
+            wake()
+
+    def test_one_that_sleeps_for_a_moment_as_in_umount_is_not(self):
+        pid, wake = self.start_sleeper()
+        threading.Timer(0.2, wake).start()
+        wait_until_awake(None, {pid})
 
 
 if __name__ == "__main__":

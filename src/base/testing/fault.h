@@ -82,13 +82,16 @@ enum class Fault {
   fuse_append_not_invalidated,        // a relocated append leaves its bytes at the stale offset
   fuse_write_range_not_invalidated,   // a WRITE that met an invalidation leaves its pages cached
   fuse_size_told_once,                // sizes are sent in replies only, which may be ignored
+  // Breaks no rule: O_RDWR handles are cached as before Linux 6.6, which some of these need.
+  fuse_writers_cached,
 };
 
 bool planted(Fault fault);
 
-// Exists only where planted_fault.cc is linked. Call it before other threads start.
+// These exist only where planted_fault.cc is linked. They replace what was planted before. Call
+// them before other threads start.
 void plant(Fault fault);
-// Plants a fault by the name of its enumerator. Returns false if there is none of that name.
-bool plant_named(std::string_view name);
+// Takes names of enumerators, separated by commas. Returns false if one of them is unknown.
+bool plant_named(std::string_view names);
 
 }  // namespace plumeria

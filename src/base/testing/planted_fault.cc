@@ -1,17 +1,19 @@
+#include <algorithm>
+#include <bitset>
 #include <utility>
 
 #include "base/testing/fault.h"
 
 namespace plumeria {
 namespace {
-Fault current = Fault::none;
+std::bitset<128> current;  // by the number of the fault
 }  // namespace
 
-bool planted(Fault fault) { return current == fault; }
+bool planted(Fault fault) { return current[static_cast<std::size_t>(fault)]; }
 
-void plant(Fault fault) { current = fault; }
+void plant(Fault fault) { current.reset().set(static_cast<std::size_t>(fault)); }
 
-bool plant_named(std::string_view name) {
+bool plant_named(std::string_view names) {
   constexpr std::pair<std::string_view, Fault> all[] = {
       {"none", Fault::none},
       {"no_fence", Fault::no_fence},
@@ -67,13 +69,17 @@ bool plant_named(std::string_view name) {
       {"fuse_append_not_invalidated", Fault::fuse_append_not_invalidated},
       {"fuse_write_range_not_invalidated", Fault::fuse_write_range_not_invalidated},
       {"fuse_size_told_once", Fault::fuse_size_told_once},
+      {"fuse_writers_cached", Fault::fuse_writers_cached},
   };
-  for (const auto& [known, fault] : all) {
-    if (name != known) continue;
-    plant(fault);
-    return true;
+  current.reset();
+  for (;;) {
+    const std::string_view name = names.substr(0, names.find(','));
+    const auto* found = std::ranges::find(all, name, [](const auto& one) { return one.first; });
+    if (found == std::end(all)) return false;
+    current.set(static_cast<std::size_t>(found->second));
+    if (name == names) return true;
+    names.remove_prefix(name.size() + 1);
   }
-  return false;
 }
 
 }  // namespace plumeria

@@ -56,29 +56,5 @@ class Test(harness.Case):
             self.world.end_round()
 
 
-class Stress(harness.Case):
-    def ends_with(self, asleep):
-        """tests/stress/run.sh, if a thread is in state D at each $look for which this holds."""
-        directory = self.world.directory / "bin"
-        install(directory, {
-            "plumeria-fake-mounts": "trap '' USR1; echo ready; exec sleep 60",
-            "plumeria-coherence-stress": "exit 0",
-            "ps": f"""
-[ "$1" = -L ] || {{ echo 1; exit; }}
-echo >>{directory}/looks
-look=$(wc -l <{directory}/looks)
-if [ {asleep} ]; then echo 77 D sleeper; fi"""})
-        return run(TREE / "tests/stress/run.sh", directory, "1", check=False,
-                   env={**os.environ, "PATH": f"{directory}:{os.environ['PATH']}"})
-
-    def test_a_thread_that_stays_asleep_is_named(self):
-        ended = self.ends_with("$look -gt 0")
-        self.assertEqual(ended.returncode, 4)
-        self.assertIn("left sleeping in the kernel: 77 D sleeper", ended.stdout)
-
-    def test_one_that_sleeps_for_a_moment_as_in_umount_is_not(self):
-        self.assertEqual(self.ends_with("$look = 2").returncode, 0)
-
-
 if __name__ == "__main__":
     harness.main()
