@@ -2,7 +2,7 @@
 // kernel, on a backend that has the store and its coordinator.
 //
 //   mount node i     StoreLink ── mount::Mount ── Kernel
-//   the others       see sim/cluster/backends/disk_backend.h and sim/cluster/backends/pool_backend.h
+//   the others       see backends/disk_backend.h and backends/pool_backend.h
 //
 // A process can crash (kill -9), be paused, or stop cleanly. It can then be restarted, as a new
 // process on the same node. A mount's Kernel and file descriptors die with it.

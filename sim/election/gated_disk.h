@@ -9,7 +9,7 @@
 
 #include "base/coro/async.h"
 #include "base/number.h"
-#include "disk/disk.h"
+#include "disk/forwarding_disk.h"
 #include "format/layout.h"
 #include "lock/view.h"
 
@@ -30,60 +30,42 @@ struct Gate {
   std::vector<Call> begun;                 // except those about the view
 };
 
-class GatedDisk final : public disk::VirtualDisk {
+class GatedDisk final : public disk::ForwardingDisk {
  public:
   GatedDisk(World world, std::unique_ptr<disk::VirtualDisk> below, Gate& gate, std::string owner)
-      : world_(world), below_(std::move(below)), gate_(gate), owner_(std::move(owner)) {}
+      : ForwardingDisk(*below),
+        world_(world),
+        handle_(std::move(below)),
+        gate_(gate),
+        owner_(std::move(owner)) {}
 
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
     const bool is_log = raw(from.segment) - format::log_segment_base < format::slot_limit;
-    return pass(is_log ? Call::read_log : Call::read, {}, below_->read(from, length));
+    return pass(is_log ? Call::read_log : Call::read, {}, handle_->read(from, length));
   }
   Task<Status> write(disk::Address to, SharedBytes data, LeaseNumber lease,
                      disk::Durability durability) override {
-    return pass(Call::write, lease, below_->write(to, std::move(data), lease, durability));
+    return pass(Call::write, lease, handle_->write(to, std::move(data), lease, durability));
   }
   Task<Result<disk::Register>> read_register(std::string_view name) override {
-    return pass(Call::read_view, {}, below_->read_register(name));
+    return pass(Call::read_view, {}, handle_->read_register(name));
   }
   Task<Result<std::uint64_t>> write_register(std::string_view name, std::uint64_t expected,
                                              Bytes value, LeaseNumber lease) override {
     return pass(name == lock::view_register ? Call::write_view : Call::write, lease,
-                below_->write_register(name, expected, std::move(value), lease));
+                handle_->write_register(name, expected, std::move(value), lease));
   }
   Task<Status> admit(LeaseNumber lease) override {
-    return pass(Call::admit, lease, below_->admit(lease));
+    return pass(Call::admit, lease, handle_->admit(lease));
   }
   Task<Status> fence(LeaseNumber lease) override {
-    return pass(Call::fence, lease, below_->fence(lease));
+    return pass(Call::fence, lease, handle_->fence(lease));
   }
   Task<Status> unbind(LeaseNumber lease) override {
-    return pass(Call::unbind, lease, below_->unbind(lease));
+    return pass(Call::unbind, lease, handle_->unbind(lease));
   }
-  Task<Status> probe() override { return pass(Call::probe, {}, below_->probe()); }
-
-  Task<Status> discard(disk::Address from, std::uint64_t length, LeaseNumber lease) override {
-    return below_->discard(from, length, lease);
-  }
-  Task<Status> flush() override { return below_->flush(); }
-  Task<Status> flush_segments(std::vector<disk::Segment> segments) override {
-    return below_->flush_segments(std::move(segments));
-  }
-  Task<Status> preallocate(disk::Address from, std::uint64_t length, LeaseNumber lease) override {
-    return below_->preallocate(from, length, lease);
-  }
-  Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment segment,
-                                                        std::uint64_t from) override {
-    return below_->next_extent(segment, from);
-  }
-  Task<Result<std::uint64_t>> allocated(disk::Segment segment) override {
-    return below_->allocated(segment);
-  }
-  Task<Result<std::vector<disk::Segment>>> list_segments(disk::Segment first,
-                                                         std::size_t limit) override {
-    return below_->list_segments(first, limit);
-  }
-  Task<Result<disk::Usage>> usage() override { return below_->usage(); }
+  Task<Status> probe() override { return pass(Call::probe, {}, handle_->probe()); }
+  Task<Status> probe_fence() override { return probe(); }
 
  private:
   // The simulated disk begins an operation only when its task is awaited.
@@ -96,7 +78,7 @@ class GatedDisk final : public disk::VirtualDisk {
   }
 
   World world_;
-  const std::unique_ptr<disk::VirtualDisk> below_;
+  const std::unique_ptr<disk::VirtualDisk> handle_;
   Gate& gate_;
   const std::string owner_;
 };

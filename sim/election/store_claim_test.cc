@@ -15,11 +15,7 @@ using testing::HasSubstr;
 
 class ElectionAndFsck : public testing::Test {
  protected:
-  ElectionAndFsck() {
-    fsck::test_store::TestStore store;
-    for (const auto& [segment, bytes] : store.disk.visible())
-      cluster.disk.poke({segment, 0}, bytes);
-  }
+  ElectionAndFsck() { cluster.disk.set_image(fsck::test_store::TestStore().medium.image()); }
   ~ElectionAndFsck() override {
     if (tool.node.alive()) tool.node.crash();
   }

@@ -112,6 +112,7 @@ Duration SimDisk::latency(DiskOperation kind) {
   Duration longest = options_.write_time_max, shortest{0};
   if (kind == DiskOperation::read) longest = options_.read_time_max;
   if (kind == DiskOperation::flush) {
+    if (flush_delay_) return *std::exchange(flush_delay_, {});
     longest = options_.flush_time_max;
     shortest = options_.flush_time_min;
   }
@@ -224,7 +225,7 @@ void SimDisk::apply_change(LeaseNumber lease, std::optional<Address> at,
   power_cut();
 }
 
-void SimDisk::power_cut() {
+void SimDisk::power_cut(Unflushed unflushed) {
   CHECK(power_is_on_);
   simulation_.trace(name_, "power cut");
   power_is_on_ = false;
@@ -233,10 +234,7 @@ void SimDisk::power_cut() {
     if (node->alive()) node->crash();
   }
   for (Node* node : known_nodes_) node_crashed(*node);  // What others have in flight here.
-  settle_all_pending();
-  history_.power_cut();
-  current_ = durable_;
-  recount_blocks();
+  lose_power(unflushed);
   waiting_fences_.clear();
 }
 
@@ -245,6 +243,15 @@ void SimDisk::power_on() {
   CHECK(in_flight_.empty());
   simulation_.trace(name_, "power on");
   power_is_on_ = true;
+}
+
+void SimDisk::lose_power(Unflushed unflushed) {
+  if (unflushed != Unflushed::kept) history_.power_cut();
+  if (unflushed == Unflushed::kept) durable_ = current_;
+  if (unflushed != Unflushed::at_random) pending_.clear();
+  settle_all_pending();
+  current_ = durable_;
+  recount_blocks();
 }
 
 void SimDisk::settle_all_pending() {
@@ -382,6 +389,14 @@ void SimDisk::poke(Address to, ByteView data) {
   recount_blocks();
 }
 
+void SimDisk::flip(Address at, std::byte bits) { poke(at, Bytes{peek(at, 1)[0] ^ bits}); }
+
+void SimDisk::set_image(DiskImage image) {
+  current_ = durable_ = std::move(image);
+  pending_.clear();
+  recount_blocks();
+}
+
 void SimDisk::become_copy_of(const SimDisk& other) {
   CHECK(in_flight_.empty() && other.in_flight_.empty());
   current_ = durable_ = other.current_;
@@ -398,6 +413,7 @@ void SimDisk::become_copy_of(const SimDisk& other) {
 
 void SimDisk::become_copy_after_power_cut(const SimDisk& other, Unflushed unflushed) {
   CHECK(in_flight_.empty());
+  if (unflushed == Unflushed::kept) current_ = other.current_;
   durable_ = other.durable_;
   pending_ = other.pending_;
   preallocated_ = other.preallocated_;
@@ -408,12 +424,7 @@ void SimDisk::become_copy_after_power_cut(const SimDisk& other, Unflushed unflus
   last_snapshot_ = other.last_snapshot_;
   std::erase_if(fence_has_returned_, [this](LeaseNumber one) { return !fenced_.contains(one); });
   history_ = other.history_;
-  if (unflushed != Unflushed::kept) history_.power_cut();
-  if (unflushed == Unflushed::kept) durable_ = other.current_;
-  if (unflushed != Unflushed::at_random) pending_.clear();
-  settle_all_pending();
-  current_ = durable_;
-  recount_blocks();
+  lose_power(unflushed);
 }
 
 std::optional<disk::Register> SimDisk::peek_register(std::string_view name) const {

@@ -83,7 +83,7 @@ class SimDisk {
   const lock::StoreHistory& history() const { return history_; }
 
   // Power. A cut decides about everything unflushed at once.
-  void power_cut();
+  void power_cut(Unflushed unflushed = Unflushed::at_random);
   void power_on();
   bool power_is_on() const { return power_is_on_; }
   // Lets `changes` more changes in `place` pass, and cuts the power at the next. A change is a
@@ -107,12 +107,16 @@ class SimDisk {
   void set_error_rates(std::uint32_t reads, std::uint32_t writes, std::uint32_t flushes);
   // Fails every write of file data with `code`, while logs and metadata are still written.
   void refuse_file_data(std::optional<Errc> code) { data_refusal_ = code; }
+  void delay_next_flush(Duration by) { flush_delay_ = by; }
   void set_capacity(std::uint64_t bytes) { options_.capacity = bytes; }
 
   // For tests and checkers: outside of time, without effect on the trace.
   Bytes peek(Address from, std::uint64_t length) const;          // what a read would bring
   Bytes peek_durable(Address from, std::uint64_t length) const;  // what every power cut leaves
   void poke(Address to, ByteView data);                          // damage; durable at once
+  void flip(Address at, std::byte bits);  // likewise, by inverting these bits of one byte
+  const DiskImage& image() const { return current_; }
+  void set_image(DiskImage image);  // Replaces all blocks durably; registers and leases stay.
   // Holds what `other` holds, durably: blocks, registers, leases. Requires: nothing is under way.
   void become_copy_of(const SimDisk& other);
   // Becomes what a power cut at this moment would leave of `other`, as this disk's seed decides.
@@ -186,6 +190,7 @@ class SimDisk {
   void check_fence(LeaseNumber lease);
   void apply_pending(Pending change);
   void make_durable(std::uint64_t last, const std::vector<Segment>& segments);  // none: all
+  void lose_power(Unflushed unflushed);
   void settle_all_pending();
   void settle_whole(const Pending& change);
   void settle_torn(const Pending& change);
@@ -221,6 +226,7 @@ class SimDisk {
   std::map<LeaseNumber, std::vector<Callback>> waiting_fences_;
   std::map<DiskOperation, std::pair<Errc, std::uint32_t>> planned_errors_;
   std::optional<Errc> data_refusal_;
+  std::optional<Duration> flush_delay_;
   std::map<LeaseNumber, LeaseCount> counts_;
   std::vector<Node*> machine_nodes_, known_nodes_;  // in the order of their first open()
   struct PlannedCut {

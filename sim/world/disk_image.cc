@@ -65,6 +65,10 @@ void DiskImage::clear(Address from, std::uint64_t length) {
   if (all.empty()) segments_.erase(segment);
 }
 
+void DiskImage::flip(Address at, std::byte bits) {
+  own(segments_[at.segment][at.offset / block_size])[at.offset % block_size] ^= bits;
+}
+
 std::optional<disk::Extent> DiskImage::next_extent(Segment segment, std::uint64_t from) const {
   const Blocks& all = blocks_of(segment);
   auto block = all.lower_bound(from / block_size);

@@ -27,7 +27,8 @@ class DiskImage {
 
   Bytes read(Address from, std::uint64_t length) const;  // Zeros where nothing was written.
   void write(Address to, ByteView data);
-  void clear(Address from, std::uint64_t length);  // Whole blocks go, parts become zeros.
+  void clear(Address from, std::uint64_t length);        // Whole blocks go, parts become zeros.
+  void flip(Address at, std::byte bits = std::byte{1});  // Inverts these bits of one byte.
 
   // As those of disk::VirtualDisk.
   std::optional<disk::Extent> next_extent(Segment segment, std::uint64_t from) const;

@@ -102,6 +102,9 @@ void SimNetwork::transmit(std::uint64_t number, End to, Message message) {
     ++count_.lost;
     return break_connection(number, options_.break_notice_max);
   }
+  if (options_.doubled_late > 0 && random_.with_probability(options_.doubled_late, per_million)) {
+    double_late(connection, to, message);
+  }
   if (random_.with_probability(options_.lost, per_million)) {
     ++count_.lost;
     return;
@@ -119,9 +122,22 @@ void SimNetwork::transmit(std::uint64_t number, End to, Message message) {
     arrival += random_.between(Duration{0}, options_.delay_max * 10);
   } else {
     arrival = std::max(arrival, connection.at(to).last_arrival);
+    arrival += options_.byte_time * static_cast<Duration::rep>(message.bytes.size());
     connection.at(to).last_arrival = arrival;
   }
   put_under_way(number, to, std::move(message), arrival);
+}
+
+void SimNetwork::double_late(Connection& connection, End to, Message message) {
+  ++count_.doubled;
+  const Side& client = connection.at(End::client);
+  auto resend = [this, node = client.node, life = client.life, peer = client.peer, to, message] {
+    const SimTransport* transport = transport_of(*node, life);
+    if (transport == nullptr || !transport->connected(peer)) return;
+    const std::uint64_t present = transport->peers_.at(peer).connection;
+    if (connections_.contains(present)) put_under_way(present, to, message, simulation_.now());
+  };
+  simulation_.after(random_.between(Duration{0}, options_.long_delay_max), std::move(resend));
 }
 
 void SimNetwork::put_under_way(std::uint64_t connection, End to, Message message,

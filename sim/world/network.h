@@ -30,11 +30,13 @@ namespace plumeria::sim {
 
 struct NetworkOptions {
   Duration delay_min = 10us, delay_max = 200us;
+  Duration byte_time{};              // of a slow link, on which messages queue
   Duration connect_retry = 100ms;    // between a client's attempts
   Duration break_notice_max = 50ms;  // until an end notices that the other is gone
   Duration keep_alive = 5s;          // until an end notices that nothing comes through any more
   // In a million messages:
   std::uint32_t lost = 0, doubled = 0, reordered = 0, delayed_long = 0;
+  std::uint32_t doubled_late = 0;       // after a long delay, even on the client's next connection
   std::uint32_t garbled = 0;            // as by a faulty peer, so no checksum notices it
   std::uint32_t connection_broken = 0;  // by the message that would have been sent
   Duration long_delay_max = 3s;
@@ -111,6 +113,7 @@ class SimNetwork {
   void attempt(Node& client, std::uint64_t life, net::PeerId peer);
   void establish(SimTransport& client, net::PeerId peer, SimTransport& server);
   void transmit(std::uint64_t connection, End to, Message message);
+  void double_late(Connection& connection, End to, Message message);
   void put_under_way(std::uint64_t connection, End to, Message message, Duration arrival);
   void arrive(std::uint64_t connection, End to, Message message);
   void hand_over(std::uint64_t connection, End to, Message message);

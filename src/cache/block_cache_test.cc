@@ -2,8 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include "disk/forwarding_disk.h"
 #include "net/loopback.h"
-#include "wal/test_disk.h"
+#include "sim/world/test_machine.h"
 
 namespace plumeria::cache {
 namespace {
@@ -12,8 +13,8 @@ constexpr LockName lock{lock::LockClass::inode, 1}, other_lock{lock::LockClass::
 
 BlockId id_of(std::uint64_t number) { return {2, number}; }
 
-struct DiskWithTraits : wal::TestDisk {
-  using TestDisk::TestDisk;
+struct DiskWithTraits : disk::ForwardingDisk {
+  using ForwardingDisk::ForwardingDisk;
   disk::Traits traits() const override { return {.is_write_through = is_write_through}; }
   // Ends when the test says so, and changes nothing.
   Task<Status> discard(disk::Address, std::uint64_t, disk::LeaseNumber) override {
@@ -24,9 +25,11 @@ struct DiskWithTraits : wal::TestDisk {
   std::optional<Promise<Status>> discarded;
 };
 
-class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
+class BlockCacheTest : public ::testing::Test, public sim::TestMachine {
  public:
   BlockCacheTest() {
+    // The cache writes under the lease of its clerk, which never joins here.
+    CHECK(wait_for(disk.admit(lock::LeaseNumber::none)).has_value());
     const Status started = wait_for(log.start());
     CHECK(started.has_value());
   }
@@ -44,27 +47,27 @@ class BlockCacheTest : public ::testing::Test, public wal::TestWorld {
     CHECK(transaction.commit(*reservation).has_value());
   }
 
-  DiskWithTraits disk{executor, 1};
-  wal::Log log{world, disk, 0, wal::log_size_min, lock::LeaseNumber{7}};
-  net::Loopback loopback{executor};
+  DiskWithTraits below{disk};
+  wal::Log log{world, below, 0, wal::log_size_min, lock::LeaseNumber{7}};
+  net::Loopback loopback{world.executor};
   clerk::Clerk clerk{world, loopback.client(), net::PeerId{1}, {}};
-  BlockCache cache{world, disk, log, clerk, 1000, format::Geometry()};
+  BlockCache cache{world, below, log, clerk, 1000, format::Geometry()};
   std::uint8_t changes = 0;
 };
 
 TEST_F(BlockCacheTest, ABlockThatIsBeingDiscardedGoesInPlaceOnlyAfterwards) {
-  disk.discarded.emplace(executor);
+  below.discarded.emplace(world.executor);
   TaskScope scope;
   const auto discarding = start(scope, cache.discard({{id_of(10), 5}}));
   change(14, lock);
   change(15, other_lock);
   const auto inside = start(scope, cache.write_back(lock));
   const auto outside = start(scope, cache.write_back(other_lock));
-  executor.advance(1s);
+  simulation.run_for(1s);
   EXPECT_FALSE(*inside);
   EXPECT_TRUE(*outside);
-  disk.discarded->set(Status());
-  executor.advance(1s);
+  below.discarded->set(Status());
+  simulation.run_for(1s);
   EXPECT_TRUE(*discarding && *inside);
 }
 
@@ -79,9 +82,9 @@ TEST_F(BlockCacheTest, ALockIsWrittenBackBesideACheckpoint) {
       change(i % 3 == 0 ? 10 : 20, lock);
       change(i % 3 == 1 ? 10 : 20, lock);
       results.push_back(start(scope, i % 2 == 0 ? cache.write_back(lock) : cache.checkpoint()));
-      executor.advance(std::chrono::microseconds(delay));
+      simulation.run_for(std::chrono::microseconds(delay));
     }
-    executor.advance(1s);
+    simulation.run_for(1s);
     for (const auto& result : results) ASSERT_TRUE(*result && **result) << "delay=" << delay;
     EXPECT_FALSE(cache.is_dirty(lock));
   }
@@ -92,13 +95,13 @@ TEST_F(BlockCacheTest, WhatIsDurableInTheLogIsWrittenBackWithItsNeighboursInOneW
     change(number, {lock::LockClass::inode, number});
   }
   ASSERT_TRUE(wait_for(log.sync_all()));
-  const std::uint64_t writes = disk.writes, flushes = disk.flushes;
+  const std::uint64_t writes = medium.changes(), flushes = medium.flushes();
   for (const std::uint64_t number : {6, 4, 5, 7}) {
     ASSERT_TRUE(wait_for(cache.write_back({lock::LockClass::inode, number})));
     EXPECT_FALSE(cache.is_dirty({lock::LockClass::inode, number}));
   }
-  EXPECT_EQ(disk.writes, writes + 2) << "the blocks, and their versions";
-  EXPECT_EQ(disk.flushes, flushes);
+  EXPECT_EQ(medium.changes(), writes + 2) << "the blocks, and their versions";
+  EXPECT_EQ(medium.flushes(), flushes);
   EXPECT_TRUE(cache.is_dirty({lock::LockClass::inode, 9}));
 }
 
@@ -117,14 +120,14 @@ TEST_F(BlockCacheTest, WhatIsNotDurableYetIsWrittenBackAlone) {
 TEST_F(BlockCacheTest, LocksThatAreRevokedTogetherTakeNoMoreWritesThanOne) {
   const auto writes_for = [this](const std::vector<std::uint64_t>& numbers) {
     for (const std::uint64_t number : numbers) change(number, {lock::LockClass::inode, number});
-    const std::uint64_t before = disk.writes;
+    const std::uint64_t before = medium.changes();
     TaskScope scope;
     for (const std::uint64_t number : numbers) {
       (void)start(scope, cache.write_back({lock::LockClass::inode, number}));
     }
-    executor.advance(1s);
+    simulation.run_for(1s);
     EXPECT_EQ(cache.status().dirty, 0u);
-    return disk.writes - before;
+    return medium.changes() - before;
   };
   const std::uint64_t of_one = writes_for({3});
   EXPECT_LE(writes_for({6, 4, 7, 5, 4, 8, 9}), of_one);
@@ -135,7 +138,7 @@ TEST_F(BlockCacheTest, TheOnlyChangedBlockSkipsTheLogOnlyOnAWriteThroughDisk) {
   ASSERT_TRUE(wait_for(cache.write_back(lock)));
   EXPECT_EQ(log.durable(), log.end());
 
-  disk.is_write_through = true;
+  below.is_write_through = true;
   const LogPosition durable = log.durable();
   for (int turn = 0; turn < 2; ++turn) {
     change(4, lock);
@@ -149,7 +152,7 @@ TEST_F(BlockCacheTest, TheOnlyChangedBlockSkipsTheLogOnlyOnAWriteThroughDisk) {
 
 // Otherwise a crash could keep half of a transaction, or a later one without an earlier one.
 TEST_F(BlockCacheTest, NoBlockSkipsTheLogWhileTheChangeOfAnotherIsNotDurable) {
-  disk.is_write_through = true;
+  below.is_write_through = true;
   for (const LockName written : {lock, other_lock}) {
     change(4, lock);
     change(5, other_lock);

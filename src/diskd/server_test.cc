@@ -4,11 +4,14 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <list>
+
 #include "disk/remote_disk.h"
 #include "disk/test_contract.h"
 #include "disk/wire.h"
-#include "diskd/test_world.h"
 #include "net/loopback.h"
+#include "sim/world/disk.h"
+#include "sim/world/network.h"
 
 namespace plumeria::diskd {
 namespace {
@@ -18,46 +21,53 @@ using disk::Durability;
 using disk::LeaseNumber;
 using disk::RemoteDisk;
 using disk::Segment;
+using sim::Unflushed;
 
-class LossyHarness final : public disk::ContractHarness {
+constexpr std::uint32_t percent = 10'000;  // in a million
+// A message that is reordered takes up to eleven times delay_max.
+constexpr sim::NetworkOptions reordering{
+    .delay_min = {}, .delay_max = 5us, .reordered = 100 * percent};
+constexpr sim::NetworkOptions lossy{.delay_max = 400us,
+                                    .lost = 10 * percent,
+                                    .doubled = 10 * percent,
+                                    .reordered = 100 * percent,
+                                    .doubled_late = 10 * percent,
+                                    .long_delay_max = 40s};
+
+// The machine of a server, with its disk.
+class ServerHarness : public disk::ContractHarness {
  public:
-  explicit LossyHarness(Losses losses) : network_(time_, losses) {}
-  disk::VirtualDisk& disk() override { return remote_; }
-  disk::VirtualDisk& owner() override { return memory_; }
-  Executor& executor() override { return time_; }
-  void run(Task<void> task) override { time_.run(std::move(task)); }
+  Executor& executor() override { return node_.world().executor; }
+  void run(Task<void> task) override { simulation_.run(node_, std::move(task)); }
 
- private:
-  VirtualTime time_{1};
-  LossyNetwork network_;
-  MemoryDisk memory_{time_};
-  DiskServer server_{time_.world(), network_.server(), memory_, 5, {}};
-  RemoteDisk remote_{time_.world(), network_.add_client(), "server", {}};
+ protected:
+  sim::Simulation simulation_{1};
+  sim::Node& node_ = simulation_.add_node("server");
+  sim::SimDisk medium_{simulation_, {}};
+  const std::unique_ptr<disk::VirtualDisk> local_ = medium_.open(node_);
 };
 
-class LoopbackHarness final : public disk::ContractHarness {
+class LossyHarness final : public ServerHarness {
  public:
   disk::VirtualDisk& disk() override { return remote_; }
-  Executor& executor() override { return time_; }
-  void run(Task<void> task) override { time_.run(std::move(task)); }
+  disk::VirtualDisk& owner() override { return *local_; }
 
  private:
-  VirtualTime time_{1};
-  net::Loopback loopback_{time_};
-  MemoryDisk memory_{time_};
-  DiskServer server_{time_.world(), loopback_.server(), memory_, 5, {.allow_lease_control = true}};
-  RemoteDisk remote_{time_.world(), loopback_.client(), "server", {}};
+  sim::Node& client_ = simulation_.add_node("client");
+  sim::SimNetwork network_{simulation_, lossy};
+  sim::SimTransport server_end_{network_, node_}, client_end_{network_, client_};
+  DiskServer server_{node_.world(), server_end_, *local_, 5, {}};
+  RemoteDisk remote_{client_.world(), client_end_, "server", {}};
 };
 
-class DirectHarness final : public disk::ContractHarness {
+class LoopbackHarness final : public ServerHarness {
  public:
-  disk::VirtualDisk& disk() override { return memory_; }
-  Executor& executor() override { return time_; }
-  void run(Task<void> task) override { time_.run(std::move(task)); }
+  disk::VirtualDisk& disk() override { return remote_; }
 
  private:
-  VirtualTime time_{1};
-  MemoryDisk memory_{time_};
+  net::Loopback loopback_{node_.world().executor};
+  DiskServer server_{node_.world(), loopback_.server(), *local_, 5, {.allow_lease_control = true}};
+  RemoteDisk remote_{node_.world(), loopback_.client(), "server", {}};
 };
 
 }  // namespace
@@ -66,15 +76,9 @@ class DirectHarness final : public disk::ContractHarness {
 namespace plumeria::disk {
 INSTANTIATE_TEST_SUITE_P(
     Remote, DiskContract,
-    testing::Values(
-        ContractCase{"memory", [] { return std::make_unique<diskd::DirectHarness>(); }},
-        ContractCase{"loopback", [] { return std::make_unique<diskd::LoopbackHarness>(); }},
-        ContractCase{
-            "lossy",
-            [] {
-              return std::make_unique<diskd::LossyHarness>(diskd::Losses{
-                  .lost_percent = 10, .doubled_percent = 10, .delay_max = 5ms, .late_percent = 5});
-            }}),
+    testing::Values(ContractCase{"loopback",
+                                 [] { return std::make_unique<diskd::LoopbackHarness>(); }},
+                    ContractCase{"lossy", [] { return std::make_unique<diskd::LossyHarness>(); }}),
     contract_case_name);
 }  // namespace plumeria::disk
 
@@ -86,37 +90,36 @@ class DiskServerTest : public testing::TestWithParam<std::uint64_t> {
  protected:
   DiskServerTest() { start_server(); }
 
-  void start_server() {
-    server = std::make_unique<DiskServer>(time.world(), network.server(), memory, ++incarnation,
-                                          DiskServerOptions{.allow_lease_control = true});
-    network.set_server_up(true);
+  void start_server(DiskServerOptions options = {.allow_lease_control = true}) {
+    if (!server_node.alive()) server_node.start();
+    server_end.emplace(network, server_node);
+    served = medium.open(server_node);
+    server.emplace(server_node.world(), *server_end, *served, ++incarnation, options);
   }
-  // kill -9, or a power cut: nothing that was under way goes on.
-  void stop_server(bool power_cut) {
-    network.set_server_up(false);
-    wait_void(server->stop());  // What it had begun ends; the answers are lost.
+  // Nothing that was under way goes on. With Unflushed::kept it is kill -9, else a power cut.
+  void crash_server(Unflushed unflushed) {
+    medium.power_cut(unflushed);
     server.reset();
-    if (power_cut) memory.cut_power();
+    server_end.reset();
+    medium.power_on();
   }
-  void restart_server(bool power_cut) {
-    stop_server(power_cut);
+  void restart_server(Unflushed unflushed) {
+    crash_server(unflushed);
     start_server();
   }
-  void wait_void(Task<void> task) { time.run(std::move(task)); }
   template <class T>
   T wait(Task<T> task) {
-    struct Run {
-      static Task<void> keep(Task<T> inner, std::optional<T>* result) {
-        result->emplace(co_await inner);
-      }
-    };
-    std::optional<T> result;
-    time.run(Run::keep(std::move(task), &result));
-    return std::move(*result);
+    return simulation.run(observer, std::move(task));
+  }
+  // Each client is on a machine of its own.
+  std::unique_ptr<RemoteDisk> add_client(RemoteDisk::Options options,
+                                         std::string address = "server") {
+    sim::Node& node = simulation.add_node("client" + std::to_string(client_ends.size()));
+    return std::make_unique<RemoteDisk>(node.world(), client_ends.emplace_back(network, node),
+                                        address, options);
   }
   std::unique_ptr<RemoteDisk> connect(RemoteDisk::Options options = {}) {
-    auto remote =
-        std::make_unique<RemoteDisk>(time.world(), network.add_client(), "server", options);
+    auto remote = add_client(options);
     CHECK(wait(remote->wait_until_connected(60s)));
     return remote;
   }
@@ -130,28 +133,36 @@ class DiskServerTest : public testing::TestWithParam<std::uint64_t> {
 
   static constexpr LeaseNumber me{1};
   static constexpr Segment segment{2};
-  VirtualTime time{GetParam()};
-  LossyNetwork network{time, {}};
-  MemoryDisk memory{time};
+  sim::Simulation simulation{GetParam()};
+  sim::RandomStream random = simulation.stream("test");
+  sim::SimNetwork network{simulation, reordering};
+  sim::SimDisk medium{simulation, {}};
+  // The test runs here, and reaches the disk past the server.
+  sim::Node& observer = simulation.add_node("observer");
+  const std::unique_ptr<disk::VirtualDisk> direct = medium.open(observer, sim::Attachment::outside);
+  sim::Node& server_node = simulation.add_node("server");
+  std::optional<sim::SimTransport> server_end;
+  std::unique_ptr<disk::VirtualDisk> served;
+  std::optional<DiskServer> server;
   std::uint64_t incarnation = 0;
-  std::unique_ptr<DiskServer> server;
+  std::list<sim::SimTransport> client_ends;
 };
 
 class FactTest : public DiskServerTest {};
 
 TEST_P(FactTest, RetainedWritesComeBackInTheirOrderAfterAPowerCut) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(wait(remote->flush()));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(2)));
   ASSERT_TRUE(write(*remote, {segment, 256}, bytes(3)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(4, 100)));
-  const Bytes before = memory.peek({segment, 0}, 1024);
-  restart_server(true);
-  EXPECT_EQ(memory.peek({segment, 0}, 512), bytes(1));
+  const Bytes before = medium.peek({segment, 0}, 1024);
+  restart_server(Unflushed::dropped);
+  EXPECT_EQ(medium.peek({segment, 0}, 512), bytes(1));
   ASSERT_TRUE(wait(remote->flush()));
-  EXPECT_EQ(memory.peek_durable({segment, 0}, 1024), before);
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 1024), before);
   EXPECT_EQ(remote->counters().restarts, 1u);
   EXPECT_EQ(remote->counters().replayed, 3u);
   EXPECT_EQ(remote->counters().retained_bytes, 0u);
@@ -159,39 +170,39 @@ TEST_P(FactTest, RetainedWritesComeBackInTheirOrderAfterAPowerCut) {
 
 TEST_P(FactTest, LoggedWritesThatWereAcknowledgedAreNotSentAgain) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1), Durability::logged));
   EXPECT_EQ(remote->counters().retained_bytes, 0u);
-  restart_server(true);
+  restart_server(Unflushed::dropped);
   ASSERT_TRUE(wait(remote->flush()));
-  EXPECT_TRUE(all_zero(memory.peek({segment, 0}, 512)));
+  EXPECT_TRUE(all_zero(medium.peek({segment, 0}, 512)));
 }
 
 TEST_P(FactTest, WhatAFlushCoveredIsNotSentAgain) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(wait(remote->flush()));
   // Somebody else has the lock now.
-  ASSERT_TRUE(wait(memory.write({segment, 0}, SharedBytes(bytes(2)), me, Durability::retain)));
-  ASSERT_TRUE(wait(memory.flush()));
-  restart_server(true);
+  ASSERT_TRUE(wait(direct->write({segment, 0}, SharedBytes(bytes(2)), me, Durability::retain)));
+  ASSERT_TRUE(wait(direct->flush()));
+  restart_server(Unflushed::dropped);
   ASSERT_TRUE(wait(remote->flush()));
-  EXPECT_EQ(memory.peek({segment, 0}, 512), bytes(2));
+  EXPECT_EQ(medium.peek({segment, 0}, 512), bytes(2));
 }
 
 TEST_P(FactTest, AFlushOfSegmentsCoversThoseAlone) {
   const Segment other{static_cast<std::uint64_t>(segment) + 1};
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(write(*remote, {other, 0}, bytes(2)));
   ASSERT_TRUE(wait(remote->flush_segments({segment})));
-  EXPECT_EQ(memory.peek_durable({segment, 0}, 512), bytes(1));
-  EXPECT_TRUE(all_zero(memory.peek_durable({other, 0}, 512)));
-  restart_server(true);
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
+  EXPECT_TRUE(all_zero(medium.peek_durable({other, 0}, 512)));
+  restart_server(Unflushed::dropped);
   ASSERT_TRUE(wait(remote->flush_segments({other})));
-  EXPECT_EQ(memory.peek_durable({other, 0}, 512), bytes(2));
+  EXPECT_EQ(medium.peek_durable({other, 0}, 512), bytes(2));
   EXPECT_EQ(remote->counters().replayed, 1u);
   EXPECT_EQ(remote->counters().retained_bytes, 0u);
 }
@@ -199,24 +210,24 @@ TEST_P(FactTest, AFlushOfSegmentsCoversThoseAlone) {
 TEST_P(FactTest, AWriteThatIsFlushedInTheSameCallIsDurableWithWhatIsNamed) {
   const Segment other{static_cast<std::uint64_t>(segment) + 1};
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(write(*remote, {other, 0}, bytes(2)));
   ASSERT_TRUE(wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(3)), me, {segment})));
-  EXPECT_EQ(memory.peek_durable({segment, 0}, 512), bytes(1));
-  EXPECT_EQ(memory.peek_durable({segment, 512}, 512), bytes(3));
-  EXPECT_TRUE(all_zero(memory.peek_durable({other, 0}, 512)));
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
+  EXPECT_EQ(medium.peek_durable({segment, 512}, 512), bytes(3));
+  EXPECT_TRUE(all_zero(medium.peek_durable({other, 0}, 512)));
   ASSERT_TRUE(wait(remote->write_and_flush({segment, 1024}, SharedBytes(bytes(4)), me, {})));
-  EXPECT_EQ(memory.peek_durable({other, 0}, 512), bytes(2));
+  EXPECT_EQ(medium.peek_durable({other, 0}, 512), bytes(2));
   EXPECT_EQ(remote->counters().retained_bytes, 0u);
-  restart_server(true);
+  restart_server(Unflushed::dropped);
   ASSERT_TRUE(wait(remote->flush()));
   EXPECT_EQ(remote->counters().replayed, 0u);
 }
 
 TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   const RemoteDisk::Counters before = remote->counters();
   const auto error_under = [&](LeaseNumber lease) {
@@ -225,7 +236,7 @@ TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
     return done ? std::nullopt : std::optional(done.error().code);
   };
   EXPECT_EQ(error_under(LeaseNumber{999}), Errc::fenced);
-  memory.fail_next_flush(Error{Errc::io, "broken"});
+  medium.fail_next(sim::DiskOperation::flush, Errc::io);
   EXPECT_EQ(error_under(me), Errc::io);
   EXPECT_EQ(remote->counters().retained_bytes, before.retained_bytes);
   EXPECT_EQ(remote->counters().requests, before.requests + 2);
@@ -234,111 +245,113 @@ TEST_P(FactTest, AWriteAndFlushIsOneRequestThatTellsOfEitherError) {
 // What was acknowledged before comes first.
 TEST_P(FactTest, AWriteAndFlushThatWasUnderWayIsMadeAgainAfterAPowerCut) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1, 1024)));
-  stop_server(true);
-  time.at(time.now() + 1s, [this] { start_server(); });
+  crash_server(Unflushed::dropped);
+  simulation.after(1s, [this] { start_server(); });
   ASSERT_TRUE(wait(remote->write_and_flush({segment, 512}, SharedBytes(bytes(2)), me, {segment})));
-  EXPECT_EQ(memory.peek_durable({segment, 0}, 512), bytes(1));
-  EXPECT_EQ(memory.peek_durable({segment, 512}, 512), bytes(2));
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
+  EXPECT_EQ(medium.peek_durable({segment, 512}, 512), bytes(2));
 }
 
 TEST_P(FactTest, DiscardsComeBackBetweenTheWrites) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
   ASSERT_TRUE(wait(remote->discard({segment, 0}, 512, me)));
   ASSERT_TRUE(write(*remote, {segment, 100}, bytes(2, 10)));
-  const Bytes before = memory.peek({segment, 0}, 512);
-  restart_server(true);
+  const Bytes before = medium.peek({segment, 0}, 512);
+  restart_server(Unflushed::dropped);
   ASSERT_TRUE(wait(remote->flush()));
-  EXPECT_EQ(memory.peek({segment, 0}, 512), before);
+  EXPECT_EQ(medium.peek({segment, 0}, 512), before);
 }
 
 TEST_P(FactTest, ARestartWithoutLossChangesNothingButTime) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
-  stop_server(false);
-  time.run_for(60s);
+  crash_server(Unflushed::kept);
+  simulation.run_for(60s);
   start_server();
   ASSERT_TRUE(write(*remote, {segment, 512}, bytes(2)));
-  EXPECT_EQ(memory.peek({segment, 0}, 512), bytes(1));
-  EXPECT_EQ(memory.peek({segment, 512}, 512), bytes(2));
+  EXPECT_EQ(medium.peek({segment, 0}, 512), bytes(1));
+  EXPECT_EQ(medium.peek({segment, 512}, 512), bytes(2));
 }
 
 TEST_P(FactTest, ALossThatTheServerDoesNotTakeBackFailsEveryFlush) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
-  stop_server(true);
-  ASSERT_TRUE(wait(memory.fence(me)));
+  crash_server(Unflushed::dropped);
+  ASSERT_TRUE(wait(direct->fence(me)));
   start_server();
   EXPECT_EQ(wait(remote->flush()).error().code, Errc::fenced);
   EXPECT_EQ(wait(remote->flush()).error().code, Errc::fenced);
-  EXPECT_TRUE(all_zero(memory.peek({segment, 0}, 512)));
+  EXPECT_TRUE(all_zero(medium.peek({segment, 0}, 512)));
   remote->forget(me);
   EXPECT_TRUE(wait(remote->flush()));
 }
 
 TEST_P(FactTest, AFailedFlushCoversNothing) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1)));
-  memory.fail_next_flush(Error{Errc::io, "disk"});
+  medium.fail_next(sim::DiskOperation::flush, Errc::io);
   EXPECT_EQ(wait(remote->flush()).error().code, Errc::io);
   EXPECT_GT(remote->counters().retained_bytes, 0u);
-  restart_server(true);
+  restart_server(Unflushed::dropped);
   EXPECT_TRUE(wait(remote->flush()));
-  EXPECT_EQ(memory.peek_durable({segment, 0}, 512), bytes(1));
+  EXPECT_EQ(medium.peek_durable({segment, 0}, 512), bytes(1));
 }
 
 TEST_P(FactTest, MuchIsFlushedByItselfSoThatLittleIsKept) {
   auto remote = connect({.retained_soft = 64u << 10, .retained_max = 256u << 10});
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   std::vector<Task<Status>> writes;
   for (std::uint64_t i = 0; i < 100; ++i) {
     writes.push_back(
         remote->write({segment, i * 16384}, SharedBytes(bytes(1, 16384)), me, Durability::retain));
   }
-  for (const Status& status : wait(gather(time, std::move(writes)))) EXPECT_TRUE(status);
+  for (const Status& status : wait(gather(observer.world().executor, std::move(writes))))
+    EXPECT_TRUE(status);
   EXPECT_LE(remote->counters().retained_bytes, 2u << 20);
   for (std::uint64_t i = 0; i < 50; ++i) {
     ASSERT_TRUE(write(*remote, {segment, i * 16384}, bytes(2, 16384)));
     EXPECT_LE(remote->counters().retained_bytes, (256u << 10) + 20000);
   }
-  wait_void(remote->stop());
+  wait(remote->stop());
 }
 
 TEST_P(FactTest, TheErrorOfAnOldFlushInTheBackgroundFailsNoLaterWrite) {
   auto remote = connect({.retained_soft = 64u << 10, .retained_max = 256u << 10});
-  ASSERT_TRUE(wait(memory.admit(me)));
-  memory.fail_next_flush(Error{Errc::io, "disk"});
+  ASSERT_TRUE(wait(direct->admit(me)));
+  medium.fail_next(sim::DiskOperation::flush, Errc::io);
   ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1, 100u << 10)));
   ASSERT_TRUE(wait(remote->flush()) || wait(remote->flush()));
   for (int i = 0; i < 2; ++i) EXPECT_TRUE(write(*remote, {segment, 0}, bytes(2, 300u << 10)));
-  wait_void(remote->stop());
+  wait(remote->stop());
 }
 
 TEST_P(FactTest, WritesGoOnPastASlowFlush) {
   auto remote = connect({.retained_soft = 4096});
-  ASSERT_TRUE(wait(memory.admit(me)));
-  memory.delay_next_flush(60s);
+  ASSERT_TRUE(wait(direct->admit(me)));
+  medium.delay_next_flush(60s);
   for (std::size_t i = 0; i < DiskServerOptions().requests_max + 100; ++i) {
     ASSERT_TRUE(write(*remote, {segment, 0}, bytes(1, 1)));
   }
-  EXPECT_LT(time.now().time_since_epoch(), 60s);
-  EXPECT_THAT(network.disconnected(), testing::IsEmpty());
-  wait_void(remote->stop());
+  EXPECT_LT(simulation.now(), 60s);
+  EXPECT_EQ(network.count().breaks, 0u);
+  wait(remote->stop());
 }
 
 TEST_P(FactTest, ReadsAreNotRepeatedWhileTheirAnswersQueueOnASlowLink) {
   constexpr std::uint64_t count = 32, size = 10'000;
   auto remote = connect();
-  network.set_losses({.answer_byte = 25us});
+  network.set_options({.byte_time = 25us});
   std::vector<Task<Result<Bytes>>> reads;
   for (std::uint64_t i = 0; i < count; ++i) reads.push_back(remote->read({segment, 0}, size));
-  for (const auto& read : wait(gather(time, std::move(reads)))) EXPECT_TRUE(read);
+  for (const auto& read : wait(gather(observer.world().executor, std::move(reads))))
+    EXPECT_TRUE(read);
   EXPECT_EQ(server->status().bytes_read, count * size);
 }
 
@@ -349,13 +362,13 @@ TEST_P(FactTest, ALostRequestIsRepeatedAlsoWhileOthersAreAnswered) {
   };
   bool done = false;
   TaskScope scope;
-  network.set_losses({.lost_percent = 100});
+  network.set_options({.lost = 100 * percent});
   scope.spawn(read(remote.get(), &done));
-  time.run_for(1ms);
-  network.set_losses({});
+  simulation.run_for(1ms);
+  network.set_options(reordering);
   for (int i = 0; i < 30; ++i) {
     ASSERT_TRUE(wait(remote->usage()));
-    time.run_for(100ms);
+    simulation.run_for(100ms);
   }
   EXPECT_TRUE(done);
 }
@@ -363,16 +376,14 @@ TEST_P(FactTest, ALostRequestIsRepeatedAlsoWhileOthersAreAnswered) {
 TEST_P(FactTest, ClientsMayNotChangeLeasesUnlessAllowed) {
   auto remote = connect();
   EXPECT_TRUE(wait(remote->admit(me)));
-  stop_server(false);
-  server = std::make_unique<DiskServer>(time.world(), network.server(), memory, ++incarnation,
-                                        DiskServerOptions{});
-  network.set_server_up(true);
+  crash_server(Unflushed::kept);
+  start_server({});
   EXPECT_EQ(wait(remote->fence(me)).error().code, Errc::not_permitted);
 }
 
 TEST_P(FactTest, ACompareAndSwapThatAnswersLateIsNotTakenForALostRace) {
   auto remote = connect();
-  ASSERT_TRUE(wait(memory.admit(me)));
+  ASSERT_TRUE(wait(direct->admit(me)));
   struct Run {
     static Task<void> update(RemoteDisk* disk, std::optional<Result<std::uint64_t>>* result) {
       Bytes value(3, std::byte{9});
@@ -382,34 +393,40 @@ TEST_P(FactTest, ACompareAndSwapThatAnswersLateIsNotTakenForALostRace) {
   std::optional<Result<std::uint64_t>> result;
   TaskScope scope;
   scope.spawn(Run::update(remote.get(), &result));
-  network.set_losses({.lost_percent = 100});  // The request is under way, the answer will be lost.
-  while (memory.peek_version("view") == 0) time.step();
+  network.set_options({.lost = 100 * percent});  // The request is out; its answer is lost.
+  while (!medium.peek_register("view")) simulation.step();
   ASSERT_FALSE(result);
-  stop_server(false);
-  network.set_losses({});
+  crash_server(Unflushed::kept);
+  network.set_options(reordering);
   start_server();
-  while (!result) time.step();
+  while (!result) simulation.step();
   ASSERT_TRUE(*result) << result->error().message();
   EXPECT_EQ(**result, 1u);
 }
 
 TEST_P(FactTest, AServerThatIsAwayIsWaitedForUnlessToldOtherwise) {
-  stop_server(false);
-  RemoteDisk remote(time.world(), network.add_client(), "server:1", {.timeout = 5s});
-  const Status connected = wait(remote.wait_until_connected(3s));
+  crash_server(Unflushed::kept);
+  auto remote = add_client({.timeout = 5s}, "server:1");
+  const Status connected = wait(remote->wait_until_connected(3s));
   EXPECT_EQ(connected.error().code, Errc::unavailable);
   EXPECT_THAT(connected.error().message(), testing::HasSubstr("server:1"));
-  EXPECT_EQ(wait(remote.read({segment, 0}, 10)).error().code, Errc::unavailable);
+  EXPECT_EQ(wait(remote->read({segment, 0}, 10)).error().code, Errc::unavailable);
 }
 
 TEST_P(FactTest, GarbageEndsTheConnectionAndNothingElse) {
   auto remote = connect();
-  auto& attacker = network.add_client();
+  sim::SimTransport attacker(network, observer);
+  const net::PeerId target = attacker.connect("server");
+  const auto send = [&](Bytes message) {
+    simulation.run_for(10ms);
+    ASSERT_TRUE(attacker.connected(target));
+    attacker.send(target, net::Channel::disk, std::move(message), {});
+  };
   for (std::size_t length = 0; length < 120; ++length) {
     Bytes garbage(length);
-    for (std::byte& b : garbage) b = static_cast<std::byte>(time.next());
+    for (std::byte& b : garbage) b = static_cast<std::byte>(random.next());
     if (length > 0) garbage[0] = static_cast<std::byte>(length % 7);
-    attacker.send(LossyNetwork::server_id, net::Channel::disk, garbage, {});
+    send(garbage);
   }
   disk::wire::Request request;
   request.session = {1, 1};
@@ -417,23 +434,21 @@ TEST_P(FactTest, GarbageEndsTheConnectionAndNothingElse) {
   request.operation = disk::wire::Operation::read;
   for (const std::uint64_t length : {std::uint64_t{0}, disk::transfer_max + 1, ~std::uint64_t{0}}) {
     request.length = length;
-    attacker.send(LossyNetwork::server_id, net::Channel::disk, encode(request), {});
+    send(encode(request));
   }
-  time.run_for(1s);
-  EXPECT_GT(network.disconnected().size(), 50u);
+  simulation.run_for(1s);
+  EXPECT_GT(network.count().breaks, 50u);
   EXPECT_TRUE(wait(remote->usage()));
 }
 
 TEST_P(FactTest, IdleSessionsOfGoneClientsAreDropped) {
-  {
-    auto remote = connect();
-    EXPECT_EQ(server->status().sessions, 1u);
-    network.server().disconnect(net::PeerId{2}, "test");
-    time.run_for(1s);
-    network.set_server_up(true);
-  }
-  time.run_for(2000s);
-  EXPECT_LE(server->status().sessions, 1u);
+  auto remote = connect();
+  EXPECT_EQ(server->status().sessions, 1u);
+  wait(remote->stop());
+  remote.reset();
+  client_ends.clear();
+  simulation.run_for(2000s);
+  EXPECT_EQ(server->status().sessions, 0u);
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, FactTest, testing::Range<std::uint64_t>(1, 4));
@@ -457,7 +472,7 @@ class ChaosTest : public DiskServerTest {
                              int rounds, int* left) {
     for (int round = 0; round < rounds; ++round) {
       for (int i = 0; i < 5; ++i) {
-        const std::uint64_t index = first + time.below(4);
+        const std::uint64_t index = first + random.below(4);
         Block& block = blocks->at(index);
         const std::uint64_t number = ++block.last;
         const SharedBytes data(numbered(number, 1024));
@@ -469,8 +484,8 @@ class ChaosTest : public DiskServerTest {
         EXPECT_TRUE(seen);
         EXPECT_EQ(*seen, numbered(number, 1024));
       }
-      const bool in_one_call = time.below(2) == 0;
-      const std::uint64_t index = first + time.below(4);
+      const bool in_one_call = random.below(2) == 0;
+      const std::uint64_t index = first + random.below(4);
       if (in_one_call) ++blocks->at(index).last;
       std::vector<std::uint64_t> acknowledged;
       for (std::uint64_t i = 0; i < 4; ++i) acknowledged.push_back(blocks->at(first + i).last);
@@ -491,38 +506,33 @@ class ChaosTest : public DiskServerTest {
 };
 
 TEST_P(ChaosTest, NothingIsLostAppliedTwiceOrLate) {
-  ASSERT_TRUE(wait(memory.admit(me)));
-  network.set_losses({.lost_percent = 5,
-                      .doubled_percent = 10,
-                      .delay_max = 3ms,
-                      .late_percent = 10,
-                      .late_max = 40s});
+  ASSERT_TRUE(wait(direct->admit(me)));
+  network.set_options(lossy);
   std::vector<Block> blocks(16);
   int left = 4;
   std::vector<std::unique_ptr<RemoteDisk>> remotes;
   TaskScope scope;
   for (std::uint64_t i = 0; i < 4; ++i) {
-    remotes.push_back(
-        std::make_unique<RemoteDisk>(time.world(), network.add_client(), "server",
-                                     RemoteDisk::Options{.window = 1u << 20, .resend_min = 200ms}));
+    remotes.push_back(add_client({.window = 1u << 20, .resend_min = 200ms}));
     scope.spawn(write_and_flush(remotes.back().get(), 4 * i, &blocks, 8, &left));
   }
   while (left > 0) {
-    time.run_for(Duration(time.below(3'000'000'000)));
+    simulation.run_for(Duration(random.below(3'000'000'000)));
     if (left == 0) break;
-    restart_server(true);
+    if (random.with_probability(1, 2)) simulation.run(server_node, server->stop());
+    restart_server(random.with_probability(1, 2) ? Unflushed::dropped : Unflushed::at_random);
     for (std::size_t i = 0; i < blocks.size(); ++i) {
-      const Bytes data = memory.peek({segment, i * 1024}, 1024);
+      const Bytes data = medium.peek({segment, i * 1024}, 1024);
       EXPECT_GE(load<std::uint64_t>(data.data()), blocks[i].flushed);
       EXPECT_LE(load<std::uint64_t>(data.data()), blocks[i].last);
     }
-    ASSERT_LT(time.now().time_since_epoch(), 1h);
+    ASSERT_LT(simulation.now(), 1h);
   }
-  time.run_for(60s);  // The last late copies come.
+  simulation.run_for(60s);  // The last late copies come.
   for (std::size_t i = 0; i < blocks.size(); ++i) {
-    EXPECT_EQ(memory.peek({segment, i * 1024}, 1024), numbered(blocks[i].last, 1024)) << i;
+    EXPECT_EQ(medium.peek({segment, i * 1024}, 1024), numbered(blocks[i].last, 1024)) << i;
   }
-  for (auto& remote : remotes) wait_void(remote->stop());
+  for (auto& remote : remotes) wait(remote->stop());
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, ChaosTest, testing::Range<std::uint64_t>(1, 41));

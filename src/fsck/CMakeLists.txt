@@ -9,4 +9,5 @@ add_layer(fsck
     lock lockd recovery wal)
 add_unit_tests(fsck
   SOURCES repair/quiet_damage_test.cc repair/repair_test.cc repair/tree_plan_test.cc
-    scan/check_test.cc)
+    scan/check_test.cc
+  LINKS sim)

@@ -3,30 +3,10 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <deque>
+#include "base/testing/test_executor.h"
 
 namespace plumeria::net {
 namespace {
-
-class QueueExecutor final : public Executor {
- public:
-  void post(Callback callback) override { queue_.push_back(std::move(callback)); }
-  void resume(std::coroutine_handle<> coroutine) override {
-    post([coroutine] { coroutine.resume(); });
-  }
-  TimerId at(TimePoint, Callback) override { return TimerId::none; }
-  void cancel(TimerId) override {}
-  void run() {
-    while (!queue_.empty()) {
-      Callback next = std::move(queue_.front());
-      queue_.pop_front();
-      next();
-    }
-  }
-
- private:
-  std::deque<Callback> queue_;
-};
 
 class LoopbackTest : public testing::Test {
  protected:
@@ -40,7 +20,7 @@ class LoopbackTest : public testing::Test {
   }
   static Bytes text(std::string_view t) { return to_bytes(as_bytes(t)); }
 
-  QueueExecutor executor;
+  ManualExecutor executor;
   Loopback loopback{executor};
   PeerId at_server{};
   std::vector<std::string> client_saw, server_saw;
@@ -79,7 +59,7 @@ TEST_F(LoopbackTest, ADisconnectedClientConnectsAgainUnderANewIdAtTheServer) {
 }
 
 TEST(LoopbackLifeTest, WhatIsUnderWayWhenItGoesIsDropped) {
-  QueueExecutor executor;
+  ManualExecutor executor;
   auto loopback = std::make_unique<Loopback>(executor);
   loopback->server().on_message(Channel::disk, [](PeerId, ByteView) { FAIL(); });
   const PeerId server = loopback->client().connect("");

@@ -8,9 +8,9 @@
 #include "base/testing/fault.h"
 #include "base/testing/test_random.h"
 #include "format/log_record.h"
+#include "sim/world/test_machine.h"
 #include "wal/log.h"
 #include "wal/log_reader.h"
-#include "wal/test_disk.h"
 
 namespace plumeria::recovery {
 namespace {
@@ -41,8 +41,8 @@ Bytes block_at(BlockId id, std::uint64_t version) {
 // A mount as far as its log and its writes in place go.
 class Writer {
  public:
-  Writer(wal::TestWorld& test, wal::TestDisk& disk, std::uint32_t slot, LeaseNumber lease)
-      : test_(test), disk_(disk), log_(test.world, disk, slot, log_size, lease) {
+  Writer(sim::TestMachine& test, std::uint32_t slot, LeaseNumber lease)
+      : test_(test), log_(test.world, test.disk, slot, log_size, lease) {
     const Status started = test.wait_for(log_.start());
     EXPECT_TRUE(started) << started.error().message();
   }
@@ -65,7 +65,7 @@ class Writer {
   Writer& in_place(BlockId id, std::uint64_t version) {
     SharedBytes block(block_at(id, version));
     EXPECT_TRUE(test_.wait_for(
-        disk_.write(address_of(id), block, LeaseNumber{1}, disk::Durability::logged)));
+        test_.disk.write(address_of(id), block, LeaseNumber{1}, disk::Durability::logged)));
     return *this;
   }
   Writer& sync() {
@@ -81,13 +81,12 @@ class Writer {
     return *this;
   }
 
-  wal::TestWorld& test_;
-  wal::TestDisk& disk_;
+  sim::TestMachine& test_;
   wal::Log log_;
   format::RecordBuilder builder_;
 };
 
-class ReplayTest : public ::testing::Test, public wal::TestWorld {
+class ReplayTest : public ::testing::Test, public sim::TestMachine {
  public:
   Result<ReplayReport> replay_logs(std::vector<std::uint32_t> slots, bool all = false) {
     ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{1}, .all_logs = all};
@@ -95,25 +94,23 @@ class ReplayTest : public ::testing::Test, public wal::TestWorld {
     return wait_for(replay(world, disk, slots, options));
   }
   void expect_version(BlockId id, std::uint64_t version) {
-    EXPECT_EQ(disk.peek(address_of(id), block_size), block_at(id, version))
+    EXPECT_EQ(medium.peek(address_of(id), block_size), block_at(id, version))
         << to_string(id) << " is not of version " << version;
   }
   void expect_data(std::uint64_t number, std::byte value) {
     const BlockId id{format::small_segment, number};
-    EXPECT_EQ(disk.peek(address_of(id), block_size), Bytes(block_size, value)) << number;
+    EXPECT_EQ(medium.peek(address_of(id), block_size), Bytes(block_size, value)) << number;
   }
   bool is_empty(std::uint32_t slot) {
     return wait_for(wal::read_log_header(disk, slot))->header.state == format::LogState::empty;
   }
   void damage(BlockId id, std::size_t at) {
-    disk.visible()[disk::Segment{id.segment}][id.offset() + at] ^= std::byte{0xff};
+    medium.flip({disk::Segment{id.segment}, id.offset() + at}, std::byte{0xff});
   }
-
-  wal::TestDisk disk{executor, 1};
 };
 
 TEST_F(ReplayTest, BringsBlocksToTheirNewestVersion) {
-  Writer(*this, disk, 3, LeaseNumber{7})
+  Writer(*this, 3, LeaseNumber{7})
       .image(inode_17, 1)
       .delta(inode_17, 2)
       .image({format::alloc_group_segment, 4}, 1)
@@ -137,14 +134,14 @@ TEST_F(ReplayTest, UnusedLogsAreNoError) {
 }
 
 TEST_F(ReplayTest, AnUnusedLogIsNotTakenForThatOfSlotZero) {
-  Writer(*this, disk, 0, LeaseNumber{7}).image(inode_17, 1).sync();
+  Writer(*this, 0, LeaseNumber{7}).image(inode_17, 1).sync();
   const auto report = replay_logs({5});
   ASSERT_TRUE(report) << report.error().message();
   EXPECT_FALSE(is_empty(0));
 }
 
 TEST_F(ReplayTest, ANewerBlockStaysAsItIs) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image(inode_17, 5).delta(inode_17, 6).sync().in_place(inode_17, 9);
   const auto report = replay_logs({3});
   ASSERT_TRUE(report) << report.error().message();
@@ -153,7 +150,7 @@ TEST_F(ReplayTest, ANewerBlockStaysAsItIs) {
 }
 
 TEST_F(ReplayTest, StartsInTheMiddleWhereTheBlockIs) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image(inode_17, 1).delta(inode_17, 2).delta(inode_17, 3).delta(inode_17, 4).sync();
   writer.in_place(inode_17, 2);
   ASSERT_TRUE(replay_logs({3}));
@@ -162,7 +159,7 @@ TEST_F(ReplayTest, StartsInTheMiddleWhereTheBlockIs) {
 
 // The block went from slot 2 to slot 3 and back: each new owner begins with an image.
 TEST_F(ReplayTest, TwoLogsAreMergedByVersion) {
-  Writer a(*this, disk, 2, LeaseNumber{7}), b(*this, disk, 3, LeaseNumber{8});
+  Writer a(*this, 2, LeaseNumber{7}), b(*this, 3, LeaseNumber{8});
   a.image(inode_17, 1).delta(inode_17, 2).sync();
   b.image(inode_17, 3).delta(inode_17, 4).sync();
   a.image(inode_17, 5).delta(inode_17, 6).sync();
@@ -172,22 +169,21 @@ TEST_F(ReplayTest, TwoLogsAreMergedByVersion) {
 
 TEST_F(ReplayTest, LogsReplayOneByOneInAnyOrder) {
   for (const bool newer_first : {false, true}) {
-    wal::TestWorld test;
-    wal::TestDisk other(test.executor, 1);
-    Writer a(test, other, 2, LeaseNumber{7}), b(test, other, 3, LeaseNumber{8});
+    sim::TestMachine test;
+    Writer a(test, 2, LeaseNumber{7}), b(test, 3, LeaseNumber{8});
     // What b builds on is in place, because a has released the lock.
     a.image(inode_17, 1).delta(inode_17, 2).sync().in_place(inode_17, 2);
     b.image(inode_17, 3).delta(inode_17, 4).sync();
     for (const std::uint32_t slot : newer_first ? std::vector{3u, 2u} : std::vector{2u, 3u}) {
       ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{1}, .trim = {slot}};
-      ASSERT_TRUE(test.wait_for(replay(test.world, other, {slot}, options)));
+      ASSERT_TRUE(test.wait_for(replay(test.world, test.disk, {slot}, options)));
     }
-    EXPECT_EQ(other.peek(address_of(inode_17), block_size), block_at(inode_17, 4));
+    EXPECT_EQ(test.medium.peek(address_of(inode_17), block_size), block_at(inode_17, 4));
   }
 }
 
 TEST_F(ReplayTest, RepeatingItIsHarmless) {
-  Writer(*this, disk, 3, LeaseNumber{7}).image(inode_17, 1).delta(inode_17, 2).sync();
+  Writer(*this, 3, LeaseNumber{7}).image(inode_17, 1).delta(inode_17, 2).sync();
   ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{1}};
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(wait_for(replay(world, disk, {3}, options)));
   expect_version(inode_17, 2);
@@ -197,18 +193,18 @@ TEST_F(ReplayTest, RepeatingItIsHarmless) {
 }
 
 TEST_F(ReplayTest, PreviewWritesNothing) {
-  Writer(*this, disk, 3, LeaseNumber{7}).image(inode_17, 1).delta(inode_17, 2).sync();
-  const std::uint64_t writes = disk.writes;
+  Writer(*this, 3, LeaseNumber{7}).image(inode_17, 1).delta(inode_17, 2).sync();
+  const std::uint64_t writes = medium.changes();
   ReplayOptions options{.log_size = log_size};
   const auto blocks = wait_for(preview(world, disk, {3}, options));
   ASSERT_TRUE(blocks) << blocks.error().message();
   ASSERT_EQ(blocks->size(), 1u);
   EXPECT_EQ(blocks->at(inode_17), block_at(inode_17, 2));
-  EXPECT_EQ(disk.writes, writes);
+  EXPECT_EQ(medium.changes(), writes);
 }
 
 TEST_F(ReplayTest, AGapInTheVersionsIsReported) {
-  Writer(*this, disk, 3, LeaseNumber{7}).delta(inode_17, 5).sync().in_place(inode_17, 2);
+  Writer(*this, 3, LeaseNumber{7}).delta(inode_17, 5).sync().in_place(inode_17, 2);
   const auto report = replay_logs({3});
   ASSERT_FALSE(report);
   EXPECT_EQ(report.error().message(),
@@ -219,14 +215,14 @@ TEST_F(ReplayTest, AGapInTheVersionsIsReported) {
 }
 
 TEST_F(ReplayTest, TheSameVersionInTwoLogsIsReported) {
-  Writer(*this, disk, 2, LeaseNumber{7}).image(inode_17, 5).sync();
-  Writer(*this, disk, 3, LeaseNumber{8}).image(inode_17, 5).sync();
+  Writer(*this, 2, LeaseNumber{7}).image(inode_17, 5).sync();
+  Writer(*this, 3, LeaseNumber{8}).image(inode_17, 5).sync();
   EXPECT_EQ(replay_logs({2, 3}).error().what,
             "inode 17 (version 5 is in the log of slot 2 and again in that of slot 3)");
 }
 
 TEST_F(ReplayTest, DataAreWrittenAgainButForThoseInPlace) {
-  Writer writer(*this, disk, 2, LeaseNumber{7});
+  Writer writer(*this, 2, LeaseNumber{7});
   const auto first = writer.data(1, std::byte{1}).log().end();
   writer.data(2, std::byte{2}).data_in_place(first).sync();
   ASSERT_TRUE(replay_logs({2}));
@@ -235,12 +231,12 @@ TEST_F(ReplayTest, DataAreWrittenAgainButForThoseInPlace) {
 }
 
 TEST_F(ReplayTest, DataOfADamagedLogAreGivenUpAndCounted) {
-  Writer writer(*this, disk, 2, LeaseNumber{7});
+  Writer writer(*this, 2, LeaseNumber{7});
   const auto first = writer.data(1, std::byte{1}).log().end();
   writer.data(2, std::byte{2}).data_in_place(first).sync();
   const std::uint64_t next = format::log_ring_start + writer.log().status().used;
   writer.image(inode_17, 1).sync().image(inode_17, 2).sync();
-  disk.visible()[disk::Segment{format::log_segment(2)}][next + 100] ^= std::byte{0xff};
+  medium.flip({disk::Segment{format::log_segment(2)}, next + 100}, std::byte{0xff});
   EXPECT_FALSE(replay_logs({2}));
   ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{1}};
   options.salvage = true;
@@ -252,7 +248,7 @@ TEST_F(ReplayTest, DataOfADamagedLogAreGivenUpAndCounted) {
 }
 
 TEST_F(ReplayTest, ADamagedBlockIsReplacedOnlyInAReplayOfAllLogs) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image(inode_17, 2).delta(inode_17, 3).sync().in_place(inode_17, 3);
   damage(inode_17, 2000);
   const auto alone = replay_logs({3});
@@ -264,21 +260,21 @@ TEST_F(ReplayTest, ADamagedBlockIsReplacedOnlyInAReplayOfAllLogs) {
 }
 
 TEST_F(ReplayTest, ADamagedBlockIsNotReplacedByADelta) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.delta(inode_17, 3).sync().in_place(inode_17, 2);
   damage(inode_17, 2000);
   EXPECT_EQ(replay_logs({3}, /*all=*/true).error().what, "inode 17 (bad checksum)");
 }
 
 TEST_F(ReplayTest, ADamagedBlockNewerThanEveryRecordIsNotReplaced) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image(inode_17, 3).sync().in_place(inode_17, 8);
   damage(inode_17, 2000);
   EXPECT_EQ(replay_logs({3}, /*all=*/true).error().what, "inode 17 (bad checksum)");
 }
 
 TEST_F(ReplayTest, OneDamagedBlockDoesNotKeepTheOthersFromReplay) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   for (std::uint64_t number = 1; number <= 20; ++number) {
     writer.image({format::inode_segment, number}, 1);
   }
@@ -291,19 +287,19 @@ TEST_F(ReplayTest, OneDamagedBlockDoesNotKeepTheOthersFromReplay) {
 }
 
 TEST_F(ReplayTest, NeighboursAreReadAndWrittenTogether) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   for (std::uint64_t number = 0; number < 64; ++number) {
     writer.image({format::inode_segment, 1000 + number}, 1);
   }
   writer.sync();
-  const std::uint64_t writes = disk.writes;
+  const std::uint64_t writes = medium.changes();
   ASSERT_TRUE(replay_logs({3}));
-  EXPECT_EQ(disk.writes - writes, 5u)
+  EXPECT_EQ(medium.changes() - writes, 5u)
       << "the blocks, the log's header, and three pages of versions";
 }
 
 TEST_F(ReplayTest, ALogThatHasLostAllItsWritesIsNotTakenForEmpty) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image({format::inode_segment, 17}, 1);
   writer.sync();
   const disk::Address start{disk::Segment{format::log_segment(3)}, 0};
@@ -315,10 +311,10 @@ TEST_F(ReplayTest, ALogThatHasLostAllItsWritesIsNotTakenForEmpty) {
 }
 
 TEST_F(ReplayTest, AFailedWriteTrimsNothing) {
-  Writer(*this, disk, 3, LeaseNumber{7}).image(inode_17, 1).sync();
-  disk.fail_writes = Error{Errc::io, "test"};
+  Writer(*this, 3, LeaseNumber{7}).image(inode_17, 1).sync();
+  medium.fail_next(sim::DiskOperation::write, Errc::io);
   EXPECT_EQ(replay_logs({3}).error().code, Errc::io);
-  disk.fail_writes.reset();
+  medium.poke(address_of(inode_17), Bytes(block_size));  // A failed write may or may not land.
   EXPECT_FALSE(is_empty(3));
   ASSERT_TRUE(replay_logs({3}));
   expect_version(inode_17, 1);
@@ -336,11 +332,10 @@ TEST(ReplayPowerCut, EveryDurableVersionIsThereHoweverOftenItIsCut) {
       bool image_next = true;
     };
     std::map<BlockId, State> blocks;
-    wal::TestDisk::Contents left;
+    sim::DiskImage left;
     {
-      wal::TestWorld test;
-      wal::TestDisk disk(test.executor, seed);
-      Writer writers[] = {{test, disk, 0, LeaseNumber{1}}, {test, disk, 1, LeaseNumber{2}}};
+      sim::TestMachine test(seed);
+      Writer writers[] = {{test, 0, LeaseNumber{1}}, {test, 1, LeaseNumber{2}}};
       for (int step = 0; step < 150; ++step) {
         const BlockId id{format::inode_segment, 1 + random() % 12};
         State& block = blocks[id];
@@ -364,25 +359,23 @@ TEST(ReplayPowerCut, EveryDurableVersionIsThereHoweverOftenItIsCut) {
           block.image_next = false;
         }
       }
-      left = disk.after_power_cut();
+      left = test.after_power_cut();
     }
     for (std::uint64_t cut_after = 0; cut_after < 6; ++cut_after) {
-      wal::TestWorld test;
-      wal::TestDisk disk(test.executor, seed + cut_after, left);
-      disk.fail_after_writes = cut_after;
+      sim::TestMachine test(seed + cut_after, left);
+      test.medium.cut_power_after(cut_after);
       ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{9}, .all_logs = true};
       options.trim = {0, 1};
-      (void)test.wait_for(replay(test.world, disk, {0, 1}, options));
-      left = disk.after_power_cut();
+      (void)test.simulation.try_run(test.node, replay(test.world, test.disk, {0, 1}, options));
+      left = test.after_power_cut();
     }
-    wal::TestWorld test;
-    wal::TestDisk disk(test.executor, seed, left);
+    sim::TestMachine test(seed, left);
     ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{9}, .all_logs = true};
     options.trim = {0, 1};
-    const auto report = test.wait_for(replay(test.world, disk, {0, 1}, options));
+    const auto report = test.wait_for(replay(test.world, test.disk, {0, 1}, options));
     ASSERT_TRUE(report) << report.error().message();
     for (const auto& [id, state] : blocks) {
-      const Bytes block = disk.peek(address_of(id), block_size);
+      const Bytes block = test.medium.peek(address_of(id), block_size);
       ASSERT_TRUE(format::verify(block, id));
       const std::uint64_t version = format::version_of(block);
       ASSERT_GE(version, state.durable);
@@ -398,37 +391,34 @@ TEST(ReplayPowerCut, EveryDurableVersionIsThereHoweverOftenItIsCut) {
 TEST(ReplayPowerCut, ARecordIsDurableBeforeItIsApplied) {
   constexpr BlockId other{format::inode_segment, 5000};
   for (std::uint64_t seed = 1; seed <= 100; ++seed) {
-    wal::TestDisk::Contents left;
+    sim::DiskImage left;
     const ReplayOptions options{.log_size = log_size, .lease = LeaseNumber{9}, .all_logs = true};
     {
-      wal::TestWorld test;
-      wal::TestDisk disk(test.executor, seed);
-      wal::Log log(test.world, disk, 0, log_size, LeaseNumber{1});
+      sim::TestMachine test(seed);
+      wal::Log log(test.world, test.disk, 0, log_size, LeaseNumber{1});
       ASSERT_TRUE(test.wait_for(log.start()));
       format::RecordBuilder record;
       record.add_image(inode_17, block_at(inode_17, 1));
       record.add_image(other, block_at(other, 1));
       auto reservation = test.wait_for(log.reserve(record.size()));
       ASSERT_TRUE(log.append(record.take(), *reservation));
-      disk.fail_flushes = Error{Errc::io, "test"};
+      test.medium.fail_next(sim::DiskOperation::flush, Errc::io);
       EXPECT_FALSE(test.wait_for(log.sync_all()));
-      disk.fail_flushes.reset();
-      disk.fail_after_writes = disk.writes + 1;
-      EXPECT_FALSE(test.wait_for(replay(test.world, disk, {0}, options)));
-      left = disk.after_power_cut();
+      test.medium.cut_power_after(1);
+      EXPECT_FALSE(test.simulation.try_run(test.node, replay(test.world, test.disk, {0}, options)));
+      left = test.after_power_cut();
     }
-    wal::TestWorld test;
-    wal::TestDisk disk(test.executor, seed, left);
-    ASSERT_TRUE(test.wait_for(replay(test.world, disk, {0}, options)));
+    sim::TestMachine test(seed, left);
+    ASSERT_TRUE(test.wait_for(replay(test.world, test.disk, {0}, options)));
     const auto version_of = [&](BlockId id) {
-      return format::version_of(disk.peek(address_of(id), block_size));
+      return format::version_of(test.medium.peek(address_of(id), block_size));
     };
     EXPECT_EQ(version_of(inode_17), version_of(other)) << "seed " << seed;
   }
 }
 
 TEST_F(ReplayTest, PlantedFaultReplaysWithoutLookingAtVersions) {
-  Writer writer(*this, disk, 3, LeaseNumber{7});
+  Writer writer(*this, 3, LeaseNumber{7});
   writer.image(inode_17, 5).sync().in_place(inode_17, 9);
   plant(Fault::replay_without_version_check);
   EXPECT_TRUE(replay_logs({3}));

@@ -4,8 +4,9 @@
 #include <gtest/gtest.h>
 
 #include "base/testing/test_random.h"
+#include "disk/forwarding_disk.h"
+#include "sim/world/test_machine.h"
 #include "wal/log_reader.h"
-#include "wal/test_disk.h"
 
 namespace plumeria::wal {
 namespace {
@@ -25,7 +26,7 @@ struct Recovered {
   std::vector<std::string> records;
 };
 
-class LogTest : public ::testing::Test, public TestWorld {
+class LogTest : public ::testing::Test, public sim::TestMachine {
  public:
   LogTest() { make(lease); }
 
@@ -45,21 +46,21 @@ class LogTest : public ::testing::Test, public TestWorld {
   void sync() { ASSERT_TRUE(wait_for(log->sync_all())); }
 
   // Reads what a recovery would find on `from`.
-  Result<Recovered> read(TestDisk::Contents from, DamageCheck check = DamageCheck::whole_ring) {
-    TestWorld other;
-    TestDisk copy(other.executor, 1, std::move(from));
+  Result<Recovered> read(sim::DiskImage from, DamageCheck check = DamageCheck::whole_ring) {
+    sim::TestMachine other(1, std::move(from));
     Recovered recovered;
     auto visitor = [&recovered](const LogRecord& record) -> Status {
       recovered.records.emplace_back(as_text(record.bytes));
       return {};
     };
-    auto contents = other.wait_for(read_log(copy, slot, log_size_min, check, std::move(visitor)));
+    auto contents =
+        other.wait_for(read_log(other.disk, slot, log_size_min, check, std::move(visitor)));
     if (!contents) return fail(contents.error());
     recovered.contents = *contents;
     return recovered;
   }
   std::vector<std::string> records_after_cut() {
-    auto recovered = read(disk.after_power_cut());
+    auto recovered = read(after_power_cut());
     EXPECT_TRUE(recovered) << recovered.error().message();
     return recovered ? recovered->records : std::vector<std::string>{"unreadable"};
   }
@@ -72,17 +73,16 @@ class LogTest : public ::testing::Test, public TestWorld {
     ASSERT_TRUE(wait_for(disk.flush()));
   }
 
-  TestDisk disk{executor, 1};
   std::optional<Log> log;
 };
 
 TEST_F(LogTest, TheBeginningOfAChainDoesNotFollowFromSlotAndLease) {
   start_log();
   const std::uint64_t first = wait_for(read_log_header(disk, slot)).value().header.predecessor;
-  TestDisk other(executor, 1, {});
-  Log same(world, other, slot, log_size_min, lease);
-  ASSERT_TRUE(wait_for(same.start()));
-  EXPECT_NE(wait_for(read_log_header(other, slot)).value().header.predecessor, first);
+  medium.set_image({});
+  make(lease);
+  start_log();
+  EXPECT_NE(wait_for(read_log_header(disk, slot)).value().header.predecessor, first);
 }
 
 TEST_F(LogTest, SyncedRecordsSurviveAndOthersDoNot) {
@@ -104,9 +104,8 @@ TEST_F(LogTest, ForgottenRecordsAreNotFoundThroughEitherHeader) {
   ASSERT_TRUE(wait_for(log->forget_trimmed()));
   EXPECT_EQ(log->forgotten(), old);
   for (const std::uint64_t header : {0, 1}) {
-    TestDisk::Contents damaged = disk.after_power_cut();
-    damaged[disk::Segment{format::log_segment(slot)}][header * format::block_size + 100] ^=
-        std::byte{1};
+    sim::DiskImage damaged = after_power_cut();
+    damaged.flip({segment, header * format::block_size + 100});
     EXPECT_THAT(read(damaged).value().records, testing::IsEmpty()) << header;
   }
 }
@@ -118,9 +117,9 @@ TEST_F(LogTest, ARecordThatIsTornIsIgnoredWithAllAfterIt) {
   append(std::string(3000, 'x'));
   sync();
   // One sector of the second chunk is missing, as if its flush had never returned.
-  auto left = disk.visible();
-  TestDisk::put(left, {segment, format::log_ring_start + 512 + 1024}, Bytes(512));
-  EXPECT_FALSE(read(disk.visible())->contents.torn);
+  auto left = medium.image();
+  left.write({segment, format::log_ring_start + 512 + 1024}, Bytes(512));
+  EXPECT_FALSE(read(medium.image())->contents.torn);
   auto recovered = read(left);
   ASSERT_TRUE(recovered) << recovered.error().message();
   EXPECT_THAT(recovered->records, ElementsAre("kept"));
@@ -135,8 +134,8 @@ TEST_F(LogTest, DamageBelowWhatWasDurableIsReported) {
   sync();
   append("third");
   sync();
-  auto left = disk.visible();
-  left[segment][format::log_ring_start + 100] ^= std::byte{1};
+  auto left = medium.image();
+  left.flip({segment, format::log_ring_start + 100});
   auto recovered = read(left);
   ASSERT_FALSE(recovered);
   EXPECT_EQ(recovered.error().code, Errc::corrupt);
@@ -155,11 +154,11 @@ TEST_F(LogTest, ASearchNearTheEndReadsLittleAndFindsADamagedChunk) {
     append(text);
     sync();
   }
-  auto left = disk.visible();
+  auto left = medium.image();
   const LogContents whole = read(left, DamageCheck::near_end).value().contents;
   EXPECT_EQ(whole.records, 2u);
   EXPECT_LT(whole.bytes_read, ring / 4);
-  left[segment][format::log_ring_start + whole.header.start % ring] ^= std::byte{1};
+  left.flip({segment, format::log_ring_start + whole.header.start % ring});
   EXPECT_FALSE(read(left, DamageCheck::near_end));
 }
 
@@ -168,11 +167,11 @@ TEST_F(LogTest, DamageIsReportedWhereverAHoleEnds) {
   for (const std::size_t length : {60'000, 4'000, 700, 60'000, 10'000}) {
     append(std::string(length, 'x'));
     sync();
-    const std::uint64_t end = read(disk.visible())->contents.end;
+    const std::uint64_t end = read(medium.image())->contents.end;
     append("proof");
     sync();
-    auto left = disk.visible();
-    TestDisk::put(left, {segment, format::log_ring_start}, Bytes(end));
+    auto left = medium.image();
+    left.write({segment, format::log_ring_start}, Bytes(end));
     const auto recovered = read(left);
     ASSERT_FALSE(recovered) << end;
     EXPECT_EQ(recovered.error().code, Errc::corrupt);
@@ -186,7 +185,7 @@ TEST_F(LogTest, DamageIsReportedBehindAHoleThatGoesRoundTheRing) {
     do {
       append(std::string(50'000, 'x'));
       sync();
-      end = read(disk.visible())->contents.end;
+      end = read(medium.image())->contents.end;
     } while (end < position);
     return end;
   };
@@ -199,21 +198,28 @@ TEST_F(LogTest, DamageIsReportedBehindAHoleThatGoesRoundTheRing) {
   const std::uint64_t end = grow_to(ring + 100'000);
   append("proof");
   sync();
-  auto left = disk.visible();
+  auto left = medium.image();
   const disk::Address proof{segment, format::log_ring_start + end - ring};
-  TestDisk::put(left, {segment, format::log_ring_start}, Bytes(ring));
-  TestDisk::put(left, proof, disk.peek(proof, format::log_sector));
+  left.write({segment, format::log_ring_start}, Bytes(ring));
+  left.write(proof, medium.peek(proof, format::log_sector));
   const auto recovered = read(left);
   ASSERT_FALSE(recovered);
   EXPECT_THAT(recovered.error().what, HasSubstr("has written on to position"));
 }
 
+struct DiskWithoutExtents final : disk::ForwardingDisk {
+  using ForwardingDisk::ForwardingDisk;
+  Task<Result<std::optional<disk::Extent>>> next_extent(disk::Segment, std::uint64_t) override {
+    co_return fail(Errc::io);
+  }
+};
+
 TEST_F(LogTest, ADiskThatCannotTellItsHolesIsNotTakenForEmpty) {
   start_log();
   append("only");
   sync();
-  disk.fail_extents = Error{Errc::io, "test"};
-  const auto contents = wait_for(read_log(disk, slot, log_size_min, DamageCheck::whole_ring,
+  DiskWithoutExtents failing(disk);
+  const auto contents = wait_for(read_log(failing, slot, log_size_min, DamageCheck::whole_ring,
                                           [](const LogRecord&) { return Status{}; }));
   ASSERT_FALSE(contents);
   EXPECT_EQ(contents.error().code, Errc::io);
@@ -223,7 +229,7 @@ TEST_F(LogTest, WhatWasNeverWrittenOfItIsNotRead) {
   start_log();
   append("only");
   sync();
-  EXPECT_LT(read(disk.visible())->contents.bytes_read, 100'000);
+  EXPECT_LT(read(medium.image())->contents.bytes_read, 100'000);
 }
 
 TEST_F(LogTest, ATornHeaderLeavesTheOtherOneUsable) {
@@ -234,17 +240,17 @@ TEST_F(LogTest, ATornHeaderLeavesTheOtherOneUsable) {
   sync();
   ASSERT_TRUE(wait_for(log->trim(LogPosition{1})));
   sync();  // writes header 2, into block 0
-  auto left = disk.visible();
+  auto left = medium.image();
   auto whole = read(left);
   ASSERT_TRUE(whole);
   EXPECT_THAT(whole->records, ElementsAre("kept"));
 
-  TestDisk::put(left, {segment, 0}, Bytes(512, std::byte{0xaa}));
+  left.write({segment, 0}, Bytes(512, std::byte{0xaa}));
   auto recovered = read(left);
   ASSERT_TRUE(recovered) << recovered.error().message();
   EXPECT_THAT(recovered->records, ElementsAre("trimmed", "kept"));
 
-  TestDisk::put(left, {segment, format::block_size}, Bytes(512, std::byte{0xaa}));
+  left.write({segment, format::block_size}, Bytes(512, std::byte{0xaa}));
   EXPECT_EQ(read(left).error().message(), "log of slot 3, block 1 (bad magic): damaged");
 }
 
@@ -257,14 +263,14 @@ TEST_F(LogTest, ALostHeaderWhoseSpaceWasUsedAgainIsReported) {
   for (int i = 0; i < 3; ++i) append(std::string(200'000, 'x'));  // goes over the first ones
   sync();
 
-  auto left = disk.visible();
-  left[segment][format::block_size + 50] ^= std::byte{1};
+  auto left = medium.image();
+  left.flip({segment, format::block_size + 50});
   auto recovered = read(left);
   ASSERT_TRUE(recovered) << recovered.error().message();
   EXPECT_EQ(recovered->records.size(), 3u) << "the older header is no loss";
 
-  left = disk.visible();
-  left[segment][50] ^= std::byte{1};
+  left = medium.image();
+  left.flip({segment, 50});
   recovered = read(left);
   ASSERT_FALSE(recovered);
   EXPECT_THAT(recovered.error().what, HasSubstr("but lease 7 has written on to position"));
@@ -303,12 +309,12 @@ TEST_F(LogTest, AnOldTailIsNotTakenForANewOne) {
   EXPECT_EQ(header.header.start, 1024u) << "a new owner goes on where the old one ended";
 
   // Even at the same place, with the same numbers and sizes.
-  auto contents = disk.visible();
+  auto contents = medium.image();
   format::LogHeader same = wait_for(read_log_header(disk, slot))->header;
   ++same.generation;
   same.start = same.durable = 0;
   const auto block = format::log_header_block(slot, same.generation);
-  TestDisk::put(contents, {segment, block.offset()}, format::encode_log_header(same));
+  contents.write({segment, block.offset()}, format::encode_log_header(same));
   auto recovered = read(contents);
   ASSERT_TRUE(recovered) << recovered.error().message();
   EXPECT_THAT(recovered->records, IsEmpty());
@@ -337,22 +343,19 @@ TEST_F(LogTest, TheLastChunkIsVouchedForWhenTheLogIsIdle) {
   sync();
   append("two");
   sync();
-  const auto flip_last = [](TestDisk::Contents contents) {
-    Bytes& log_bytes = contents[segment];
-    for (std::size_t at = log_bytes.size(); at-- > 0;) {
-      if (log_bytes[at] == std::byte{0}) continue;
-      log_bytes[at] ^= std::byte{1};
-      break;
-    }
+  const auto flip_last = [](sim::DiskImage contents) {
+    Bytes bytes = contents.read({segment, 0}, format::log_ring_start + format::block_size);
+    while (bytes.back() == std::byte{0}) bytes.pop_back();
+    contents.flip({segment, bytes.size() - 1});
     return contents;
   };
   // At once it looks like a torn end …
-  const auto torn = read(flip_last(disk.visible()));
+  const auto torn = read(flip_last(medium.image()));
   ASSERT_TRUE(torn);
   EXPECT_THAT(torn->records, ElementsAre("one"));
-  executor.advance(20ms);
+  simulation.run_for(20ms);
   // … and later it is damage, while a power cut takes no more than the header.
-  const auto damaged = read(flip_last(disk.visible()));
+  const auto damaged = read(flip_last(medium.image()));
   ASSERT_FALSE(damaged);
   EXPECT_THAT(damaged.error().what, HasSubstr("it was durable to"));
   for (int cut = 0; cut < 20; ++cut) EXPECT_THAT(records_after_cut(), ElementsAre("one", "two"));
@@ -370,22 +373,23 @@ TEST_F(LogTest, ALogOfAnotherSizeIsRefused) {
 
 TEST_F(LogTest, WhoSyncsTogetherSharesAFlush) {
   start_log();
-  const std::uint64_t flushes = disk.flushes, writes = disk.writes;
+  const std::uint64_t flushes = medium.flushes(), writes = medium.changes();
   TaskScope scope;
   std::vector<std::shared_ptr<std::optional<Status>>> done;
   for (int i = 0; i < 100; ++i) done.push_back(start(scope, log->sync(append("record"))));
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   for (const auto& status : done) ASSERT_TRUE(status->has_value() && (*status)->has_value());
-  EXPECT_LE(disk.flushes - flushes, 3u) << "the first round takes what there is, the next the rest";
-  EXPECT_EQ(disk.writes - writes, disk.flushes - flushes);
+  EXPECT_LE(medium.flushes() - flushes, 3u)
+      << "the first round takes what there is, the next the rest";
+  EXPECT_EQ(medium.changes() - writes, medium.flushes() - flushes);
 }
 
 TEST_F(LogTest, SyncFlushesAlsoWithoutARecord) {
   start_log();
-  const std::uint64_t flushes = disk.flushes, writes = disk.writes;
+  const std::uint64_t flushes = medium.flushes(), writes = medium.changes();
   sync();
-  EXPECT_EQ(disk.flushes, flushes + 1) << "it is what makes file data durable";
-  EXPECT_EQ(disk.writes, writes);
+  EXPECT_EQ(medium.flushes(), flushes + 1) << "it is what makes file data durable";
+  EXPECT_EQ(medium.changes(), writes);
 }
 
 TEST_F(LogTest, ReserveWaitsForSpaceInOrder) {
@@ -395,16 +399,16 @@ TEST_F(LogTest, ReserveWaitsForSpaceInOrder) {
   TaskScope scope;
   const auto big = start(scope, log->reserve(500'000));
   const auto small = start(scope, log->reserve(100));
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   EXPECT_FALSE(big->has_value());
   EXPECT_FALSE(small->has_value()) << "overtook one who came before";
 
   const auto revoke = start(scope, log->reserve(100, /*for_revoke=*/true));
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   EXPECT_TRUE(revoke->has_value()) << "a revoke never waits behind others";
 
   held.clear();
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   ASSERT_TRUE(big->has_value() && small->has_value());
   EXPECT_GE((**big)->left(), 500'000u);
 }
@@ -417,7 +421,7 @@ TEST_F(LogTest, NobodyWaitsForSpaceThatWillNotBeMade) {
   const auto before = start(scope, log->reserve(500'000));
   log->fail_pending_reservations(Error{Errc::io, "over"});
   const auto after = start(scope, log->reserve(500'000));
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   for (const auto& waited : {before, after}) {
     ASSERT_TRUE(waited->has_value());
     EXPECT_EQ((*waited)->error().what, "over");
@@ -430,15 +434,15 @@ TEST_F(LogTest, TrimmedSpaceIsUsedOnlyWhenItsHeaderIsDurable) {
   sync();
   TaskScope scope;
   const auto reservation = start(scope, log->reserve(200'000));
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   EXPECT_FALSE(reservation->has_value());
-  const std::uint64_t flushes = disk.flushes;
+  const std::uint64_t flushes = medium.flushes();
   ASSERT_TRUE(wait_for(log->trim(log->durable())));
   EXPECT_EQ(log->trimmed(), log->end());
   EXPECT_FALSE(reservation->has_value()) << "the old header still needs the old records";
-  executor.advance(1ms);
+  simulation.run_for(1ms);
   EXPECT_TRUE(reservation->has_value());
-  EXPECT_EQ(disk.flushes, flushes + 1);
+  EXPECT_EQ(medium.flushes(), flushes + 1);
   EXPECT_LT(log->status().used, 1024u);
 }
 
@@ -450,16 +454,17 @@ TEST_F(LogTest, PressureIsToldWhenHalfIsPassedAndWhenSomebodyWaits) {
     EXPECT_EQ(notified, 0);
     append(std::string(30'000, 'x'));
   }
-  executor.run();
+  simulation.run_for(0s);
   EXPECT_EQ(notified, 1);
   while (log->pressure() < 0.95) append(std::string(30'000, 'x'));
-  executor.run();
+  simulation.run_for(0s);
   EXPECT_EQ(notified, 1);
   TaskScope scope;
   const auto reservation = start(scope, log->reserve(200'000));
-  executor.run();
+  simulation.run_for(0s);
   EXPECT_EQ(notified, 2);
   sync();
+  simulation.run_for(0s);
   EXPECT_GE(notified, 3) << "the round did not help";
 }
 
@@ -486,13 +491,13 @@ TEST_F(LogTest, AReservationPaysForOneRecordOfItsSize) {
 TEST_F(LogTest, AFailedWriteSealsTheLog) {
   start_log();
   append("one");
-  disk.fail_writes = Error{Errc::fenced, "test"};
+  ASSERT_TRUE(wait_for(disk.fence(lease)));
   TaskScope scope;
   Reservation reservation = *wait_for(log->reserve(100));
   while (log->pressure() < 0.9) append(std::string(30'000, 'x'));
   const auto waiting = start(scope, log->reserve(400'000));
   EXPECT_EQ(wait_for(log->sync_all()).error().code, Errc::fenced);
-  executor.run();
+  simulation.run_for(0s);
   ASSERT_TRUE(waiting->has_value());
   EXPECT_EQ((*waiting)->error().code, Errc::fenced);
   EXPECT_EQ(log->append(as_bytes("two"), reservation).error().code, Errc::fenced);
@@ -505,9 +510,8 @@ TEST_F(LogTest, AFailedWriteSealsTheLog) {
 TEST_F(LogTest, AFailedFlushSealsTheLog) {
   start_log();
   append("one");
-  disk.fail_flushes = Error{Errc::io, "test"};
+  medium.fail_next(sim::DiskOperation::flush, Errc::io);
   EXPECT_EQ(wait_for(log->sync_all()).error().code, Errc::io);
-  disk.fail_flushes.reset();
   EXPECT_EQ(wait_for(log->sync_all()).error().code, Errc::io) << "its writes may be lost by now";
 }
 
@@ -533,14 +537,13 @@ TEST(LogPowerCut, WhatWasDurableIsReadBackAndNothingElse) {
   for (std::uint64_t seed = 1; seed <= 100; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     SeededRandom random(seed);
-    TestDisk::Contents contents;
+    sim::DiskImage contents;
     for (std::uint64_t owner = 1; owner <= 3; ++owner) {
       std::vector<std::string> appended;
       LogPosition durable{}, trimmed{};
       {
-        TestWorld test;
-        TestDisk disk(test.executor, seed * 10 + owner, contents);
-        Log log(test.world, disk, slot, log_size_min, LeaseNumber{owner});
+        sim::TestMachine test(seed * 10 + owner, contents);
+        Log log(test.world, test.disk, slot, log_size_min, LeaseNumber{owner});
         const Status started = test.wait_for(log.start());
         ASSERT_TRUE(started) << started.error().message();
         TaskScope scope;
@@ -549,7 +552,7 @@ TEST(LogPowerCut, WhatWasDurableIsReadBackAndNothingElse) {
           auto reservation = test.start(scope, log.reserve(size));
           if (!reservation->has_value()) {
             (void)test.start(scope, log.trim(log.durable()));
-            test.executor.advance(1ms);
+            test.simulation.run_for(1ms);
           }
           if (reservation->has_value()) {
             appended.push_back(std::to_string(appended.size()));
@@ -564,21 +567,20 @@ TEST(LogPowerCut, WhatWasDurableIsReadBackAndNothingElse) {
           if (random() % 10 == 0) {
             (void)test.start(scope, log.trim(LogPosition{random() % (raw(log.end()) + 1)}));
           }
-          test.executor.advance(std::chrono::microseconds(random() % 20));
+          test.simulation.run_for(std::chrono::microseconds(random() % 20));
         }
         durable = log.durable();
         trimmed = log.trimmed();
-        contents = disk.after_power_cut();
+        contents = test.after_power_cut();
       }
-      TestWorld test;
-      TestDisk disk(test.executor, 1, contents);
+      sim::TestMachine test(1, contents);
       std::vector<std::pair<LogPosition, std::string>> found;
       auto visitor = [&found](const LogRecord& record) -> Status {
         found.emplace_back(record.number, as_text(record.bytes));
         return {};
       };
       auto read = test.wait_for(
-          read_log(disk, slot, log_size_min, DamageCheck::whole_ring, std::move(visitor)));
+          read_log(test.disk, slot, log_size_min, DamageCheck::whole_ring, std::move(visitor)));
       ASSERT_TRUE(read) << read.error().message();
       for (std::size_t i = 0; i < found.size(); ++i) {
         ASSERT_EQ(raw(found[i].first), raw(found[0].first) + i);
@@ -589,9 +591,9 @@ TEST(LogPowerCut, WhatWasDurableIsReadBackAndNothingElse) {
         ASSERT_LE(found.front().first, next(trimmed));
         ASSERT_GE(found.back().first, durable);
       }
-      ASSERT_TRUE(test.wait_for(mark_empty(disk, *read, LeaseNumber{owner})));
-      ASSERT_TRUE(test.wait_for(disk.flush()));
-      contents = disk.visible();
+      ASSERT_TRUE(test.wait_for(mark_empty(test.disk, *read, LeaseNumber{owner})));
+      ASSERT_TRUE(test.wait_for(test.disk.flush()));
+      contents = test.medium.image();
     }
   }
 }

@@ -42,6 +42,8 @@ LEVELS = {
 POLICY = "fuse/cache/policy/"
 # The headers with values that it shares with the rest of the kernel layer.
 FUSE_VALUES = {"fuse/page_size.h", "fuse/timeouts.h", "fuse/connection/thread_state.h"}
+# The simulated time, network and disk, which the unit tests of every level may use.
+WORLD = "sim/world/"
 # Tests that are kept as text files, which their players read.
 TRANSCRIPTS = "sim/transcripts"
 # Directories whose business is the operating system.
@@ -176,6 +178,8 @@ def check_levels(root, files):
                     yield f"{where}:{number}: include by its path from src/"
                 continue
             if included in FUSE_VALUES and directory in ("policy", "sim"):
+                continue
+            if included.startswith(WORLD) and is_for_tests(path):
                 continue
             to = "policy" if included.startswith(POLICY) else included.split("/")[0]
             if where.parts[0] == "src" and not is_for_tests(path) \

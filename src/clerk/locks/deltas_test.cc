@@ -2,14 +2,19 @@
 
 #include <gtest/gtest.h>
 
+#include "base/testing/test_executor.h"
+
 namespace plumeria::clerk::deltas_test {
 namespace {
 
 constexpr lock::LockName name{lock::LockClass::inode, 7};
 
-class DeltasTest : public ::testing::Test, Clock, DeltaHandler {
+class DeltasTest : public ::testing::Test, DeltaHandler {
  protected:
-  DeltasTest() { deltas_.set_handler(this); }
+  DeltasTest() {
+    clock_.advance(10s);
+    deltas_.set_handler(this);
+  }
 
   void grant(std::uint64_t base, std::uint64_t serial, Duration age = {}) {
     deltas_.granted(
@@ -26,12 +31,10 @@ class DeltasTest : public ::testing::Test, Clock, DeltaHandler {
     return item;
   }
 
-  TimePoint now_{10s};
-  Deltas deltas_{*this};
+  ManualExecutor clock_;
+  Deltas deltas_{clock_};
 
  private:
-  TimePoint now() const override { return now_; }
-  WallTime wall() const override { return {}; }
   void received(lock::LockName, const lock::InodeImage*) override {}
   bool would_send(lock::LockName) override { return true; }
   void recalled(lock::LockName) override {}
@@ -46,7 +49,7 @@ TEST_F(DeltasTest, OnlyRequestsForInodesHaveTheFeatureBitAndOnlyWithAHandler) {
 
 TEST_F(DeltasTest, EveryMessageCarriesTheCopyWithItsPresentAge) {
   grant(5, 1, 100ms);
-  now_ += 20ms;
+  clock_.advance(20ms);
   const lock::Delta aged{.base = 5, .serial = 1, .age = 120ms};
   EXPECT_EQ(release(/*ends_hold=*/true).delta, aged);
   EXPECT_EQ(release(/*ends_hold=*/false).delta, aged);
@@ -57,7 +60,7 @@ TEST_F(DeltasTest, EveryMessageCarriesTheCopyWithItsPresentAge) {
 
 TEST_F(DeltasTest, TheTimeInMessagesCountsWhenADeltaOfTheSameBaseComesBack) {
   grant(5, 1);
-  now_ += 300ms;
+  clock_.advance(300ms);
   grant(5, 2, 10ms);
   EXPECT_EQ(request().delta.value().age, 300ms);
   grant(6, 3, 10ms);

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "disk/forwarding_disk.h"
 #include "format/contents.h"
 #include "format/log_chunk.h"
 #include "fsck/repair/test_repair.h"
@@ -81,19 +82,19 @@ TEST_F(LoggedRepairTest, FilesWhoseDataGoWithADamagedLogAreNamed) {
   EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: its page at byte 0 was in a damaged log")));
 }
 
-class DiskWithABadSector final : public wal::TestDisk {
+class DiskWithABadSector final : public disk::ForwardingDisk {
  public:
-  using TestDisk::TestDisk;
+  using ForwardingDisk::ForwardingDisk;
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override {
     constexpr BlockId bad = format::inode_block(linked);
     const bool covers = from.offset <= bad.offset() && bad.offset() < from.offset + length;
     if (from.segment == disk::Segment{bad.segment} && covers) co_return fail(Errc::io, "read");
-    co_return co_await TestDisk::read(from, length);
+    co_return co_await ForwardingDisk::read(from, length);
   }
 };
 
 TEST_F(RepairTest, ABlockThatCannotBeReadIsNamed) {
-  DiskWithABadSector bad(executor, 1, disk.visible());
+  DiskWithABadSector bad(disk);
   const auto report = wait_for(run(world, bad, {}));
   ASSERT_FALSE(report);
   EXPECT_EQ(report.error().code, Errc::io);
@@ -103,8 +104,8 @@ TEST_F(RepairTest, ABlockThatCannotBeReadIsNamed) {
 TEST_F(RepairTest, AFlippedBitIsPutRightAfterAnyAmountOfNoise) {
   const BlockId first =
       format::directory_block(format::units_per_alloc_group(Unit::directory_block));
-  wal::TestDisk::put(disk.visible(), {disk::Segment{first.segment}, first.offset()},
-                     Bytes(10'000 * block_size, std::byte{0xaa}));
+  medium.poke({disk::Segment{first.segment}, first.offset()},
+              Bytes(10'000 * block_size, std::byte{0xaa}));
   flip(orphan_list, 999);
   ASSERT_TRUE(try_repair());
   EXPECT_THAT(lines, ElementsAre(HasSubstr("one bit was wrong")));
@@ -113,7 +114,7 @@ TEST_F(RepairTest, AFlippedBitIsPutRightAfterAnyAmountOfNoise) {
 // A hole over all of it may be durable before the record that counts its space anew.
 TEST_F(RepairTest, ASegmentMayHoldNothingAlthoughItsFileCountsSpace) {
   edit_inode(large_file, [](auto& inode) { inode.segment_bytes(block_size); });
-  disk.visible().erase(disk::Segment{segment});
+  erase(disk::Segment{segment});
   EXPECT_THAT(problems(), IsEmpty());
 }
 

@@ -35,8 +35,8 @@ using ::testing::UnorderedElementsAre;
 
 TEST_F(RepairTest, AWholeStoreIsLeftAsItIs) {
   std::map<BlockId, Bytes> before;
-  for (const auto& [at, bytes] : disk.visible()) {
-    for (std::uint64_t i = 0; i < bytes.size() / block_size; ++i) {
+  for (const disk::Segment at : medium.segments()) {
+    for (std::uint64_t i = 0; i <= medium.blocks(at).back(); ++i) {
       const BlockId id{static_cast<std::uint64_t>(at), i};
       before.emplace(id, peek(id));
     }
@@ -47,9 +47,9 @@ TEST_F(RepairTest, AWholeStoreIsLeftAsItIs) {
 }
 
 TEST_F(RepairTest, WhatIsNoStoreIsLeftAlone) {
-  disk.visible().clear();
+  medium.set_image({});
   EXPECT_EQ(try_repair().error().code, Errc::not_a_store);
-  EXPECT_EQ(disk.writes, 0u);
+  EXPECT_EQ(medium.changes(), 0u);
 }
 
 TEST_F(RepairTest, ADamagedSuperblockWithoutASpareCannotBeRepaired) {
@@ -57,7 +57,7 @@ TEST_F(RepairTest, ADamagedSuperblockWithoutASpareCannotBeRepaired) {
   const auto report = try_repair();
   ASSERT_FALSE(report);
   EXPECT_EQ(report.error().code, Errc::corrupt);
-  EXPECT_EQ(disk.writes, 0u);
+  EXPECT_EQ(medium.changes(), 0u);
 }
 
 TEST_F(RepairTest, OneFlippedBitOfAnyBlockIsPutRight) {
@@ -90,10 +90,10 @@ TEST_F(RepairTest, TwoFlippedBitsAreNotTakenForOne) {
 
 // Whatever the check can name, the repair can put right.
 TEST_F(RepairTest, PutsRightWhatTheCheckNames) {
-  const wal::TestDisk::Contents whole = disk.visible();
+  const sim::DiskImage whole = medium.image();
   for (const Mistake& one : mistakes()) {
     SCOPED_TRACE(one.problem);
-    disk.visible() = whole;
+    medium.set_image(whole);
     lines.clear();
     one.make();
     repair_all();
@@ -130,18 +130,18 @@ TEST_F(RepairTest, TheDataOfALostInodeComeIntoLostAndFound) {
   EXPECT_EQ(InodeView(block).data_segment(), segment);
   EXPECT_EQ(InodeView(block).size(), block_size);
   EXPECT_EQ(InodeView(block).mode(), 0100600u);
-  EXPECT_TRUE(disk.visible().contains(disk::Segment{segment}));
+  EXPECT_THAT(medium.segments(), Contains(disk::Segment{segment}));
 }
 
 TEST_F(RepairTest, DataThatNobodyCanMissAreDiscarded) {
   edit_inode(large_file, [](InodeEditor& inode) { inode.data_segment(0); });
   repair_all();
   EXPECT_THAT(lines, Contains(HasSubstr("holds data that no file has: discarded")));
-  EXPECT_FALSE(disk.visible().contains(disk::Segment{segment}));
+  EXPECT_THAT(medium.blocks(disk::Segment{segment}), IsEmpty());
 }
 
 TEST_F(RepairTest, SmallBlocksAreMissedIfTheirRegionIsGone) {
-  disk.visible().erase(small_segment);
+  erase(small_segment);
   EXPECT_THAT(check().problems, Contains(HasSubstr("the region of small blocks is missing")));
   repair_all();
   EXPECT_THAT(lines, Contains(HasSubstr("lost: inode 6: the region of small blocks is missing")));
@@ -164,8 +164,7 @@ TEST_F(RepairTest, VersionsDoNotFallWhereAnInodeWasLost) {
   edit(format::inode_block(file), [](auto block) { format::set_version(block, 77); });
   Bytes block = peek(format::inode_block(file));
   std::fill(block.begin() + 2048, block.end(), std::byte{9});
-  wal::TestDisk::put(disk.visible(), {disk::Segment{format::inode_segment}, file * block_size},
-                     block);
+  medium.poke({disk::Segment{format::inode_segment}, file * block_size}, block);
   repair_all();
   EXPECT_GT(format::version_of(peek(format::inode_block(file))), 77u);
   EXPECT_GT(format::AllocGroupView(peek(format::alloc_group_block(0))).version_floor(), 77u);
@@ -232,9 +231,9 @@ TEST_F(RepairTest, NoDamagedBlockIsLeftAmongTheFreeOnes) {
 TEST_F(RepairTest, AnIndexIsMadeAnewFromItsLeaves) {
   const Names before = names_in(directory);
   ASSERT_EQ(before.size(), names);
-  const wal::TestDisk::Contents whole = disk.visible();
+  const sim::DiskImage whole = medium.image();
   for (const bool zeros : {false, true}) {
-    disk.visible() = whole;
+    medium.set_image(whole);
     if (zeros) {
       clear(inner);
     } else {
@@ -363,10 +362,10 @@ TEST_F(RepairTest, ACircleOfDirectoriesComesIntoLostAndFound) {
 }
 
 TEST_F(RepairTest, OfTwoUsersOfASmallBlockTheOneThatWasChangedLastKeepsIt) {
-  const wal::TestDisk::Contents whole = disk.visible();
+  const sim::DiskImage whole = medium.image();
   for (const std::uint64_t winner : {linked, small_file}) {
     const std::uint64_t loser = linked + small_file - winner;
-    disk.visible() = whole;
+    medium.set_image(whole);
     edit_inode(linked, [](InodeEditor& inode) {
       inode.size(4096);
       inode.small(0, 10);
@@ -532,7 +531,7 @@ TEST_F(LoggedRepairTest, OfALogThatIsDamagedInTheMiddleTheBeginningCounts) {
   ASSERT_TRUE(header);
   header->durable = header->start + 100'000;
   const disk::Address to{disk::Segment{id.segment}, id.offset()};
-  wal::TestDisk::put(disk.visible(), to, format::encode_log_header(*header));
+  medium.poke(to, format::encode_log_header(*header));
   repair_all();
   EXPECT_THAT(lines, Contains(AllOf(HasSubstr("lost: log of slot 5"), HasSubstr("given up"))));
   EXPECT_THAT(lines, Contains("repaired: inode 2 had 7 links, counted are 2"));
@@ -562,11 +561,11 @@ TEST_F(RepairTest, CanBeEndedAtAnyWriteAndBegunAgain) {
   fill_with_noise(format::inode_block(directory));
   fill_with_noise(format::inode_block(small_file));
   fill_with_noise(orphan_list);
-  const wal::TestDisk::Contents damaged = disk.visible();
+  const sim::DiskImage damaged = medium.image();
   bool ended = true;
   std::uint64_t timeout = 0;
   for (; ended; ++timeout) {
-    disk.visible() = damaged;
+    medium.set_image(damaged);
     AbortingObserver observer(timeout);
     const auto report = try_repair(&observer);
     ended = !report;
@@ -586,10 +585,10 @@ class InterruptedRepairTest : public RepairTest {
  protected:
   // Ends a repair of the store as it is now at each point in turn, and repairs what is left.
   void after_each_interruption(const std::function<void()>& expect) {
-    const wal::TestDisk::Contents damaged = disk.visible();
+    const sim::DiskImage damaged = medium.image();
     bool ended = true;
     for (std::uint64_t timeout = 0; ended; ++timeout) {
-      disk.visible() = damaged;
+      medium.set_image(damaged);
       AbortingObserver observer(timeout);
       ended = !try_repair(&observer);
       lines.clear();
@@ -608,13 +607,13 @@ TEST_F(InterruptedRepairTest, TheNamesOfALostRootAreFoundWhereverItWasEndedBefor
 
 TEST_F(InterruptedRepairTest, ASegmentThatHasGotAFileIsNeverHandedOutAgain) {
   const std::uint64_t left_by_a_crash = segment + 1;
-  wal::TestDisk::put(disk.visible(), {disk::Segment{left_by_a_crash}, 0}, Bytes(1, std::byte{1}));
+  medium.poke({disk::Segment{left_by_a_crash}, 0}, Bytes(1, std::byte{1}));
   fill_with_noise(format::inode_block(file));
-  const wal::TestDisk::Contents damaged = disk.visible();
+  const sim::DiskImage damaged = medium.image();
   int times_owned = 0;
   bool ended = true;
   for (std::uint64_t timeout = 0; ended; ++timeout) {
-    disk.visible() = damaged;
+    medium.set_image(damaged);
     AbortingObserver observer(timeout);
     ended = !try_repair(&observer);
     if (InodeView(peek(format::inode_block(orphan + 1))).data_segment() == 0) continue;

@@ -44,15 +44,16 @@ class RepairTest : public ::testing::Test, public TestStore {
 
   void fill_with_noise(BlockId id) {
     Bytes noise(block_size);
-    for (std::byte& byte : noise) byte = static_cast<std::byte>(random.next());
-    wal::TestDisk::put(disk.visible(), {disk::Segment{id.segment}, id.offset()}, noise);
+    for (std::byte& byte : noise) byte = static_cast<std::byte>(world.random.next());
+    medium.poke({disk::Segment{id.segment}, id.offset()}, noise);
   }
   void clear(BlockId id) {
-    wal::TestDisk::put(disk.visible(), {disk::Segment{id.segment}, id.offset()}, Bytes(block_size));
+    medium.poke({disk::Segment{id.segment}, id.offset()}, Bytes(block_size));
   }
-  void flip(BlockId id, std::uint64_t bit) {
-    std::byte& byte = disk.visible()[disk::Segment{id.segment}][id.offset() + bit / 8];
-    byte ^= static_cast<std::byte>(1 << bit % 8);
+  void erase(disk::Segment which) {
+    sim::DiskImage image = medium.image();
+    image.clear({which, 0}, ~0ull);
+    medium.set_image(std::move(image));
   }
 
   void give_root_an_index() {

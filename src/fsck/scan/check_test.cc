@@ -41,7 +41,7 @@ TEST_F(CheckTest, AWholeStoreIsClean) {
 }
 
 TEST_F(CheckTest, EmptyDisksAndForeignOnesAreNoStores) {
-  disk.visible().clear();
+  medium.set_image({});
   EXPECT_EQ(wait_for(run(world, disk, {})).error().code, Errc::not_a_store);
 }
 
@@ -79,21 +79,19 @@ TEST_F(CheckTest, AFlippedBitIsReportedWithItsBlock) {
   };
   for (const auto& block : blocks) {
     for (int round = 0; round < 30; ++round) {
-      Bytes& bytes = disk.visible()[disk::Segment{block.id.segment}];
-      const std::uint64_t bit = random.below(8 * block_size);
-      std::byte& byte = bytes[block.id.offset() + bit / 8];
-      byte ^= std::byte(1 << (bit % 8));
+      const std::uint64_t bit = world.random.below(8 * block_size);
+      flip(block.id, bit);
       EXPECT_THAT(problems(), ::testing::Contains(HasSubstr(block.name))) << "bit " << bit;
-      byte ^= std::byte(1 << (bit % 8));
+      flip(block.id, bit);
     }
   }
   EXPECT_THAT(problems(), IsEmpty());
 }
 
 TEST_F(CheckTest, NamesWhatIsWrong) {
-  const wal::TestDisk::Contents whole = disk.visible();
+  const sim::DiskImage whole = medium.image();
   for (const Mistake& one : mistakes()) {
-    disk.visible() = whole;
+    medium.set_image(whole);
     one.make();
     EXPECT_THAT(problems(), ::testing::Contains(HasSubstr(one.problem))) << one.problem;
   }
@@ -105,7 +103,7 @@ TEST_F(CheckTest, DirectoriesInACircleAreNotReached) {
 }
 
 TEST_F(CheckTest, SegmentsWithoutAFileAreLeaks) {
-  wal::TestDisk::put(disk.visible(), {disk::Segment{segment + 1}, 0}, Bytes(1, std::byte{1}));
+  medium.poke({disk::Segment{segment + 1}, 0}, Bytes(1, std::byte{1}));
   const Report report = check();
   EXPECT_TRUE(report.is_clean());
   EXPECT_THAT(report.leaks, ElementsAre(absl::StrCat("data segment ", absl::Hex(segment + 1),
@@ -123,8 +121,7 @@ TEST_F(CheckTest, FindingsAreBounded) {
 }
 
 TEST_F(CheckTest, ADamagedLogIsAnError) {
-  wal::TestDisk::put(disk.visible(), {disk::Segment{format::log_segment(2)}, 0},
-                     Bytes(2 * block_size, std::byte{0xaa}));
+  medium.poke({disk::Segment{format::log_segment(2)}, 0}, Bytes(2 * block_size, std::byte{0xaa}));
   const auto report = wait_for(run(world, disk, {}));
   ASSERT_FALSE(report);
   EXPECT_THAT(report.error().message(), HasSubstr("log of slot 2"));

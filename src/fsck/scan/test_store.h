@@ -1,4 +1,4 @@
-// For unit tests: a store with one of everything, written block by block onto a disk in memory.
+// For unit tests: a store with one of everything, written block by block onto a simulated disk.
 #pragma once
 
 #include <absl/strings/str_cat.h>
@@ -15,8 +15,8 @@
 #include "format/inode.h"
 #include "format/superblock.h"
 #include "fsck/scan/check.h"
+#include "sim/world/test_machine.h"
 #include "wal/log.h"
-#include "wal/test_disk.h"
 
 namespace plumeria::fsck::test_store {
 
@@ -35,7 +35,7 @@ inline constexpr disk::Segment small_segment{format::small_segment};
 inline const std::uint64_t segment = format::make_data_segment(0, 0);
 
 // A store with one of everything, written block by block.
-class TestStore : public wal::TestWorld {
+class TestStore : public sim::TestMachine {
  public:
   using Edit = std::function<void(MutableByteView)>;
 
@@ -60,10 +60,9 @@ class TestStore : public wal::TestWorld {
       alloc_group.set_used(format::Unit::small_block, 10, true);
       alloc_group.take_segment();
     });
-    wal::TestDisk::put(disk.visible(), {disk::Segment{segment}, 0},
-                       Bytes(format::block_size, std::byte{1}));
-    wal::TestDisk::put(disk.visible(), {small_segment, format::small_block(10).offset()},
-                       Bytes(format::block_size, std::byte{2}));
+    medium.poke({disk::Segment{segment}, 0}, Bytes(format::block_size, std::byte{1}));
+    medium.poke({small_segment, format::small_block(10).offset()},
+                Bytes(format::block_size, std::byte{2}));
   }
 
   // Changes a block and seals it.
@@ -85,11 +84,14 @@ class TestStore : public wal::TestWorld {
     });
   }
   Bytes peek(format::BlockId id) {
-    return disk.peek({disk::Segment{id.segment}, id.offset()}, format::block_size);
+    return medium.peek({disk::Segment{id.segment}, id.offset()}, format::block_size);
   }
   void put(format::BlockId id, Bytes block) {
     format::seal(block, id);
-    wal::TestDisk::put(disk.visible(), {disk::Segment{id.segment}, id.offset()}, block);
+    medium.poke({disk::Segment{id.segment}, id.offset()}, block);
+  }
+  void flip(format::BlockId id, std::uint64_t bit) {
+    medium.flip({disk::Segment{id.segment}, id.offset() + bit / 8}, std::byte{1} << bit % 8);
   }
 
   static void add(MutableByteView area, const std::string& name, std::uint64_t inode,
@@ -245,8 +247,6 @@ class TestStore : public wal::TestWorld {
       format::insert_entry(format::leaf_area(block), {base, directory, 4, "itself"});
     });
   }
-
-  wal::TestDisk disk{executor, 1};
 
  private:
   void make_inode(
