@@ -10,5 +10,5 @@ target_link_libraries(planted_faults PUBLIC plumeria_options)
 add_unit_tests(base
   SOURCES bytes_test.cc result_test.cc containers/number_set_test.cc containers/packed_map_test.cc
     coro/async_test.cc coro/frame_pool_test.cc coro/scoped_executor_test.cc coro/task_test.cc
-    log/limited_log_test.cc testing/rare_test.cc
+    codec_test.cc log/limited_log_test.cc testing/rare_test.cc
   LINKS absl::btree absl::flat_hash_map)

@@ -118,6 +118,10 @@ struct SegmentRange {
 
   Address start() const { return {segment, offset}; }
   std::uint64_t length() const { return end - offset; }
+  void fields(auto& wire) {
+    wire(segment, offset, end);
+    wire.require(offset < end && end <= segment_limit);
+  }
   friend auto operator<=>(const SegmentRange&, const SegmentRange&) = default;
 };
 constexpr std::size_t changes_listed_max = 1u << 14;  // Most ranges in one list_changes().
@@ -141,6 +145,7 @@ struct Snapshot {
   std::string name;
   WallTime created{};       // as passed to create_snapshot()
   std::uint64_t bytes = 0;  // disk space used only for this snapshot and older ones
+  void fields(auto& wire) { wire(id, created, bytes, name); }
 };
 
 class VirtualDisk {

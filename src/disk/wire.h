@@ -63,10 +63,17 @@ enum class Operation : std::uint8_t {
 
 constexpr std::size_t register_name_max = 256;
 constexpr std::uint64_t segments_listed_max = 1u << 18;
+constexpr std::size_t error_text_max = 1024;
 
+// The codes of errors in a reply; 0 is success. Unknown errors and unknown codes become Errc::io.
+std::uint8_t code_of(Errc errc);
+Errc errc_of(std::uint8_t code);
+
+// On the wire, a message is its MessageType and then its fields() (base/codec.h).
 struct SessionId {
   std::uint64_t incarnation = 0;
   std::uint64_t number = 0;  // 0: none
+  void fields(auto& wire) { wire(incarnation, number); }
   friend bool operator==(const SessionId&, const SessionId&) = default;
 };
 
@@ -74,12 +81,17 @@ struct Open {
   std::uint64_t nonce = 0;  // echoed in Opened
   SessionId wanted;
   lock::StorePosition seen{};  // the newest that the client knows
+  void fields(auto& wire) { wire(nonce, wanted, seen); }
 };
 struct Opened {
   std::uint64_t nonce = 0;
   SessionId session;
   bool resumed = false;
   lock::StorePosition position{};
+  void fields(auto& wire) {
+    wire(nonce, session, resumed, position);
+    wire.require(session.number != 0);
+  }
 };
 struct Request {
   SessionId session;
@@ -96,6 +108,17 @@ struct Request {
   SnapshotId newer{};            // sent only for list_changes, whose older one is `snapshot`
   std::string name;              // of a register or a new snapshot
   std::vector<Segment> flushed;  // segments to flush, at most flushed_singly_max; empty: all
+  void fields(auto& wire) {
+    wire(session, number, answered_below, operation, address.segment, address.offset, length, lease,
+         durability, snapshot);
+    if (operation == Operation::list_changes) wire(newer);
+    wire(name);
+    wire.blob(flushed);
+    wire.require(number != 0 && answered_below <= number);
+    wire.require(operation >= Operation::read && operation <= Operation::list_changes);
+    wire.require(durability <= Durability::logged);
+    wire.require(name.size() <= register_name_max && flushed.size() <= flushed_singly_max);
+  }
 };
 struct Reply {
   SessionId session;
@@ -109,10 +132,17 @@ struct Reply {
   // create_snapshot   id        0
   std::uint64_t first = 0, second = 0;
   lock::StorePosition position{};  // after the operation
+  void fields(auto& wire) {
+    std::uint8_t code = error ? code_of(error->code) : 0;
+    std::string text = error ? error->what.substr(0, error_text_max) : std::string();
+    wire(session, number, code, first, second, position, text);
+    if (wire.is_decoding && code != 0) error.emplace(errc_of(code), std::move(text));
+  }
 };
 struct NoSession {
   SessionId session;              // the one that the request named
   std::uint64_t incarnation = 0;  // of the server
+  void fields(auto& wire) { wire(session, incarnation); }
 };
 struct RolledBack {};
 

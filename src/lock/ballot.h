@@ -13,6 +13,7 @@
 
 #include "base/bytes.h"
 #include "lock/lease.h"
+#include "lock/view.h"
 
 namespace plumeria::lock {
 
@@ -28,6 +29,10 @@ struct Vote {
   std::string label;  // of a mount that can start a candidate; otherwise empty
   bool wants_poll = false;
   bool is_leaving = false;  // Its lease has ended, and its process is about to.
+  void fields(auto& wire) {
+    wire(machine, label, wants_poll, is_leaving);
+    wire.require(label.size() <= label_size_max);
+  }
   friend bool operator==(const Vote&, const Vote&) = default;
 };
 
@@ -39,6 +44,9 @@ struct Poll {
   // The coordinator is on the clerk's machine, which must not go away before it has handed over.
   bool needs_machine = false;
   std::vector<std::string> challengers;  // their addresses
+  void fields(auto& wire) {
+    wire(is_coordinator, misses_disk, is_invitation, needs_machine, challengers);
+  }
   friend bool operator==(const Poll&, const Poll&) = default;
 };
 
@@ -49,12 +57,18 @@ struct Ballot {
   std::optional<std::uint32_t> reach;  // the coordinator's machines, once it has counted them
   // Who wins a tie: members by their addresses, provisional candidates by invitee_name().
   std::vector<std::string> invited;
+  void fields(auto& wire) {
+    constexpr std::uint32_t not_counted = ~0u;
+    std::uint32_t machines = reach.value_or(not_counted);
+    wire(term, challengers, machines, invited);
+    if (wire.is_decoding && machines != not_counted) reach = machines;
+  }
   friend bool operator==(const Ballot&, const Ballot&) = default;
 };
 
 std::string invitee_name(MachineId machine);
 
-Bytes encode(const Vote& vote);
+Bytes encode(Vote vote);
 Bytes encode(const Poll& poll);
 Bytes encode(const Ballot& ballot);
 std::optional<Vote> decode_vote(ByteView bytes);

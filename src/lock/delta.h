@@ -16,7 +16,8 @@ namespace plumeria::lock {
 
 constexpr std::size_t delta_bytes_max = 48u << 10;  // in all runs together
 constexpr std::size_t delta_runs_max = 64;
-constexpr std::size_t inode_image_max = 4096;  // bytes
+constexpr std::size_t inode_image_max = 4096;                          // bytes
+constexpr std::uint64_t delta_end_max = (std::uint64_t{1} << 63) - 1;  // the longest file
 
 // All that has changed in a regular file since one version of its inode. A later delta of the same
 // base contains the earlier ones. Every delta is void once the inode has another version.
@@ -24,6 +25,11 @@ struct Delta {
   struct Run {
     std::uint64_t offset = 0;
     SharedBytes bytes;
+    void fields(auto& wire) {
+      wire(offset);
+      wire.blob(bytes);
+      wire.require(!bytes.empty() && offset <= delta_end_max - bytes.size());
+    }
     friend bool operator==(const Run& a, const Run& b) {
       return a.offset == b.offset && std::ranges::equal(a.bytes.view(), b.bytes.view());
     }
@@ -45,6 +51,18 @@ struct Delta {
     for (const Run& run : runs) sum += run.bytes.size();
     return sum;
   }
+  void fields(auto& wire) {
+    wire(generation, base, serial, age, size, mtime, ctime, has_holes, runs);
+    wire.require(base != ~std::uint64_t{0} && size <= delta_end_max);
+    wire.require(runs.size() <= delta_runs_max && bytes() <= delta_bytes_max);
+    std::uint64_t end = 0;
+    for (const Run& run : runs) {
+      wire.require(run.offset >= end);
+      end = run.offset + run.bytes.size();
+    }
+    constexpr std::uint64_t page = 4096;  // Zeros may fill up the last one.
+    wire.require(end <= (size + page - 1) / page * page);
+  }
   friend bool operator==(const Delta&, const Delta&) = default;
 };
 
@@ -55,6 +73,12 @@ struct InodeImage {
   Bytes block;              // the inode's block, without the zeros at its end
   // With the delta's runs, the file has only zeros behind its end (docs/format.md, "The tail").
   bool has_clean_tail = false;
+  void fields(auto& wire) {
+    wire(fence);
+    wire.blob(block);
+    wire(has_clean_tail);
+    wire.require(fence != 0 && block.size() <= inode_image_max);
+  }
   friend bool operator==(const InodeImage&, const InodeImage&) = default;
 };
 
@@ -62,6 +86,10 @@ struct InodeImage {
 struct KeptDelta {
   LockName name;
   Delta delta;
+  void fields(auto& wire) {
+    wire(name, delta);
+    wire.require(name.lock_class == LockClass::inode);
+  }
   friend bool operator==(const KeptDelta&, const KeptDelta&) = default;
 };
 

@@ -23,6 +23,10 @@ struct FileLock {
   Mode mode = Mode::none;     // none: unlock
   std::uint32_t pid = 0;      // for F_GETLK
 
+  void fields(auto& wire) {
+    wire(inode, is_flock, owner, start, end, mode, pid);
+    wire.require(start <= end);
+  }
   friend bool operator==(const FileLock&, const FileLock&) = default;
 };
 

@@ -35,6 +35,10 @@ inline std::size_t group_of(LockName name) {
 struct ServerPlace {
   std::uint64_t instance = 0;  // random number of its process; 0: the coordinator
   std::string address;         // where clerks reach it; empty: the address at which they joined
+  void fields(auto& wire) {
+    wire(instance, address);
+    wire.require(address.size() <= server_address_max);
+  }
   friend bool operator==(const ServerPlace&, const ServerPlace&) = default;
 };
 
@@ -60,6 +64,14 @@ struct Layout {
   void change(Epoch epoch, const std::vector<ServerPlace>& others,
               const std::vector<ServerPlace>& newcomers = {});
 
+  void fields(auto& wire) {
+    wire(servers);
+    wire.require(!servers.empty() && servers.size() <= lock_servers_max);
+    for (Group& group : groups) {
+      wire(group.server, group.since);
+      wire.require(group.server < servers.size());
+    }
+  }
   friend bool operator==(const Layout&, const Layout&) = default;
 };
 

@@ -14,18 +14,23 @@
 
 namespace plumeria::lock {
 
+constexpr Duration lease_duration_min = 100ms;
+constexpr Duration lease_duration_max = 24h;
+
 struct LeaseTerms {
   Duration duration = 10s;
   std::uint32_t clock_ratio_milli = 1010;  // greatest ratio of the speeds of two clocks, in 1/1000
+  void fields(auto& wire) {
+    wire(duration, clock_ratio_milli);
+    wire.require(duration >= lease_duration_min && duration <= lease_duration_max);
+    wire.require(clock_ratio_milli >= 1000 && clock_ratio_milli <= 4000);
+  }
   friend bool operator==(const LeaseTerms&, const LeaseTerms&) = default;
 };
 
 // A time that is ahead by less than this comes from another machine's clock, and later time stamps
 // do not fall below it. One that is further ahead comes from a clock that was wrong.
 constexpr Duration clock_difference_max = 2min;
-
-constexpr Duration lease_duration_min = 100ms;
-constexpr Duration lease_duration_max = 24h;
 
 // The time from which the server may give this clerk's locks to others. `sent` is the clerk's clock
 // just before it sent the last renewal that was answered.

@@ -30,6 +30,10 @@ struct LockName {
   LockClass lock_class = LockClass::none;
   std::uint64_t number = 0;
 
+  void fields(auto& wire) {
+    wire(lock_class, number);
+    wire.require(lock_class != LockClass::none);
+  }
   friend auto operator<=>(const LockName&, const LockName&) = default;
   template <typename H>
   friend H AbslHashValue(H h, const LockName& n) {
@@ -73,6 +77,7 @@ constexpr bool shared_within_client(LockClass lock_class) {
 }
 
 enum class Mode : std::uint8_t { none = 0, shared = 1, exclusive = 2 };
+constexpr bool is_known(Mode mode) { return mode <= Mode::exclusive; }
 
 // Two holders conflict unless both are shared or one holds nothing.
 constexpr bool compatible(Mode a, Mode b) {

@@ -22,6 +22,10 @@ struct Range {
 
   bool overlaps(Range other) const { return first <= other.last && other.first <= last; }
   bool contains(Range other) const { return first <= other.first && other.last <= last; }
+  void fields(auto& wire) {
+    wire(first, last);
+    wire.require(first <= last);
+  }
   friend bool operator==(const Range&, const Range&) = default;
 };
 constexpr Range all_bytes;

@@ -13,8 +13,6 @@
 #include <functional>
 #include <utility>
 
-#include "base/bytes.h"
-
 namespace plumeria::lock {
 
 struct StorePosition {
@@ -22,24 +20,9 @@ struct StorePosition {
   std::uint64_t id = 0;      // of the incarnation, random; 0: no position, which every store has
   std::uint64_t count = 0;   // of flushes and other durable changes in this incarnation
   std::uint64_t synced = 0;  // the part of `count` that a power cut cannot take from the history
+  void fields(auto& wire) { wire(incarnation, id, count, synced); }
   friend bool operator==(const StorePosition&, const StorePosition&) = default;
 };
-
-inline void put_position(Writer& writer, const StorePosition& position) {
-  writer.put(position.incarnation);
-  writer.put(position.id);
-  writer.put(position.count);
-  writer.put(position.synced);
-}
-
-inline StorePosition get_position(Reader& reader) {
-  StorePosition position;
-  position.incarnation = reader.get<std::uint64_t>();
-  position.id = reader.get<std::uint64_t>();
-  position.count = reader.get<std::uint64_t>();
-  position.synced = reader.get<std::uint64_t>();
-  return position;
-}
 
 // What a store has recorded of one of its incarnations.
 struct Incarnation {

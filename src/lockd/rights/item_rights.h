@@ -10,7 +10,7 @@
 
 namespace plumeria::lockd {
 
-// One overload for each kind of item and no default, so that a new kind does not compile until
+// One overload for each kind of item that a server receives. A new kind does not compile until
 // somebody has decided who may send it.
 class ItemRights {
  public:
@@ -35,10 +35,10 @@ class ItemRights {
 
   // A delta changes a file, and brings an exclusive grant to whoever takes it.
   bool operator()(const lock::Request& request) const {
-    return may_hold(request, request.mode) && (!concerns_deltas(request) || may(Right::write));
+    return may_hold(request, request.mode) && (!request.concerns_deltas() || may(Right::write));
   }
   bool operator()(const lock::Release& release) const {
-    return may_hold(release, shared) && (!concerns_deltas(release) || may(Right::write));
+    return may_hold(release, shared) && (!release.concerns_deltas() || may(Right::write));
   }
   bool operator()(const lock::Keep& keep) const { return may_hold(keep, shared); }
   bool operator()(const lock::Report& report) const {
@@ -56,28 +56,11 @@ class ItemRights {
   bool operator()(const lock::Serve&) const { return may(Right::administer); }
   bool operator()(const lock::Evict&) const { return may(Right::administer); }
 
-  // Only servers send these.
-  bool operator()(const lock::Joined&) const { return false; }
-  bool operator()(const lock::JoinRefused&) const { return false; }
-  bool operator()(const lock::Denied&) const { return false; }
-  bool operator()(const lock::Renewed&) const { return false; }
-  bool operator()(const lock::Withheld&) const { return false; }
-  bool operator()(const lock::Rejoin&) const { return false; }
-  bool operator()(const lock::Lost&) const { return false; }
-  bool operator()(const lock::Left&) const { return false; }
-  bool operator()(const lock::Grant&) const { return false; }
-  bool operator()(const lock::Refused&) const { return false; }
-  bool operator()(const lock::Revoke&) const { return false; }
-  bool operator()(const lock::Recall&) const { return false; }
-  bool operator()(const lock::ReportReceived&) const { return false; }
-  bool operator()(const lock::Ready&) const { return false; }
-  bool operator()(const lock::FileLockAnswer&) const { return false; }
-  bool operator()(const lock::Pong&) const { return false; }
-  bool operator()(const lock::MembershipList&) const { return false; }
-  bool operator()(const lock::Removed&) const { return false; }
-  bool operator()(const lock::RolledBack&) const { return false; }
-  bool operator()(const lock::FiguresWanted&) const { return false; }
-  bool operator()(const lock::Evicted&) const { return false; }
+  template <class Item>
+  bool operator()(const Item&) const {
+    static_assert(Item::type.direction() == lock::Direction::from_server, "who may send it?");
+    return false;
+  }
 
  private:
   static constexpr lock::Mode shared = lock::Mode::shared;

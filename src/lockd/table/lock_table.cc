@@ -223,7 +223,7 @@ void LockTable::release(TimePoint now, LeaseNumber from, const lock::Release& re
   if (release.delta) take_copy(release.name, from, *release.delta);
   Entry* entry = entries_.find(release.name);
   if (entry == nullptr) return;
-  if (lock::concerns_deltas(release)) take_inode_state(*entry, from, release);
+  if (release.concerns_deltas()) take_inode_state(*entry, from, release);
   const std::optional<Range> freed = lower_hold(*entry, from, release);
   if (freed || withdraw(*entry, from, release)) serve_queue(now, release.name, freed, out);
 }

@@ -3,13 +3,14 @@
 #include <absl/strings/str_cat.h>
 
 #include "base/checksum.h"
-#include "base/number.h"
+#include "base/codec.h"
 
 namespace plumeria::os {
 
 namespace {
 
 constexpr std::uint64_t handshake_magic = 0x414952454d554c50;  // "PLUMERIA"
+constexpr std::size_t handshake_checksum_at = 40, frame_checksum_at = 16;
 
 std::uint32_t short_checksum(ByteView bytes) { return static_cast<std::uint32_t>(checksum(bytes)); }
 
@@ -24,12 +25,9 @@ bool begins_tls(ByteView bytes) {
 
 Handshake encode_handshake(const HandshakeFields& ours) {
   Handshake bytes{};
-  store(bytes.data(), handshake_magic);
-  store(bytes.data() + 8, ours.protocol_version);
-  store(bytes.data() + 16, ours.features);
-  store(bytes.data() + 24, ours.features_needed);
-  store(bytes.data() + 32, ours.identity);
-  store(bytes.data() + 40, checksum(ByteView(bytes).first(40)));
+  codec::Encoder<>{bytes}(handshake_magic, ours);
+  store(bytes.data() + handshake_checksum_at,
+        checksum(ByteView(bytes).first(handshake_checksum_at)));
   return bytes;
 }
 
@@ -57,12 +55,12 @@ Status check_handshake_start(ByteView bytes, const HandshakeFields& ours) {
 
 Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& ours) {
   TRY_STATUS(check_handshake_start(bytes, ours));
-  if (load<std::uint64_t>(bytes.data() + 40) != checksum(bytes.first(40))) {
+  std::uint64_t magic = 0, its_checksum = 0;
+  HandshakeFields theirs;
+  codec::Decoder<>{bytes}(magic, theirs, its_checksum);
+  if (its_checksum != checksum(bytes.first(handshake_checksum_at))) {
     return fail(Errc::corrupt, "sent a damaged handshake");
   }
-  HandshakeFields theirs{ours.protocol_version, load<std::uint64_t>(bytes.data() + 16),
-                         load<std::uint64_t>(bytes.data() + 24),
-                         load<std::uint64_t>(bytes.data() + 32)};
   if ((ours.features_needed & ~theirs.features) != 0 ||
       (theirs.features_needed & ~ours.features) != 0) {
     return fail(Errc::version, absl::StrCat("has features ", absl::Hex(theirs.features),
@@ -73,33 +71,29 @@ Result<HandshakeFields> decode_handshake(ByteView bytes, const HandshakeFields& 
   return theirs;
 }
 
-FrameHeader encode_frame(net::Channel channel, ByteView head, std::size_t payload) {
+// Flattened, because the codec then folds into a few moves at constant offsets.
+[[gnu::flatten]] FrameHeader encode_frame(net::Channel channel, ByteView head,
+                                          std::size_t payload) {
   FrameHeader bytes{};
-  store(bytes.data(), static_cast<std::uint32_t>(head.size() + payload));
-  store(bytes.data() + 4, static_cast<std::uint32_t>(head.size()));
-  store(bytes.data() + 8, channel);
-  store(bytes.data() + 16, short_checksum(ByteView(bytes).first(16)));
-  store(bytes.data() + 20, short_checksum(head));
+  codec::Encoder<>{bytes}(Frame{.body = static_cast<std::uint32_t>(head.size() + payload),
+                                .head = static_cast<std::uint32_t>(head.size()),
+                                .channel = channel,
+                                .head_checksum = short_checksum(head)});
+  store(bytes.data() + frame_checksum_at, short_checksum(ByteView(bytes).first(frame_checksum_at)));
   return bytes;
 }
 
-Result<Frame> decode_frame(ByteView bytes) {
-  if (load<std::uint32_t>(bytes.data() + 16) != short_checksum(bytes.first(16))) {
+[[gnu::flatten]] Result<Frame> decode_frame(ByteView bytes) {
+  Frame frame;
+  const bool is_valid = codec::decode(bytes.first(frame_header_size), frame);
+  if (frame.own_checksum != short_checksum(bytes.first(frame_checksum_at))) {
     return fail(Errc::corrupt, "sent something that is not a message");
   }
-  Frame frame;
-  frame.body = load<std::uint32_t>(bytes.data());
-  frame.head = load<std::uint32_t>(bytes.data() + 4);
-  frame.channel = load<net::Channel>(bytes.data() + 8);
-  frame.head_checksum = load<std::uint32_t>(bytes.data() + 20);
   if (frame.body > net::message_size_max) {
     return fail(Errc::corrupt, absl::StrCat("sent a message of ", frame.body, " bytes; at most ",
                                             net::message_size_max, " are allowed"));
   }
-  if (frame.head > frame.body || frame.channel < net::Channel::lock ||
-      frame.channel > net::Channel::election) {
-    return fail(Errc::corrupt, "sent a message that makes no sense");
-  }
+  if (!is_valid) return fail(Errc::corrupt, "sent a message that makes no sense");
   return frame;
 }
 

@@ -36,6 +36,11 @@ struct HandshakeFields {
   std::uint64_t features = 0;
   std::uint64_t features_needed = 0;
   std::uint64_t identity = 0;
+  void fields(auto& wire) {
+    wire(protocol_version);
+    wire.padding(4);
+    wire(features, features_needed, identity);
+  }
 };
 
 Handshake encode_handshake(const HandshakeFields& ours);
@@ -51,7 +56,14 @@ struct Frame {
   std::uint32_t body = 0;
   std::uint32_t head = 0;
   net::Channel channel{};
-  std::uint32_t head_checksum = 0;
+  std::uint32_t own_checksum = 0, head_checksum = 0;
+  void fields(auto& wire) {
+    wire(body, head, channel);
+    wire.padding(7);
+    wire(own_checksum, head_checksum);
+    wire.require(head <= body && channel >= net::Channel::lock &&
+                 channel <= net::Channel::election);
+  }
 };
 FrameHeader encode_frame(net::Channel channel, ByteView head, std::size_t payload);
 // Requires: bytes.size() >= frame_header_size. Errc::corrupt.

@@ -216,7 +216,7 @@ class Table(Certified):
         self.assertEqual(first_column(rights_table.COMMANDS + rights_table.DIRECT_COMMANDS),
                          set(commands()) - rights_table.LOCAL_COMMANDS)
         self.assertEqual(first_column(rights_table.LOCK_ITEMS),
-                         numbers(r">\) return (\d+);", "lock/messages.cc") & set(range(64)))
+                         numbers(r"ItemType type\{(\d+),", "lock/messages.h") & set(range(64)))
         self.assertEqual(first_column(rights_table.DISK_OPERATIONS),
                          numbers(r"(?m)^  \w+ = (\d+),", "disk/wire.h"))
 
