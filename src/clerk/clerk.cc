@@ -12,20 +12,11 @@
 #include "clerk/file_locks/file_lock_calls.h"
 #include "clerk/lease/lease_client.h"
 #include "clerk/locks/locks.h"
-#include "clerk/ranges/file_ranges.h"
 #include "clerk/ranges/ranges.h"
 #include "clerk/servers/lock_servers.h"
 #include "lock/messages.h"
 
 namespace plumeria::clerk {
-namespace {
-
-template <class AboutLock>
-bool is_about_file_range(const AboutLock& item) {
-  return item.range && item.name.lock_class == lock::LockClass::inode;
-}
-
-}  // namespace
 
 // The parts of a clerk. State passes each message and each tick to the part that it concerns.
 struct Clerk::State {
@@ -37,13 +28,9 @@ struct Clerk::State {
         servers(w, t, coordinator, seen),
         locks(w, options, servers, [this] { rearm(); }),
         ranges(
-            w, {.grants_max = options.locks_max, .unused_max = options.unused_max}, servers,
-            [this] { return usable(); }, [this] { rearm(); }),
-        file_ranges(
             w, options, servers, [this] { return usable(); }, [this] { rearm(); }),
         file_locks(w, servers, [this] { rearm(); }),
-        lease_client(w, options, servers, locks, ranges, file_ranges, file_locks,
-                     [this] { rearm(); }) {}
+        lease_client(w, options, servers, locks, ranges, file_locks, [this] { rearm(); }) {}
 
   TimePoint now() const { return world.clock.now(); }
   bool usable() const { return !lease_client.is_over() && lease_client.lease().usable(now()); }
@@ -74,7 +61,6 @@ struct Clerk::State {
   LockServers servers;
   Locks locks;
   Ranges ranges;
-  FileRanges file_ranges;
   FileLockCalls file_locks;
   LeaseClient lease_client;
   std::uint64_t messages_received = 0;
@@ -126,16 +112,13 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
                                     const lock::Item& item) {
   if (const auto* grant = std::get_if<lock::Grant>(&item)) {
     if (!servers.has(server, grant->name, header.epoch)) return;
-    if (is_about_file_range(*grant)) return file_ranges.granted(*grant);
     grant->range ? ranges.granted(*grant) : locks.granted(*grant);
   } else if (const auto* refused = std::get_if<lock::Refused>(&item)) {
     if (!servers.has(server, refused->name, header.epoch)) return;
-    if (is_about_file_range(*refused)) return file_ranges.refused(*refused);
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
   } else if (const auto* revoke = std::get_if<lock::Revoke>(&item)) {
     if (!servers.has(server, revoke->name, header.epoch)) return;
     lease_client.note_wanted(revoke->name, revoke->sequence);
-    if (is_about_file_range(*revoke)) return file_ranges.revoked(*revoke);
     revoke->range ? ranges.revoked(*revoke) : locks.revoked(*revoke);
   } else if (const auto* recall = std::get_if<lock::Recall>(&item)) {
     lease_client.note_wanted(recall->name, lock::Sequence::none);
@@ -180,7 +163,6 @@ void Clerk::State::connected(net::PeerId peer) {
 void Clerk::State::ask_again() {
   file_locks.ask_again();
   ranges.ask_again();
-  file_ranges.ask_again();
   locks.ask_again();
 }
 
@@ -196,15 +178,13 @@ void Clerk::State::tick() {
   file_locks.tick();
   lease_client.repeat();
   ranges.tick();
-  file_ranges.tick();
   locks.tick();
 }
 
 TimePoint Clerk::State::next_tick() const {
   if (lease_client.is_over()) return TimePoint::max();
-  return std::min({locks.core().next_tick(), ranges.core().next_tick(),
-                   file_ranges.core().next_tick(), lease_client.next_tick(), file_locks.next_tick(),
-                   servers.next_tick()});
+  return std::min({locks.core().next_tick(), ranges.next_tick(), lease_client.next_tick(),
+                   file_locks.next_tick(), servers.next_tick()});
 }
 
 // ---- Pins ----
@@ -267,7 +247,6 @@ void Clerk::cancel(std::uint64_t request) {
 }
 
 Ranges& Clerk::ranges() { return state_->ranges; }
-FileRanges& Clerk::file_ranges() { return state_->file_ranges; }
 Deltas& Clerk::deltas() { return state_->locks.deltas(); }
 
 std::optional<Pin> Clerk::try_local(LockName name, Mode mode, std::source_location by) {
@@ -338,7 +317,7 @@ void Clerk::declare_lost(std::string reason) { state_->lease_client.lose(reason)
 Task<void> Clerk::wait_for_handler() { return state_->locks.wait_for_handler(); }
 
 void Clerk::abandon_calls() {
-  state_->file_ranges.abandon_calls();
+  state_->ranges.abandon_calls();
   state_->locks.abandon_calls();
 }
 
@@ -376,7 +355,9 @@ LockName Clerk::program_lock(const lock::ProgramName& name) {
   const LockName lock = lock::lock_of(name);
   s.servers.names().learn(
       lock, name,
-      [&s](LockName other) { return s.locks.core().knows(other) || s.ranges.core().knows(other); },
+      [&s](LockName other) {
+        return s.locks.core().knows(other) || s.ranges.programs().knows(other);
+      },
       s.locks.core().entries());
   return lock;
 }
@@ -425,7 +406,7 @@ bool Clerk::lasts() const {
 
 std::vector<stats::PendingLock> Clerk::pending_locks() const {
   std::vector<stats::PendingLock> pending = state_->locks.core().pending_locks();
-  state_->file_ranges.core().list(pending);
+  state_->ranges.files().list(pending);
   return pending;
 }
 
@@ -438,7 +419,7 @@ void Clerk::send_figures(Bytes encoded) {
 ClerkStatus Clerk::status() const {
   const State& s = *state_;
   const LockCounts& counts = s.locks.counts();
-  const FileRanges::Counts& of_ranges = s.file_ranges.counts();
+  const Ranges::FileCounts& of_ranges = s.ranges.file_counts();
   ClerkStatus status;
   status.join_result = s.lease_client.join_result();
   status.suspended = s.lease_client.lease().suspended();

@@ -68,7 +68,6 @@ using lock::Mode;
 
 class Clerk;
 class Deltas;
-class FileRanges;
 class Ranges;
 
 // The mount's reaction to revokes and to changes of the lease. All calls come from the executor.
@@ -167,8 +166,8 @@ struct ClerkStatus {
                 messages_received = 0;
   // Hand-overs that have taken a delta away or brought one, and the copies that are kept now.
   std::uint64_t deltas_sent = 0, deltas_received = 0, deltas_kept = 0;
-  std::uint64_t range_grants =
-      0;  // of files; `requests`, `revokes` and `local_hits` include ranges
+  // Of files. `requests`, `revokes` and `local_hits` include these ranges.
+  std::uint64_t range_grants = 0;
   Duration lease_left{};
   std::uint64_t epoch = 0;
 };
@@ -254,10 +253,9 @@ class Clerk final : public PinOwner {
   // The lock for a program's name. The clerk remembers the name and sends it with each request,
   // until some time after the lock is released.
   LockName program_lock(const lock::ProgramName& name);
-  // Byte ranges of such locks: clerk/ranges/ranges.h.
+  // Byte ranges of such locks, and of the locks of inodes: clerk/ranges/ranges.h.
   Ranges& ranges();
-  // Byte ranges of the locks of inodes: clerk/ranges/file_ranges.h.
-  FileRanges& file_ranges();
+  Ranges& file_ranges() { return ranges(); }
   // The changes of files that travel with their locks: clerk/locks/deltas.h.
   Deltas& deltas();
   // Whether this exclusive lock is being revoked for a client that takes a delta.

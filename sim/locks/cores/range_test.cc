@@ -12,7 +12,7 @@
 #include "base/number.h"
 #include "base/testing/fault.h"
 #include "base/testing/test_random.h"
-#include "clerk/ranges/range_core.h"
+#include "clerk/ranges/program_range_core.h"
 #include "lockd/table/lock_table.h"
 #include "sim/locks/flags.h"
 
@@ -38,7 +38,7 @@ class RangeWorld {
   };
 
   explicit RangeWorld(std::size_t clerks, clerk::RangeCoreOptions options = {})
-      : clerks_(clerks, clerk::RangeCore(options)) {
+      : clerks_(clerks, clerk::ProgramRangeCore(options)) {
     restart();
   }
 
@@ -185,6 +185,7 @@ class RangeWorld {
   void carry_out(std::size_t who, const clerk::RangeWanted& wanted) {
     uses.at({who, wanted.use}).told_to_keep = wanted.keep;
   }
+  void carry_out(std::size_t, const clerk::LeavingRanges&) { FAIL() << "only files write back"; }
   void carry_out(std::size_t who) {
     for (const Decision& decision : std::exchange(decisions_, {})) send(decision);
     for (const clerk::RangeEffect& effect : std::exchange(effects_, {})) {
@@ -197,7 +198,7 @@ class RangeWorld {
   TimePoint now_{1s};
   std::uint64_t epoch_ = 0;
   std::optional<lockd::LockTable> table_;
-  std::vector<clerk::RangeCore> clerks_;
+  std::vector<clerk::ProgramRangeCore> clerks_;
   lockd::Decisions decisions_;
   clerk::RangeEffects effects_;
   std::vector<Past> past_;

@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "base/testing/heap_size.h"
-#include "clerk/ranges/range_core.h"
+#include "clerk/ranges/program_range_core.h"
 #include "clerk/servers/lock_servers.h"
 #include "lockd/members/groups.h"
 #include "sim/locks/service/service_fixture.h"
@@ -125,7 +125,7 @@ constexpr lock::Range record(std::uint64_t i) { return {10 * i, 10 * i + 4}; }
 
 TEST_F(ScaleTest, RevokesOfThousandsOfPinnedRangesAreRepeatedCheaply) {
   constexpr std::uint64_t pins = clerks / 2;
-  clerk::RangeCore core({});
+  clerk::ProgramRangeCore core({});
   clerk::RangeEffects out;
   std::vector uses{core.ask({}, object, record(0), Mode::exclusive, false, out)};
   const lock::Sequence sequence = uses[0].sequence;

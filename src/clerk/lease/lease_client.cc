@@ -30,14 +30,12 @@ bool may_hold_snapshot_up(const ClerkCore& core, std::optional<LockName> presenc
 }  // namespace
 
 LeaseClient::LeaseClient(World world, const ClerkOptions& options, LockServers& servers,
-                         Locks& locks, Ranges& ranges, FileRanges& file_ranges,
-                         FileLockCalls& file_locks, Callback rearm)
+                         Locks& locks, Ranges& ranges, FileLockCalls& file_locks, Callback rearm)
     : world_(world),
       options_(options),
       servers_(servers),
       locks_(locks),
       ranges_(ranges),
-      file_ranges_(file_ranges),
       file_locks_(file_locks),
       rearm_(std::move(rearm)),
       changed_(world.executor) {}
@@ -144,7 +142,6 @@ void LeaseClient::renewed(TimePoint sent, const lock::LeaseTerms& terms, WallTim
   const bool was_usable = keeper_.usable(now());
   const bool resumed = keeper_.renewed(now(), sent, terms);
   ranges_.renewed();
-  file_ranges_.renewed();
   changed_.notify_all();
   // This can happen without a suspension: the first answer may have been too old to use, with this
   // one just behind it.
@@ -173,8 +170,8 @@ void LeaseClient::rejoin(lock::Epoch epoch, const lock::Layout& layout) {
   send_renewal();
   if (leaving_) return;
   std::vector<lock::Hold> holds = locks_.rejoin();
-  ranges_.core().list(holds);
-  file_ranges_.core().list(holds);
+  ranges_.programs().list(holds);
+  ranges_.files().list(holds);
   servers_.report(holds, file_locks_.held(), locks_.deltas().report());
 }
 
@@ -245,7 +242,6 @@ void LeaseClient::lose(std::string_view reason) {
   servers_.stop();
   file_locks_.lose(why_over());
   ranges_.end(why_over());
-  file_ranges_.end(why_over());
   locks_.lose(why_over(), reason);
   changed_.notify_all();
 }
@@ -300,7 +296,6 @@ Task<Status> LeaseClient::leave() {
   left_ = true;
   servers_.stop();
   ranges_.end(why_over());
-  file_ranges_.end(why_over());
   locks_.end(why_over());
   if (told) co_return Status{};
   co_return fail(Errc::unavailable, "lock service: it does not answer; the lease will run out");

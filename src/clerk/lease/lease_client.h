@@ -23,7 +23,6 @@
 #include "clerk/file_locks/file_lock_calls.h"
 #include "clerk/lease/lease_keeper.h"
 #include "clerk/locks/locks.h"
-#include "clerk/ranges/file_ranges.h"
 #include "clerk/ranges/ranges.h"
 #include "clerk/servers/lock_servers.h"
 
@@ -33,7 +32,7 @@ class LeaseClient {
  public:
   // `rearm` is called when next_tick() may have changed.
   LeaseClient(World world, const ClerkOptions& options, LockServers& servers, Locks& locks,
-              Ranges& ranges, FileRanges& file_ranges, FileLockCalls& file_locks, Callback rearm);
+              Ranges& ranges, FileLockCalls& file_locks, Callback rearm);
 
   // As in Clerk.
   Task<Result<JoinResult>> join(Duration timeout);
@@ -84,7 +83,6 @@ class LeaseClient {
   LockServers& servers_;
   Locks& locks_;
   Ranges& ranges_;
-  FileRanges& file_ranges_;
   FileLockCalls& file_locks_;
   Callback rearm_;
   LeaseKeeper keeper_;

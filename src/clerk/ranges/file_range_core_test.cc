@@ -26,11 +26,11 @@ FileRangeUse reading(Range bytes) { return {name, bytes, Mode::shared}; }
 class FileRangeCoreTest : public testing::Test {
  protected:
   std::string ask(const FileRangeUse& use) {
-    sequence_ = core_.ask(now_, use, out_);
+    sequence_ = core_.ask(now_, use, out_).sequence;
     return decided();
   }
   std::string grant(Range range, Mode mode = Mode::exclusive) {
-    core_.grant({name, sequence_, mode, 1, range}, out_);
+    core_.grant(now_, {name, sequence_, mode, 1, range}, out_);
     return decided();
   }
   std::string unpin(const FileRangeUse& use) {
@@ -56,11 +56,12 @@ class FileRangeCoreTest : public testing::Test {
   }
 
   std::string decided() {
+    core_.check_invariants();
     std::vector<std::string> all;
-    for (const FileRangeEffect& effect : std::exchange(out_, {})) all.push_back(text_of(effect));
+    for (const RangeEffect& effect : std::exchange(out_, {})) all.push_back(text_of(effect));
     return absl::StrJoin(all, ", ");
   }
-  static std::string text_of(const FileRangeEffect& effect) {
+  static std::string text_of(const RangeEffect& effect) {
     if (const auto* request = std::get_if<lock::Request>(&effect)) {
       return "request " + lock::to_string(*request->range);
     }
@@ -68,7 +69,7 @@ class FileRangeCoreTest : public testing::Test {
       return absl::StrCat("release #", raw(release->sequence), " ",
                           lock::to_string(*release->range));
     }
-    if (const auto* answer = std::get_if<FileRangeAnswered>(&effect)) {
+    if (const auto* answer = std::get_if<RangeAnswered>(&effect)) {
       return answer->is_pinned ? "pinned" : "refused";
     }
     const LeavingRanges& leaving = std::get<LeavingRanges>(effect);
@@ -80,7 +81,7 @@ class FileRangeCoreTest : public testing::Test {
   FileRangeCore core_;
   TimePoint now_{};
   Sequence sequence_{};
-  FileRangeEffects out_;
+  RangeEffects out_;
 };
 
 TEST_F(FileRangeCoreTest, BytesAreReleasedOnlyAfterTheirPinsAndTheirWriteBack) {

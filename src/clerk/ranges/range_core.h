@@ -1,16 +1,20 @@
-// Decides what a clerk does with byte ranges of locks (docs/protocol.md, "Byte ranges").
+// A clerk's side of the protocol of byte ranges (docs/protocol.md, "Byte ranges"): its requests and
+// grants, and what it does about lost, duplicated and reordered messages.
 //
 // A pure state machine: local calls, messages and the time go in, and effects come out, to be
-// carried out in order. There is no local queue. A use that no single held grant can serve goes to
-// the server, which orders all requests. The caller checks that the lease is usable.
+// carried out in order. The caller checks that the lease is usable. A subclass has the rules of one
+// kind of holder for pinning and releasing:
 //
-// Invariant   Each pin lies within one grant, and conflicts with no other pin of that grant. What a
-//             grant holds only falls. It holds more than it may keep only where it is pinned.
+//                      ProgramRangeCore                   FileRangeCore
+//   pins               exclude each other, in one grant   only keep bytes here, across grants
+//   revoked bytes go   one by one, when unpinned          together, after a write-back
+//   for a reader       are downgraded                     are released
+//
+// Invariant   What a grant holds only falls, and it may keep no more than it holds.
 #pragma once
 
 #include <cstdint>
 #include <map>
-#include <optional>
 #include <set>
 #include <utility>
 #include <variant>
@@ -19,6 +23,7 @@
 #include "base/time.h"
 #include "lock/messages.h"
 #include "lock/range.h"
+#include "stats/pending_lock.h"
 
 namespace plumeria::clerk {
 
@@ -26,100 +31,104 @@ namespace plumeria::clerk {
 struct RangeUse {
   lock::LockName name;
   lock::Sequence sequence{};  // of the request, or the grant, that serves it
-  std::uint64_t number = 0;
+  std::uint64_t number = 0;   // 0: the use for which the request was made
   friend auto operator<=>(const RangeUse&, const RangeUse&) = default;
 };
 struct RangeAnswered {
   RangeUse use;
-  bool is_pinned = false;  // else its try was refused, and it has ended
+  bool is_pinned = false;  // else it was refused, and it has ended
 };
 struct RangeWanted {
   RangeUse use;  // another request waits for its bytes
   lock::Mode keep = lock::Mode::none;
 };
-using RangeEffect =
-    std::variant<lock::Request, lock::Release, lock::Keep, RangeAnswered, RangeWanted>;
-using RangeEffects = std::vector<RangeEffect>;
-
-struct RangeCoreOptions {
-  // Beyond these limits, grants without pins are released.
-  std::size_t spans_max = 1000;  // of one lock
-  std::uint64_t grants_max = 1'000'000;
-  Duration unused_max = Duration::max();
+// The mount is to write these bytes back, drop them from its cache, and then call released().
+struct LeavingRanges {
+  lock::LockName name;
+  std::vector<lock::Range> ranges;  // ascending; none if another shared grant has the same bytes
+  // This mount has written among these bytes, or has only read and loses all that it had.
+  bool was_used = false;
 };
+using RangeEffect = std::variant<lock::Request, lock::Release, lock::Keep, RangeAnswered,
+                                 RangeWanted, LeavingRanges>;
+using RangeEffects = std::vector<RangeEffect>;
 
 class RangeCore {
  public:
-  explicit RangeCore(RangeCoreOptions options) : options_(options) {}
+  virtual ~RangeCore() = default;
 
-  // Pins the range if one grant covers it, no revoke asks for it, and no pin conflicts.
-  std::optional<RangeUse> try_pin(lock::LockName name, lock::Range range, lock::Mode mode);
-  // Asks the server. Answered by an effect.
-  RangeUse ask(TimePoint now, lock::LockName name, lock::Range range, lock::Mode mode, bool is_try,
-               RangeEffects& out);
-  // Drops the pin, or withdraws the request.
-  void end(TimePoint now, const RangeUse& use, RangeEffects& out);
-  // Its pin becomes a shared one.
-  void weaken(const RangeUse& use, RangeEffects& out);
-
-  // Messages with a range, of the server that has the lock.
-  void grant(TimePoint now, const lock::Grant& grant, RangeEffects& out);
+  // Messages with a range, of the server that has the lock. grant() returns whether it was taken.
+  bool grant(TimePoint now, const lock::Grant& grant, RangeEffects& out);
   void refused(const lock::Refused& refused, RangeEffects& out);
   void revoke(const lock::Revoke& revoke, RangeEffects& out);
 
-  // Appends what is held, for a report.
-  void list(std::vector<lock::Hold>& holds) const;
   void ask_again(RangeEffects& out) const;
   void tick(TimePoint now, RangeEffects& out);
   TimePoint next_tick() const {
     return timers_.empty() ? TimePoint::max() : timers_.begin()->first;
   }
 
+  // These append what is held, for a report, and what is waited for.
+  void list(std::vector<lock::Hold>& holds) const;
+  void list(std::vector<stats::PendingLock>& pending) const;
   bool knows(lock::LockName name) const;
-  // For a pinned use: the fence number of its grant, and the strongest mode that it may keep.
-  std::uint64_t fence(const RangeUse& use) const;
-  lock::Mode may_keep(const RangeUse& use) const;
+  // The strongest mode in which any of these bytes is held, revoked or not.
+  lock::Mode held(lock::LockName name, lock::Range range) const;
   // Aborts if an invariant is broken; walks everything.
-  void check_invariants() const;
+  virtual void check_invariants() const;
 
- private:
+ protected:
   using Key = std::pair<lock::LockName, lock::Sequence>;
   using Span = lock::RangeModes::Span;
   // A request, and later its grant.
   struct Entry {
-    lock::RangeModes held;  // empty while it waits
-    lock::RangeModes may_keep{lock::all_bytes, lock::Mode::exclusive};
-    std::map<std::uint64_t, Span> pins;  // by number; while it waits, the requested pin
-    lock::Range last_pinned;
+    Span asked;
     bool is_try = false;
+    lock::Range last_used;  // at first, the bytes for which it was asked
+    TimePoint used_at{};
+    std::map<std::uint64_t, Span> pins;  // those that are tied to this grant, by number
+    std::vector<Span> early_revokes;     // They have overtaken the grant; with the mode to keep.
+    lock::RangeModes held, may_keep;     // empty while it waits
     std::uint64_t fence = 0;
-    TimePoint last_used{};
-    TimePoint due{};  // of the next retry, or the next check for lack of use
+    TimePoint due{};  // of the next retry, or of on_timer()
     Duration ask_again_after{};
 
     bool waits() const { return held.empty(); }
-    bool is_pinned_beyond(lock::Range range, lock::Mode keep) const;
   };
   using Entries = std::map<Key, Entry>;
   using Place = Entries::iterator;
 
-  static lock::Request request_of(const Key& key, const Entry& entry);
-  static lock::Range to_give_for(const Entry& entry, lock::Range wanted);
-  Place place_of(const RangeUse& use);
-  void obey(Place place, lock::Range wanted, lock::Mode keep, RangeEffects& out);
-  void release_unpinned(Place place, lock::Range changed, RangeEffects& out);
-  void give_back(Place place, RangeEffects& out);
+  // Sends the request of `entry`, and repeats it until a RangeAnswered follows.
+  RangeUse request(TimePoint now, lock::LockName name, Entry entry, RangeEffects& out);
+  // Lowers what is held to the mode of `span`, and tells the server.
+  static void release(Place place, Span span, RangeEffects& out);
+  // Releases the grant or withdraws the request, and erases the entry.
+  void release_all(Place place, RangeEffects& out);
   void erase(Place place);
   void schedule(Place place, TimePoint due);
-  TimePoint unused_at(TimePoint last_used) const;
-  void limit_spans(lock::LockName name, RangeEffects& out);
-  void limit_grants(RangeEffects& out);
+  // Calls `visit(place)` for each entry of the lock, oldest first. It may erase that entry.
+  void for_each_of(lock::LockName name, auto visit) {
+    Place next = entries_.lower_bound({name, lock::Sequence::none});
+    while (next != entries_.end() && next->first.first == name) visit(next++);
+  }
 
-  RangeCoreOptions options_;
   Entries entries_;
+
+ private:
+  // The holder's rules. on_grant() pins the first use, and obeys the early revokes. on_revoke() and
+  // on_timer() get only granted entries, and on_timer() schedules or erases its entry.
+  virtual void on_grant(TimePoint now, Place place, RangeEffects& out) = 0;
+  virtual void on_revoke(Place place, lock::Range wanted, lock::Mode keep, RangeEffects& out) = 0;
+  virtual void on_timer(TimePoint, Place place, RangeEffects&) {
+    schedule(place, TimePoint::max());
+  }
+  // Whether somebody's try for these bytes is to fail.
+  virtual bool is_in_use(const Entry& entry, lock::Range wanted, lock::Mode keep) const = 0;
+
+  static lock::Request request_of(const Key& key, const Entry& entry);
+
   std::set<std::pair<TimePoint, Key>> timers_;  // one for each entry
-  Key last_evicted_;
-  std::uint64_t last_sequence_ = 0, last_use_ = 0;
+  std::uint64_t last_sequence_ = 0;
 };
 
 }  // namespace plumeria::clerk
