@@ -275,9 +275,7 @@ Task<std::size_t> Clerk::prefetch(std::vector<LockName> names, Mode mode, Take t
   if (s.options.observer != nullptr && take == Take::always) {
     for (const LockName name : names) s.options.observer->asked(name, by);
   }
-  Task<std::size_t> fetching = s.locks.prefetch(std::move(names), mode, take);
-  const std::size_t granted = co_await fetching;
-  co_return granted;
+  co_return co_await s.locks.prefetch(std::move(names), mode, take);
 }
 
 void Clerk::end_prefetches() { state_->locks.end_prefetches(); }
@@ -327,25 +325,19 @@ Task<Status> Clerk::set_file_lock(FileLock lock, bool wait, std::uint64_t reques
   if (lock.start > lock.end) co_return fail(Errc::invalid, "file lock ends before it starts");
   if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
   CO_TRY_STATUS(check_mode(lock.mode));
-  Task<Status> setting = state_->file_locks.set(lock, wait, request);
-  Status status = co_await setting;
-  co_return status;
+  co_return co_await state_->file_locks.set(lock, wait, request);
 }
 
 void Clerk::cancel_file_lock(std::uint64_t request) { state_->file_locks.cancel(request); }
 
 Task<Result<FileLock>> Clerk::test_file_lock(FileLock lock) {
   if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
-  Task<Result<FileLock>> testing = state_->file_locks.test(lock);
-  Result<FileLock> found = co_await testing;
-  co_return found;
+  co_return co_await state_->file_locks.test(lock);
 }
 
 Task<Status> Clerk::drop_file_locks(std::uint64_t inode, bool is_flock, std::uint64_t owner) {
   if (state_->lease_client.is_over()) co_return fail(state_->lease_client.why_over());
-  Task<Status> dropping = state_->file_locks.drop(inode, is_flock, owner);
-  Status status = co_await dropping;
-  co_return status;
+  co_return co_await state_->file_locks.drop(inode, is_flock, owner);
 }
 
 // ---- Queries ----

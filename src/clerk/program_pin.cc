@@ -32,14 +32,12 @@ Task<Result<ProgramPin>> pin_for_program(Clerk& clerk, ProgramWish wish, bool is
   CO_TRY_STATUS(clerk.check_mode(wish.mode));
   if (wish.range) {
     auto asking = clerk.ranges().acquire(wish.name, *wish.range, wish.mode, is_try, request);
-    Result<RangePin> part = co_await asking;
-    if (!part) co_return fail(part.error());
-    co_return of_part(std::move(*part));
+    CO_TRY(RangePin part, co_await asking);
+    co_return of_part(std::move(part));
   }
   auto asking = clerk.acquire_until_cancelled(wish.name, wish.mode, is_try, request);
-  Result<Pin> whole = co_await asking;
-  if (!whole) co_return fail(whole.error());
-  co_return of_whole(clerk, std::move(*whole));
+  CO_TRY(Pin whole, co_await asking);
+  co_return of_whole(clerk, std::move(whole));
 }
 
 void weaken(Clerk& clerk, ProgramPin& pin) {

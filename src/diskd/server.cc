@@ -32,22 +32,44 @@ struct Answer {
   SharedBytes payload;
 };
 
-Answer error_answer(Error error) {
-  Answer answer;
-  answer.reply.error = std::move(error);
-  return answer;
+// How each kind of result goes into a reply; see the table in disk::wire::Reply.
+Answer answer_of(Error error) { return {{.error = std::move(error)}}; }
+Answer answer_of(Bytes data) { return {.payload = SharedBytes(std::move(data))}; }
+Answer answer_of(std::uint64_t number) { return {{.first = number}}; }
+Answer answer_of(disk::SnapshotId id) { return answer_of(raw(id)); }
+Answer answer_of(std::optional<disk::Extent> extent) {
+  return extent ? Answer{{.first = extent->offset, .second = extent->length}} : Answer();
+}
+Answer answer_of(disk::Usage usage) {
+  return {{.first = usage.total, .second = usage.available},
+          SharedBytes(disk::wire::encode_segment_max(usage.segment_max))};
+}
+Answer answer_of(disk::Register found) {
+  return {{.first = found.version}, SharedBytes(std::move(found.value))};
+}
+Answer answer_of(const std::vector<disk::Segment>& list) {
+  return answer_of(disk::wire::encode_segments(list));
+}
+Answer answer_of(const std::vector<disk::SegmentRange>& list) {
+  return answer_of(disk::wire::encode_ranges(list));
+}
+Answer answer_of(const std::vector<disk::Snapshot>& list) {
+  return answer_of(disk::wire::encode_snapshots(list));
+}
+Answer answer_of(const Status& status) { return status ? Answer() : answer_of(status.error()); }
+template <class T>
+Answer answer_of(Result<T> result) {
+  return result ? answer_of(*std::move(result)) : answer_of(std::move(result).error());
 }
 
-template <class T, class Fill>
-Answer answer_with(Result<T> result, Fill fill) {
-  if (!result) return error_answer(std::move(result).error());
-  Answer answer;
-  fill(answer, *std::move(result));
-  return answer;
+template <class T>
+Task<Answer> answer_to(Task<Result<T>> call) {
+  Result<T> result = co_await call;
+  co_return answer_of(std::move(result));
 }
 
-Answer answer_with(const Status& status) {
-  return status ? Answer() : error_answer(status.error());
+Task<Answer> refusal(Errc code, std::string what) {
+  return Task<Answer>::ready(answer_of(Error{code, std::move(what)}));
 }
 
 // Checks the preconditions of VirtualDisk, which a client must not be able to violate.
@@ -85,23 +107,6 @@ bool is_audited(Operation operation) {
   return operation == Operation::create_snapshot || operation == Operation::delete_snapshot;
 }
 
-void put_bytes(Answer& answer, Bytes&& data) { answer.payload = SharedBytes(std::move(data)); }
-void put_extent(Answer& answer, std::optional<disk::Extent> found) {
-  if (!found) return;
-  answer.reply.first = found->offset;
-  answer.reply.second = found->length;
-}
-void put_segments(Answer& answer, const std::vector<disk::Segment>& found) {
-  answer.payload = SharedBytes(disk::wire::encode_segments(found));
-}
-void put_ranges(Answer& answer, const std::vector<disk::SegmentRange>& found) {
-  answer.payload = SharedBytes(disk::wire::encode_ranges(found));
-}
-void put_register(Answer& answer, disk::Register&& found) {
-  answer.reply.first = found.version;
-  answer.payload = SharedBytes(std::move(found.value));
-}
-
 }  // namespace
 
 struct DiskServer::State {
@@ -131,8 +136,11 @@ struct DiskServer::State {
   Task<void> execute(PeerId from, Request request, SharedBytes payload);
   Task<Answer> perform_and_audit(Identity sender, Request request);
   Task<std::string> name_of(disk::SnapshotId id);
-  Task<Answer> perform(Request request, SharedBytes payload);
-  Task<Answer> perform_on_snapshot(Request request);
+  Task<Answer> perform(const Request& request, SharedBytes payload);
+  Task<Status> write_and_flush(const Request& request, SharedBytes payload);
+  Task<Status> flush(const Request& request) {
+    return request.flushed.empty() ? disk.flush() : disk.flush_segments(request.flushed);
+  }
   void send_answer(PeerId to, Bytes head, SharedBytes payload);
   void drop_idle();
   bool evict_sessions(const Identity& opener);
@@ -215,10 +223,7 @@ void DiskServer::State::receive(PeerId from, ByteView message) {
 // The request never reaches a session, so a retry is refused again.
 void DiskServer::State::refuse(PeerId from, const Request& request) {
   const Identity& sender = transport.identity(from);
-  Reply reply;
-  reply.session = request.session;
-  reply.number = request.number;
-  reply.error = sender.refusal(right_for(request).what);
+  const Reply reply{request.session, request.number, sender.refusal(right_for(request).what)};
   refusals.line(world.clock.now(), Severity::warning,
                 absl::StrCat("refused to ", sender.description, ": ", reply.error->what));
   send_answer(from, encode(reply), {});
@@ -256,11 +261,7 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
   client.peer = from;
   client.connected = true;
   client.last_used = world.clock.now();
-  disk::wire::Opened opened;
-  opened.nonce = message.nonce;
-  opened.session = SessionId{incarnation, found->first};
-  opened.resumed = resumed;
-  opened.position = position();
+  const disk::wire::Opened opened{message.nonce, {incarnation, found->first}, resumed, position()};
   transport.send(from, Channel::disk, encode(opened));
 }
 
@@ -299,7 +300,7 @@ Task<void> DiskServer::State::execute(PeerId from, Request request, SharedBytes 
   const Operation operation = request.operation;
   Task<Answer> performing = is_audited(operation)
                                 ? perform_and_audit(transport.identity(from), std::move(request))
-                                : perform(std::move(request), std::move(payload));
+                                : perform(request, std::move(payload));
   Answer answer = co_await performing;
   answer.reply.session = SessionId{incarnation, session};
   answer.reply.number = number;
@@ -331,7 +332,7 @@ Task<Answer> DiskServer::State::perform_and_audit(Identity sender, Request reque
     const std::string name = co_await name_of(request.snapshot);
     act = "snapshot delete " + name;
   }
-  Task<Answer> performing = perform(std::move(request), SharedBytes());
+  Task<Answer> performing = perform(request, SharedBytes());
   Answer answer = co_await performing;
   Status outcome;
   if (answer.reply.error) outcome = fail(*answer.reply.error);
@@ -348,151 +349,73 @@ Task<std::string> DiskServer::State::name_of(disk::SnapshotId id) {
   co_return absl::StrCat("#", raw(id));
 }
 
-Task<Answer> DiskServer::State::perform(Request request, SharedBytes payload) {
+// Requires: `request` outlives the task.
+Task<Answer> DiskServer::State::perform(const Request& request, SharedBytes payload) {
   if (options.snapshots_only && !looks_at_snapshots(request.operation)) {
-    co_return error_answer(Error{Errc::not_permitted, "only snapshots are shared here"});
+    return refusal(Errc::not_permitted, "only snapshots are shared here");
   }
-  if (request.operation >= Operation::create_snapshot) {
-    co_return co_await perform_on_snapshot(std::move(request));
-  }
+  const disk::Address at = request.address;
+  const std::uint64_t length = request.length;
+  const std::uint64_t listed_max = std::min(length, disk::wire::segments_listed_max);
+  const auto lease = request.lease;
   switch (request.operation) {
-    case Operation::read: {
-      Result<Bytes> bytes = co_await disk.read(request.address, request.length);
-      counters.bytes_read += request.length;
-      co_return answer_with(std::move(bytes), put_bytes);
-    }
-    case Operation::write: {
+    case Operation::read:
+      counters.bytes_read += length;
+      return answer_to(disk.read(at, length));
+    case Operation::write:
       counters.bytes_written += payload.size();
-      const Status written = co_await disk.write(request.address, std::move(payload), request.lease,
-                                                 request.durability);
-      co_return answer_with(written);
-    }
-    case Operation::discard: {
-      const Status done = co_await disk.discard(request.address, request.length, request.lease);
-      co_return answer_with(done);
-    }
-    case Operation::write_and_flush: {
+      return answer_to(disk.write(at, std::move(payload), lease, request.durability));
+    case Operation::write_and_flush:
       counters.bytes_written += payload.size();
-      const Status written = co_await disk.write(request.address, std::move(payload), request.lease,
-                                                 disk::Durability::retain);
-      if (!written) co_return answer_with(written);
-      [[fallthrough]];
-    }
-    case Operation::flush: {
-      Task<Status> flushing =
-          request.flushed.empty() ? disk.flush() : disk.flush_segments(std::move(request.flushed));
-      const Status done = co_await std::move(flushing);
-      co_return answer_with(done);
-    }
-    case Operation::preallocate: {
-      const Status done = co_await disk.preallocate(request.address, request.length, request.lease);
-      co_return answer_with(done);
-    }
-    case Operation::next_extent: {
-      Result<std::optional<disk::Extent>> extent =
-          co_await disk.next_extent(request.address.segment, request.address.offset);
-      co_return answer_with(std::move(extent), put_extent);
-    }
-    case Operation::allocated: {
-      Result<std::uint64_t> bytes = co_await disk.allocated(request.address.segment);
-      co_return answer_with(std::move(bytes), [](Answer& answer, std::uint64_t found) {
-        answer.reply.first = found;
-      });
-    }
-    case Operation::list_segments: {
-      const auto limit = std::min(request.length, disk::wire::segments_listed_max);
-      Result<std::vector<disk::Segment>> segments =
-          co_await disk.list_segments(request.address.segment, limit);
-      co_return answer_with(std::move(segments), put_segments);
-    }
-    case Operation::usage: {
-      Result<disk::Usage> usage = co_await disk.usage();
-      co_return answer_with(std::move(usage), [](Answer& answer, disk::Usage found) {
-        answer.reply.first = found.total;
-        answer.reply.second = found.available;
-        answer.payload = SharedBytes(disk::wire::encode_segment_max(found.segment_max));
-      });
-    }
-    case Operation::read_register: {
-      Result<disk::Register> content = co_await disk.read_register(request.name);
-      co_return answer_with(std::move(content), put_register);
-    }
-    case Operation::write_register: {
-      Bytes value = to_bytes(payload.view());
-      Result<std::uint64_t> version = co_await disk.write_register(request.name, request.length,
-                                                                   std::move(value), request.lease);
-      co_return answer_with(std::move(version), [](Answer& answer, std::uint64_t updated) {
-        answer.reply.first = updated;
-      });
-    }
+      return answer_to(write_and_flush(request, std::move(payload)));
+    case Operation::flush:
+      return answer_to(flush(request));
+    case Operation::discard:
+      return answer_to(disk.discard(at, length, lease));
+    case Operation::preallocate:
+      return answer_to(disk.preallocate(at, length, lease));
+    case Operation::next_extent:
+      return answer_to(disk.next_extent(at.segment, at.offset));
+    case Operation::allocated:
+      return answer_to(disk.allocated(at.segment));
+    case Operation::list_segments:
+      return answer_to(disk.list_segments(at.segment, listed_max));
+    case Operation::usage:
+      return answer_to(disk.usage());
+    case Operation::read_register:
+      return answer_to(disk.read_register(request.name));
+    case Operation::write_register:
+      return answer_to(disk.write_register(request.name, length, to_bytes(payload.view()), lease));
+    case Operation::create_snapshot:
+      return answer_to(disk.create_snapshot(request.name, static_cast<WallTime>(length), lease));
+    case Operation::delete_snapshot:
+      return answer_to(disk.delete_snapshot(request.snapshot, lease));
+    case Operation::list_snapshots:
+      return answer_to(disk.list_snapshots());
+    case Operation::read_snapshot:
+      counters.bytes_read += length;
+      return answer_to(disk.read_snapshot(request.snapshot, at, length));
+    case Operation::next_snapshot_extent:
+      return answer_to(disk.next_snapshot_extent(request.snapshot, at.segment, at.offset));
+    case Operation::list_snapshot_segments:
+      return answer_to(disk.list_snapshot_segments(request.snapshot, at.segment, listed_max));
+    case Operation::list_changes:
+      return answer_to(disk.list_changes(request.snapshot, request.newer, at, length));
+    case Operation::read_snapshot_register:
+      return answer_to(disk.read_snapshot_register(request.snapshot, request.name));
     case Operation::admit:
-    case Operation::fence: {
-      if (!options.allow_lease_control) {
-        co_return error_answer(Error{Errc::not_permitted, "this server's leases"});
-      }
-      Task<Status> change = request.operation == Operation::admit ? disk.admit(request.lease)
-                                                                  : disk.fence(request.lease);
-      const Status done = co_await change;
-      co_return answer_with(done);
-    }
-    default:
-      break;
+    case Operation::fence:
+      if (!options.allow_lease_control) return refusal(Errc::not_permitted, "this server's leases");
+      return answer_to(request.operation == Operation::admit ? disk.admit(lease)
+                                                             : disk.fence(lease));
   }
-  co_return error_answer(Error{Errc::invalid, {}});
+  return refusal(Errc::invalid, {});
 }
 
-Task<Answer> DiskServer::State::perform_on_snapshot(Request request) {
-  switch (request.operation) {
-    case Operation::create_snapshot: {
-      const WallTime created{static_cast<std::int64_t>(request.length)};
-      Result<disk::SnapshotId> made =
-          co_await disk.create_snapshot(std::move(request.name), created, request.lease);
-      co_return answer_with(std::move(made), [](Answer& answer, disk::SnapshotId id) {
-        answer.reply.first = raw(id);
-      });
-    }
-    case Operation::delete_snapshot: {
-      const Status done = co_await disk.delete_snapshot(request.snapshot, request.lease);
-      co_return answer_with(done);
-    }
-    case Operation::list_snapshots: {
-      Result<std::vector<disk::Snapshot>> all = co_await disk.list_snapshots();
-      co_return answer_with(std::move(all),
-                            [](Answer& answer, const std::vector<disk::Snapshot>& found) {
-                              answer.payload = SharedBytes(disk::wire::encode_snapshots(found));
-                            });
-    }
-    case Operation::read_snapshot: {
-      Result<Bytes> bytes =
-          co_await disk.read_snapshot(request.snapshot, request.address, request.length);
-      counters.bytes_read += request.length;
-      co_return answer_with(std::move(bytes), put_bytes);
-    }
-    case Operation::next_snapshot_extent: {
-      Result<std::optional<disk::Extent>> extent = co_await disk.next_snapshot_extent(
-          request.snapshot, request.address.segment, request.address.offset);
-      co_return answer_with(std::move(extent), put_extent);
-    }
-    case Operation::list_snapshot_segments: {
-      const auto limit = std::min(request.length, disk::wire::segments_listed_max);
-      Result<std::vector<disk::Segment>> segments =
-          co_await disk.list_snapshot_segments(request.snapshot, request.address.segment, limit);
-      co_return answer_with(std::move(segments), put_segments);
-    }
-    case Operation::list_changes: {
-      Result<std::vector<disk::SegmentRange>> ranges = co_await disk.list_changes(
-          request.snapshot, request.newer, request.address, request.length);
-      co_return answer_with(std::move(ranges), put_ranges);
-    }
-    case Operation::read_snapshot_register: {
-      Result<disk::Register> content =
-          co_await disk.read_snapshot_register(request.snapshot, std::move(request.name));
-      co_return answer_with(std::move(content), put_register);
-    }
-    default:
-      break;
-  }
-  co_return error_answer(Error{Errc::invalid, {}});
+Task<Status> DiskServer::State::write_and_flush(const Request& request, SharedBytes payload) {
+  CO_TRY_STATUS(co_await disk.write(request.address, std::move(payload), request.lease,
+                                    disk::Durability::retain));
+  co_return co_await flush(request);
 }
 
 void DiskServer::State::disconnected(PeerId peer) {

@@ -117,7 +117,7 @@ Task<Status> Candidate::State::run() {
       (void)co_await membership->member().leave();
     }
     membership.reset();
-    if (!has_won) co_return fail(has_won.error());
+    CO_TRY_STATUS(has_won);
     if (!*has_won) co_return Status{};
     const Status ended = co_await coordinate();
     if (options.is_provisional || is_stopping) co_return ended;

@@ -29,9 +29,8 @@ Task<FileLockCalls::Answer> FileLockCalls::call(lock::FileLockKind kind, FileLoc
 Task<Status> FileLockCalls::set(FileLock lock, bool wait, std::uint64_t request) {
   if (lock.mode == lock::Mode::none && client_.nothing_to_drop(lock)) co_return Status{};
   Task<Answer> calling = call(lock::FileLockKind::set, lock, wait, request);
-  Answer answer = co_await calling;
-  if (!answer) co_return fail(std::move(answer).error());
-  switch (answer->result) {
+  CO_TRY(const lock::FileLockAnswer answer, co_await calling);
+  switch (answer.result) {
     case lock::FileLockResult::ok:
       break;
     case lock::FileLockResult::again:
@@ -53,9 +52,8 @@ void FileLockCalls::cancel(std::uint64_t request) {
 
 Task<Result<FileLock>> FileLockCalls::test(FileLock lock) {
   Task<Answer> calling = call(lock::FileLockKind::test, lock, false, 0);
-  Answer answer = co_await calling;
-  if (!answer) co_return fail(std::move(answer).error());
-  co_return answer->lock;
+  CO_TRY(const lock::FileLockAnswer answer, co_await calling);
+  co_return answer.lock;
 }
 
 Task<Status> FileLockCalls::drop(std::uint64_t inode, bool is_flock, std::uint64_t owner) {
@@ -65,8 +63,7 @@ Task<Status> FileLockCalls::drop(std::uint64_t inode, bool is_flock, std::uint64
   lock.owner = owner;
   if (client_.nothing_to_drop(lock)) co_return Status{};
   Task<Answer> calling = call(lock::FileLockKind::drop, lock, false, 0);
-  Answer answer = co_await calling;
-  if (!answer) co_return fail(std::move(answer).error());
+  CO_TRY_STATUS(co_await calling);
   co_return Status{};
 }
 

@@ -202,13 +202,11 @@ Task<Status> Term::write(Batch& batch) {
     }
     if (written.error().code != Errc::mismatch) co_return fail(written.error());
     // The register was changed by our own write, whose acknowledgement was lost, or by a successor.
-    Task<Result<View>> reading = read();
-    Result<View> found = co_await reading;
-    if (!found) co_return fail(found.error());
-    if (!is_ours(*found)) {
+    CO_TRY(View found, co_await read());
+    if (!is_ours(found)) {
       depose();
     } else {
-      view_ = std::move(*found);
+      view_ = std::move(found);
     }
   }
 }
