@@ -63,7 +63,7 @@ endforeach()
 add_mount_test(NAME e2e.coherence.data SCRIPT coherence/data_test.py ALONE VARIANTS asan tsan
   LABELS e2e)
 add_program_test(NAME e2e.memory TIER long ALONE LABELS e2e TIMEOUT 3600 BUILDS plumeria
-  COMMAND python3 ${CMAKE_SOURCE_DIR}/bench/memory.py $<TARGET_FILE:plumeria>)
+  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/memory.py $<TARGET_FILE:plumeria>)
 
 if(PLUMERIA_HAS_RADOS)
   add_subdirectory(pool)

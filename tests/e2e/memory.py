@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the memory of a mount's daemon while it creates many files.
 
-    bench/memory.py [PROGRAM [FILES [BYTES]]]      defaults: the release build, a million, 0
+    tests/e2e/memory.py [PROGRAM [FILES [BYTES]]]  defaults: the release build, a million, 0
 
 Makes an embedded mount of a new store in a temporary directory, which needs root, and creates the
 files in directories of a thousand. Prints the resident memory (MiB) of the daemon, which includes
@@ -16,7 +16,7 @@ import time
 
 CACHE = 64  # MiB
 BEYOND_CACHE_MAX = 150_000_000 >> 20  # MiB
-PROGRAM = pathlib.Path(__file__).parent.parent / "build/release/plumeria"
+PROGRAM = pathlib.Path(__file__).resolve().parents[2] / "build/release/plumeria"
 
 
 def resident(process):
