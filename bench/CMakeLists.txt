@@ -1,7 +1,14 @@
-add_executable(plumeria-ceiling ceiling.cc)
-target_link_libraries(plumeria-ceiling PRIVATE fuse)
+# bench/run is not built. These tests keep it working, and the document true to its results.
+add_program_test(NAME bench.report LABELS lint
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/report_test.py)
 
 if(PLUMERIA_HAS_RADOS)
-  add_mount_test(NAME bench.figures SCRIPT figures_test.py TIER full LABELS e2e
-    ENVIRONMENT PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale> BUILDS plumeria-scale)
+  set(run_test LABELS e2e TIMEOUT 3600 BUILDS plumeria plumeria-scale
+    COMMAND ${CMAKE_COMMAND} -E env PLUMERIA=$<TARGET_FILE:plumeria>
+      PLUMERIA_SCALE=$<TARGET_FILE:plumeria-scale>
+      python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/run_test.py)
+  add_program_test(NAME bench.run TIER full ${run_test} Run)
+  if(CMAKE_LIBRARY_ARCHITECTURE STREQUAL x86_64-linux-gnu)
+    add_program_test(NAME bench.peers TIER long ${run_test} Peers)
+  endif()
 endif()

@@ -1,5 +1,5 @@
 // plumeria-scale: runs one workload on many simulated mounts, in virtual time, and prints its
-// figures as lines of JSON (docs/benchmarks.md, "The simulator's model").
+// figures as lines of JSON (docs/design/scaling.md, "The simulator's model").
 //
 //   --workload andrew|read|write|readers|writers|idle|recovery|failover
 //   --mounts N            default: 1; the workload readers has one more, which writes

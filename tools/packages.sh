@@ -1,5 +1,5 @@
-# Sourced by ./run, ./test and tools/deb: the Debian packages that the project needs, and how to
-# get them.
+# Sourced by ./run, ./test, bench/run and tools/deb: the Debian packages that the project needs, and
+# how to get them.
 
 packages_build="g++ ccache cmake ninja-build pkg-config git ca-certificates libabsl-dev libasio-dev
   libbenchmark-dev libcli11-dev libexpected-dev libgmock-dev libgtest-dev libradospp-dev
@@ -20,6 +20,9 @@ packages_full+=" avahi-daemon dbus-daemon libnfs13 nfs-ganesha nfs-ganesha-vfs"
 packages_full+=" chromium chromium-driver fonts-dejavu-core prometheus"
 # The switch of tests/partitions.
 packages_full+=" nftables"
+# For bench/run: its workloads and virtual machine, and the file systems that it compares with.
+packages_bench="cpio e2fsprogs git iproute2 make postgresql-15 qemu-system-x86"
+packages_peers="ceph-fuse ceph-mds netbase nfs-kernel-server"
 packages_package="dpkg-dev file"
 
 # So that ccache knows a file again in another clone.
@@ -38,7 +41,7 @@ as_root() {
   fi
 }
 
-# install_packages [build] [test] [ceph] [full] [package]: installs only what is missing.
+# install_packages [build] [test] [ceph] [full] [bench] [peers] [package]: installs what is missing.
 install_packages() {
   local list names package missing is_updated=""
   for list; do
@@ -52,7 +55,7 @@ install_packages() {
     echo "== install ${missing[*]}"
     [ -n "$is_updated" ] || as_root env DEBIAN_FRONTEND=noninteractive apt-get update -qq
     is_updated=yes
-    if [ "$list" = ceph ] || [ "$list" = full ]; then
+    if [[ $list =~ ^(ceph|full|bench|peers)$ ]]; then
       as_root tools/install_without_services "${missing[@]}"
     else
       as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \

@@ -1,21 +1,14 @@
 #!/bin/bash
-# The Ceph cluster under the peers plumeria-rados and cephfs-pool: two OSDs on BlueStore, with two
-# copies of each object. It is no file system, and prints its directory instead of mount points.
-# While it runs, those peers share it; otherwise each starts and stops one of its own.
-. "$BENCH_LIB/lib.sh"
-scripts=$here/../../tests/ceph
-case $verb in
-  start)
-    BENCH_SIZE=${BENCH_SIZE:-32G} backing
-    "$scripts/start" "$K/ceph" --osds 2 --bluestore --osd-gib 12 >&2 || bail "tests/ceph/start"
-    echo "$K/ceph"
-    ;;
-  mounts) echo "$K/ceph" ;;
-  remount) ;;
-  stop)
-    "$scripts/stop" "$K/ceph"
-    unback
-    finish
-    ;;
-  versions) ceph --version ;;
-esac
+# The cluster under the file systems on Ceph, in STATE/disk/cluster: two OSDs on BlueStore, with two
+# copies of each object. It has no clients.
+. "$(dirname "$0")/peer.bash"
+clients=0
+
+serve() {
+  mount_disk
+  "$here/../../tests/ceph/start" "$state/disk/cluster" --osds 2 --bluestore --osd-gib 28
+}
+
+stop_servers() { "$here/../../tests/ceph/stop" "$state/disk/cluster"; }
+
+main

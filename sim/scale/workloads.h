@@ -1,4 +1,4 @@
-// The workloads of plumeria-scale. docs/benchmarks.md, "The simulator's model", says what each
+// The workloads of plumeria-scale. docs/design/scaling.md, "The simulator's model", says what each
 // does. They follow figures 5 to 9 of the Frangipani paper, and add what the coordinator has to do.
 //
 // Each builds a cluster of its own, and returns its figures. Equal experiments give equal figures,

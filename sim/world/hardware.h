@@ -1,6 +1,6 @@
-// A model of networks, disks and CPUs, for simulations that measure speed (docs/benchmarks.md, "The
-// simulator's model"). Without one, the simulated network, disk and pool take random times, which
-// finds races but says nothing about speed.
+// A model of networks, disks and CPUs, for simulations that measure speed (docs/design/scaling.md,
+// "The simulator's model"). Without one, the simulated network, disk and pool take random times,
+// which finds races but says nothing about speed.
 //
 // Each direction of a machine's link, and each disk, is a queue that serves one request at a time.
 // A fixed latency follows, during which the next request is served already. The switch between the

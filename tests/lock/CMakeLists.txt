@@ -1,4 +1,4 @@
-# The figures of docs/benchmarks.md. The test only shows that the small cases still run.
+# Measurements of the lock service. The test only shows that the small cases still run.
 find_package(benchmark REQUIRED)
 add_executable(lock_benchmark revocation_benchmark.cc service_benchmark.cc)
 target_link_libraries(lock_benchmark PRIVATE clerk lockd os store benchmark::benchmark)

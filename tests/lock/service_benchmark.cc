@@ -1,6 +1,5 @@
-// The lock service in real time (docs/benchmarks.md, "Locks of programs"): the product's lock
-// server and clerks, each clerk with a TCP connection of its own on loopback, the view in a real
-// store.
+// The lock service in real time: the product's lock server and clerks, each clerk with a TCP
+// connection of its own on loopback, the view in a real store.
 //
 // All of them share one thread, so a time is the sum of everybody's work.
 #include <benchmark/benchmark.h>

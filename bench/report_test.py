@@ -1,0 +1,58 @@
+#!/usr/bin/env python3
+"""The document and the plot show what bench/results has, and the tables say what was measured."""
+import re
+import unittest
+import xml.etree.ElementTree
+
+import report
+import results
+from results import FAILED, Figure, Origin, Results
+from suites import SUITES
+
+
+class Document(unittest.TestCase):
+    everything = results.load(report.RESULTS)
+
+    def test_it_agrees_with_the_results(self):
+        for path, text in report.files(self.everything).items():
+            self.assertEqual(path.read_text(encoding="utf-8"), text, "run bench/run --draw")
+        xml.etree.ElementTree.parse(report.PLOT)
+
+    def test_it_shows_every_suite_at_one_commit(self):
+        self.assertCountEqual(report.GENERATED.findall(report.DOCUMENT.read_text(encoding="utf-8")),
+                              [*SUITES, "origin", "before"])
+        self.assertCountEqual(self.everything, SUITES)
+        self.assertEqual(len(report.commits(self.everything)), 1)
+
+    def test_no_figure_is_written_by_hand(self):
+        prose = report.GENERATED.sub("", report.DOCUMENT.read_text(encoding="utf-8"))
+        self.assertEqual(re.findall(r"\d\s*(?:×|%|(?:times|[mµu]?s|MB/s|a second)\b)", prose), [])
+
+
+def table(*figures):
+    return report.table("share", Results(Origin("c", "m", "full", 3, 1),
+                                         [Figure(*fields) for fields in figures]))
+
+
+class Tables(unittest.TestCase):
+    def test_a_cell_is_the_median(self):
+        self.assertIn("|x|ms|2|", table(*(("pool", "x", value, "ms") for value in (9, 1, 2))))
+
+    def test_a_ratio_above_one_means_faster(self):
+        for unit, ratio in (("ms", "4"), ("1/s", "0.25")):
+            self.assertIn(f"|2|8|{ratio} ×|",
+                          table(("pool", "x", 2, unit), ("cephfs", "x", 8, unit)))
+
+    def test_one_wrong_round_hides_the_speed(self):
+        self.assertIn("|2|wrong|-|", table(("served", "x", 2, "ms"), ("nfs", "x", 1, "ms"),
+                                           ("nfs", "x", 1, "ms", 1)))
+
+    def test_a_failure_is_named(self):
+        self.assertIn("Failed on pool: git.", table(("pool", "git", 1, FAILED)))
+
+    def test_ceph_fuse_comes_with_a_warning(self):
+        self.assertIn("the kernel's client", table(("ceph-fuse", "x", 1, "ms")))
+
+
+if __name__ == "__main__":
+    unittest.main()
