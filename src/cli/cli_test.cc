@@ -7,10 +7,10 @@
 #include <fstream>
 #include <thread>
 
-#include "cli/admin/admin.h"
+#include "access/runtime.h"
+#include "admin/server.h"
 #include "cli/command.h"
 #include "cli/output/status_report.h"
-#include "cli/runtime.h"
 #include "lock/view.h"
 
 namespace plumeria::cli {

@@ -1,7 +1,7 @@
 #include "cli/lock_source.h"
 
-#include "cli/pool/pool_source.h"
-#include "cli/security.h"
+#include "access/identity.h"
+#include "access/pool/pool_link.h"
 
 namespace plumeria::cli {
 namespace {

@@ -8,8 +8,8 @@
 #include <memory>
 #include <vector>
 
-#include "cli/admin/contact.h"
-#include "cli/runtime.h"
+#include "access/runtime.h"
+#include "access/served/contact.h"
 #include "net/transport.h"
 
 namespace plumeria::cli {

@@ -6,8 +6,8 @@
 #include <string_view>
 #include <vector>
 
+#include "access/identity.h"
 #include "cli/command.h"
-#include "cli/security.h"
 #include "os/process/signals.h"
 #include "os/process/this_process.h"
 #include "store/rados/rados_store.h"

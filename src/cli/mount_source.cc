@@ -5,10 +5,10 @@
 #include <optional>
 #include <utility>
 
+#include "access/pool/pool_link.h"
 #include "base/coro/async.h"
 #include "base/log/log.h"
 #include "cli/output/status_report.h"
-#include "cli/pool/pool_source.h"
 #include "cli/store.h"
 #include "cli/store_reader.h"
 #include "disk/remote_disk.h"

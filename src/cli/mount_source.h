@@ -11,10 +11,10 @@
 #include <optional>
 #include <string>
 
+#include "access/pool/candidate_starter.h"
+#include "access/runtime.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/lock_source.h"
-#include "cli/pool/candidate_starter.h"
-#include "cli/runtime.h"
 #include "disk/disk.h"
 #include "lock/store_history.h"
 #include "os/net/asio_transport.h"

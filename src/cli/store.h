@@ -5,7 +5,7 @@
 #include <memory>
 #include <string>
 
-#include "cli/runtime.h"
+#include "access/runtime.h"
 #include "format/superblock.h"
 #include "store/directory/directory_store.h"
 

@@ -2,10 +2,10 @@
 
 #include <utility>
 
+#include "access/identity.h"
+#include "access/pool/ceph_access.h"
+#include "access/pool/pool_link.h"
 #include "cli/output/status_report.h"
-#include "cli/pool/ceph_access.h"
-#include "cli/pool/pool_source.h"
-#include "cli/security.h"
 #include "cli/store.h"
 #include "disk/remote_disk.h"
 

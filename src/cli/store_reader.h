@@ -10,9 +10,9 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
-#include "cli/admin/contact.h"
+#include "access/runtime.h"
+#include "access/served/contact.h"
 #include "cli/admin/snapshot_place.h"
-#include "cli/runtime.h"
 #include "disk/disk.h"
 #include "lock/store_history.h"
 

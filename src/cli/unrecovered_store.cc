@@ -1,6 +1,6 @@
 #include "cli/unrecovered_store.h"
 
-#include "cli/runtime.h"
+#include "access/runtime.h"
 #include "cli/store.h"
 #include "fsck/scan/superblocks.h"
 #include "net/loopback.h"

@@ -2,7 +2,7 @@
 // dashboard show. These are plain values and pure functions.
 //
 // Each mount keeps its own figures and reports them to whichever process is the coordinator, so
-// they go on when that changes. cli/observe/cluster_watcher.h fetches a view.
+// they go on when that changes. observe/cluster_watcher.h fetches a view.
 #pragma once
 
 #include <array>

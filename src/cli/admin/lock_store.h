@@ -4,8 +4,8 @@
 #include <CLI/CLI.hpp>
 #include <string>
 
+#include "access/runtime.h"
 #include "base/result.h"
-#include "cli/runtime.h"
 
 namespace plumeria::cli {
 

@@ -7,12 +7,12 @@
 #include <charconv>
 #include <optional>
 
+#include "access/identity.h"
+#include "access/pool/ceph_access.h"
+#include "access/pool/pool_trust.h"
 #include "base/number.h"
 #include "cli/admin/snapshot_place.h"
 #include "cli/output/snapshot_report.h"
-#include "cli/pool/ceph_access.h"
-#include "cli/pool/pool_trust.h"
-#include "cli/security.h"
 #include "cli/unrecovered_store.h"
 #include "os/file/host_file.h"
 #include "os/net/certificates.h"

@@ -4,9 +4,9 @@
 #include <nlohmann/json.hpp>
 #include <string>
 
+#include "admin/server.h"
 #include "base/result.h"
 #include "base/rights.h"
-#include "cli/admin/admin.h"
 #include "lockd/server.h"
 
 namespace plumeria::cli {

@@ -2,9 +2,9 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "cli/admin/admin.h"
-#include "cli/pool/ceph_access.h"
-#include "cli/security.h"
+#include "access/identity.h"
+#include "access/pool/ceph_access.h"
+#include "admin/server.h"
 #include "fuse/connection/mount_table.h"
 #include "os/net/local_sockets.h"
 

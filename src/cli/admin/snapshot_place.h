@@ -4,8 +4,8 @@
 
 #include <string>
 
+#include "access/runtime.h"
 #include "base/result.h"
-#include "cli/runtime.h"
 
 namespace plumeria::cli {
 
@@ -25,8 +25,8 @@ struct SnapshotPlace {
 };
 
 // Errc::invalid for a mounted snapshot, or a directory within a mount. For the mount of a pool,
-// this process adopts the mount's way to the cluster (cli/pool/ceph_access.h), and for the mount of
-// a server its certificate (cli/security.h).
+// this process adopts the mount's way to the cluster (access/pool/ceph_access.h), and for the mount of
+// a server its certificate (access/identity.h).
 Result<SnapshotPlace> find_snapshot_place(const std::string& text);
 
 }  // namespace plumeria::cli

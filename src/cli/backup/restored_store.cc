@@ -6,7 +6,7 @@
 
 #include <utility>
 
-#include "cli/pool/ceph_access.h"
+#include "access/pool/ceph_access.h"
 #include "cli/store.h"
 #include "os/process/this_process.h"
 

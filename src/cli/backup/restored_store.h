@@ -10,9 +10,9 @@
 #include <optional>
 #include <string>
 
+#include "access/pool/open_pool.h"
+#include "access/runtime.h"
 #include "backup/restore.h"
-#include "cli/pool/pool_store.h"
-#include "cli/runtime.h"
 
 namespace plumeria::cli {
 

@@ -1,5 +1,5 @@
 # Apart from `cli`, because nothing else needs prometheus-cpp.
 pkg_check_modules(PROMETHEUS REQUIRED IMPORTED_TARGET prometheus-cpp-core)
-add_layer(metrics SOURCES daemon_metrics.cc metric_families.cc metrics_endpoint.cc
+add_layer(metrics SOURCES ../../observe/metrics/daemon_metrics.cc ../../observe/metrics/metric_families.cc ../../daemon/shell/http/metrics_endpoint.cc
   LINKS base disk http lockd mount os serve stats absl::strings PkgConfig::PROMETHEUS)
-add_unit_tests(metrics SOURCES daemon_metrics_test.cc)
+add_unit_tests(metrics SOURCES ../../observe/metrics/daemon_metrics_test.cc)

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "cli/admin/admin.h"
-#include "cli/observe/stats_json.h"
+#include "admin/server.h"
+#include "admin/stats_json.h"
 #include "cli/output/chain_report.h"
 #include "cli/output/status_report.h"
 #include "fuse/connection/kernel_locks.h"

@@ -6,8 +6,8 @@
 
 #include <string>
 
+#include "access/local/path_walk.h"
 #include "cli/command.h"
-#include "cli/observe/path_walk.h"
 
 namespace plumeria::cli {
 

@@ -7,7 +7,7 @@
 #include <set>
 #include <vector>
 
-#include "cli/observe/stats_json.h"
+#include "admin/stats_json.h"
 #include "cli/output/visible.h"
 
 namespace plumeria::cli {

@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "cli/runtime.h"
+#include "access/runtime.h"
 #include "cli/store.h"
 #include "format/log_record.h"
 #include "fsck/scan/superblocks.h"

@@ -9,7 +9,7 @@
 #include <utility>
 #include <vector>
 
-#include "cli/observe/stats_json.h"
+#include "admin/stats_json.h"
 #include "cli/output/visible.h"
 
 namespace plumeria::cli {

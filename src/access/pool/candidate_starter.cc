@@ -1,0 +1,67 @@
+#include "access/pool/candidate_starter.h"
+
+#include <absl/strings/str_cat.h>
+
+#include <utility>
+
+#include "access/pool/ceph_access.h"
+#include "base/log/log.h"
+
+namespace plumeria::cli {
+
+std::vector<std::string> candidate_arguments(const std::string& url, const StarterOptions& options,
+                                             const serve::Vacancy& vacancy) {
+  std::vector<std::string> arguments = {"lockd", url, "--provisional", "--log=" + options.log};
+  if (!options.listen.empty()) arguments.push_back("--listen=" + options.listen);
+  if (vacancy.stalled_version) {
+    arguments.push_back(absl::StrCat("--stalled-version=", *vacancy.stalled_version));
+  }
+  if (vacancy.challenged_term) {
+    arguments.push_back(absl::StrCat("--challenged-term=", *vacancy.challenged_term));
+  }
+  arguments.emplace_back("--inherit-access");
+  for (std::string& argument : ceph_arguments()) arguments.push_back(std::move(argument));
+  return arguments;
+}
+
+CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url,
+                                   StarterOptions options)
+    : executor_(executor), url_(std::move(url)), options_(std::move(options)) {}
+
+void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectStore& store) {
+  if (!options_.starts_candidates) return;
+  const bool is_same = vacancy.stalled_version == latest_vacancy_.stalled_version &&
+                       vacancy.challenged_term == latest_vacancy_.challenged_term;
+  if (is_same && !candidates_.empty()) {
+    const os::DetachedProcess& latest = *candidates_.back();
+    if (!latest.has_ended() && !latest.is_stopped()) return;
+  }
+  std::erase_if(candidates_, [](const auto& candidate) { return candidate->has_ended(); });
+  const auto ended = [this](int exit_code) {
+    if (exit_code == 0) return;
+    log_warning(absl::StrCat("a provisional coordinator of ", url_, " has ended with status ",
+                             exit_code, "; its log is ", options_.log));
+  };
+  auto candidate = stores::hand_down_access(store).and_then([&](os::FileDescriptor access) {
+    return os::DetachedProcess::start(executor_, candidate_arguments(url_, options_, vacancy),
+                                      std::move(access), ended);
+  });
+  if (!candidate) {
+    return log_error(absl::StrCat(url_, " has no coordinator: ", candidate.error().message()));
+  }
+  const char* const why =
+      vacancy.challenged_term ? " may need another coordinator" : " has no coordinator";
+  log_info(absl::StrCat(url_, why, "; process ", (*candidate)->pid(), " stands for election"));
+  candidates_.push_back(*std::move(candidate));
+  latest_vacancy_ = vacancy;
+}
+
+std::vector<pid_t> CandidateStarter::running() const {
+  std::vector<pid_t> pids;
+  for (const auto& candidate : candidates_) {
+    if (!candidate->has_ended()) pids.push_back(candidate->pid());
+  }
+  return pids;
+}
+
+}  // namespace plumeria::cli

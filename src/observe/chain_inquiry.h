@@ -1,0 +1,32 @@
+// Follows the chain of waits from one lock, by asking the lock servers and, through the
+// coordinator, the mounts.
+//
+// Bounds     It takes no lock. It waits for no mount longer than the coordinator does, and stops
+//            following the chain after a few locks or seconds.
+// Threads    The executor's.
+// Errors     They end the chain, and are in its member `trouble`.
+#pragma once
+
+#include <functional>
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "base/coro/task.h"
+#include "base/result.h"
+#include "base/world.h"
+#include "stats/wait_chain.h"
+
+namespace plumeria::cli {
+
+struct ChainInquiry {
+  // Puts a question of observe/lock_server_answers.h. An empty address means the coordinator.
+  std::function<Task<Result<nlohmann::json>>(std::string address, nlohmann::json question)> ask;
+  lock::LockName first;
+  std::string path;               // of `first`
+  lock::LeaseNumber own_lease{};  // Its waiting calls are listed even if it is no party.
+  bool refresh = false;           // The mounts report anew, instead of up to a second ago.
+};
+
+Task<stats::WaitChain> follow_chain(const Clock& clock, ChainInquiry inquiry);
+
+}  // namespace plumeria::cli
