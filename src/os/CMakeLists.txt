@@ -18,10 +18,10 @@ add_unit_tests(os
   SOURCES loop/nested_executor_test.cc loop/real_world_test.cc loop/spin_policy_test.cc
     net/asio_transport_test.cc net/pending_connections_test.cc net/tls_test.cc
     process/daemon_test.cc
-  LINKS daemon)
+  LINKS daemonize)
 # Apart from `os`, because nothing else needs spdlog.
 find_package(spdlog REQUIRED)
-add_layer(daemon SOURCES process/daemon.cc LINKS base os absl::strings spdlog::spdlog)
+add_layer(daemonize SOURCES process/daemon.cc LINKS base os absl::strings spdlog::spdlog)
 # Apart from `os`, so that libplumeria-lock does not need Avahi and D-Bus.
 pkg_check_modules(AVAHI REQUIRED IMPORTED_TARGET avahi-client)
 add_layer(dns_sd SOURCES net/dns_sd.cc LINKS base os absl::strings PkgConfig::AVAHI)

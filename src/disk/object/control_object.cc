@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "base/checksum.h"
-#include "disk/object/object_disk.h"
 #include "disk/object/object_id.h"
 
 namespace plumeria::disk::object {
@@ -125,8 +124,7 @@ Status ControlObject::check_label() const {
   const auto identity = reader.get<std::uint64_t>();
   if (!reader.finished() || its_object_size != object_size) return damaged(label_key);
   if (identity == removed_identity) {
-    return fail(Errc::not_a_store,
-                absl::StrCat(name_, partly_removed_mark, " (remove it again to finish that)"));
+    return fail(Errc::not_a_store, name_ + " is partly removed (remove it again to finish that)");
   }
   return {};
 }

@@ -209,6 +209,11 @@ Task<Result<std::unique_ptr<ObjectDisk>>> ObjectDisk::open(World world,
   co_return std::make_unique<object::OpenDisk>(world, std::move(store), std::move(control));
 }
 
+Task<bool> ObjectDisk::is_partly_removed(ObjectStore& store, std::string name) {
+  const auto control = co_await object::ControlObject::open_for_removal(store, std::move(name));
+  co_return control.has_value();
+}
+
 Task<Status> ObjectDisk::finish_removal(World world, ObjectStore& store, std::string name) {
   return object::remove_store(world, store, std::move(name));
 }

@@ -20,9 +20,6 @@
 
 namespace plumeria::disk {
 
-// In the message of the Errc::not_a_store that open() returns after begin_removal().
-constexpr const char* partly_removed_mark = " is partly removed";
-
 class ObjectDisk : public VirtualDisk, public FlushesWrites {
  public:
   // Makes an empty disk in the namespace, and opens it. `name` is what messages call the store.
@@ -42,6 +39,8 @@ class ObjectDisk : public VirtualDisk, public FlushesWrites {
   // repeated if it was interrupted. Nothing is removed if the namespace holds a store that can be
   // opened (Errc::in_use), or no store (Errc::not_a_store).
   static Task<Status> finish_removal(World world, ObjectStore& store, std::string name);
+  // Whether finish_removal() has work left. Requires: open() has failed with Errc::not_a_store.
+  static Task<bool> is_partly_removed(ObjectStore& store, std::string name);
 
   // Unbinds all leases, and ends the background work. No call may follow.
   virtual Task<Status> close() = 0;

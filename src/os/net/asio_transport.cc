@@ -91,6 +91,7 @@ struct AsioTransport::State final : public ConnectionOwner,
     std::uint64_t attempts = 0;  // counts attempts to connect; identifies the current one
     Duration retry{};
     std::string last_error;
+    Failure last_failure;
     bool is_foreign = false;     // the last answer came from an incompatible server
     std::uint64_t identity = 0;  // of the store that it served at first contact
     Identity who = Identity::unknown();
@@ -125,12 +126,13 @@ struct AsioTransport::State final : public ConnectionOwner,
   void accepted(Socket socket);
   std::shared_ptr<Connection> new_connection(PeerId peer, Socket socket, const std::string& server);
   void disconnect(PeerId peer, std::string_view reason);
-  void log_end(const Peer& peer, bool was_established, const Error& reason);
+  void log_end(const Peer& peer, const Connection& connection, const Error& reason);
 
   void begin_attempt(PeerId peer);
   void try_endpoints(PeerId peer, std::uint64_t attempt,
                      std::shared_ptr<std::vector<Endpoint>> endpoints, std::size_t index);
-  void attempt_failed(PeerId peer, std::uint64_t attempt, const std::string& why);
+  void attempt_failed(PeerId peer, std::uint64_t attempt, const std::string& why,
+                      Failure::Cause cause = {});
   void retry_later(PeerId peer);
   // Returns null if `attempt` is no longer the current one.
   Peer* find(PeerId peer, std::uint64_t attempt);
@@ -362,7 +364,8 @@ void AsioTransport::State::begin_attempt(PeerId id) {
         if (!state) return;
         if (error) {
           return state->attempt_failed(
-              id, attempt, absl::StrCat("cannot find host ", host, ": ", error.message()));
+              id, attempt, absl::StrCat("cannot find host ", host, ": ", error.message()),
+              Failure::Cause::unknown_host);
         }
         for (const auto& entry : results) {
           endpoints->emplace_back(entry.endpoint());
@@ -402,14 +405,15 @@ void AsioTransport::State::try_endpoints(PeerId id, std::uint64_t attempt,
   });
 }
 
-void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt,
-                                          const std::string& why) {
+void AsioTransport::State::attempt_failed(PeerId id, std::uint64_t attempt, const std::string& why,
+                                          Failure::Cause cause) {
   Peer* const peer = find(id, attempt);
   if (peer == nullptr) return;
   if (peer->last_error != why) {
     log_info(absl::StrCat("cannot connect to ", peer->address, " (", why, "); trying again"));
   }
   peer->last_error = why;
+  peer->last_failure = {cause, why};
   peer->is_foreign = false;
   retry_later(id);
 }
@@ -492,6 +496,7 @@ Result<Identity> AsioTransport::State::look_at_user(Peer& peer, Socket& socket) 
 void AsioTransport::State::established(Connection& connection) {
   Peer& peer = peers.at(connection.peer());
   peer.last_error.clear();
+  peer.last_failure = {};
   peer.is_foreign = peer.has_refused_as_revoked = false;
   peer.retry = options.retry_min;
   pending.remove(connection.peer());
@@ -505,11 +510,13 @@ void AsioTransport::State::message(Connection& connection, Channel channel, Byte
   if (handler && *handler) (*handler)(connection.peer(), message);
 }
 
-void AsioTransport::State::log_end(const Peer& peer, bool was_established, const Error& reason) {
-  const bool is_accepted = peer.address.empty();
+void AsioTransport::State::log_end(const Peer& peer, const Connection& connection,
+                                   const Error& reason) {
+  const bool is_accepted = peer.address.empty(), was_established = connection.is_established();
   std::string text = absl::StrCat("connection with ", peer.description, " ended: ", reason.what);
   // Commands that query a local daemon disconnect as soon as they have their answer.
-  if (is_accepted && peer.description == local_peer && is_end_of_peer(reason)) {
+  if (is_accepted && peer.description == local_peer &&
+      connection.ending() == Connection::Ending::by_peer) {
     return log_debug(text);
   }
   const Severity severity =
@@ -527,9 +534,13 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
                               : reason.what;
   const bool first_time = peer.last_error != why;
   peer.last_error = why;
+  peer.last_failure = {.reason = reason.what};
+  if (connection.ending() == Connection::Ending::by_tls)
+    peer.last_failure.cause = Failure::Cause::tls;
+  if (reason.code == Errc::version) peer.last_failure.cause = Failure::Cause::version;
   peer.is_foreign = !connection.is_established() && reason.code != Errc::unavailable;
   if (reason.code == Errc::not_permitted) peer.has_refused_as_revoked = true;
-  if (first_time) log_end(peer, connection.is_established(), reason);
+  if (first_time) log_end(peer, connection, reason);
   peer.connection = nullptr;
   if (peer.address.empty()) {
     if (connection.is_established() && --established_by.at(peer.who.principal) == 0) {
@@ -636,6 +647,11 @@ void AsioTransport::forget(PeerId peer) {
 std::string AsioTransport::last_error(PeerId peer) const {
   const auto found = state_->peers.find(peer);
   return found == state_->peers.end() ? std::string() : found->second.last_error;
+}
+
+AsioTransport::Failure AsioTransport::last_failure(PeerId peer) const {
+  const auto found = state_->peers.find(peer);
+  return found == state_->peers.end() ? Failure() : found->second.last_failure;
 }
 
 AsioTransport::Contact AsioTransport::contact(PeerId id) const {

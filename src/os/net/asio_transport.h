@@ -79,6 +79,13 @@ class AsioTransport final : public net::Transport {
     foreign,   // the peer has another protocol, version or certificate authority
   };
   Contact contact(net::PeerId peer) const;
+  // What last_error() is about.
+  struct Failure {
+    enum class Cause { other, unknown_host, tls, version };
+    Cause cause = Cause::other;
+    std::string reason;  // without the address; empty if nothing has failed
+  };
+  Failure last_failure(net::PeerId peer) const;
 
   // The identity of the store that connect() met at the peer's address; 0 until then.
   std::uint64_t identity_of(net::PeerId peer) const;

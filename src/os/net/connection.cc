@@ -43,6 +43,12 @@ void set_options(Socket& socket) {
   set(IPPROTO_TCP, TCP_USER_TIMEOUT, 30'000);
 }
 
+Connection::Ending ending_of(asio::error_code error) {
+  const bool is_closed = error == asio::error::eof || error == asio::error::broken_pipe ||
+                         error == asio::error::connection_reset;
+  return is_closed ? Connection::Ending::by_peer : Connection::Ending::other;
+}
+
 }  // namespace
 
 bool is_unix(const Socket& socket) {
@@ -100,7 +106,8 @@ void Connection::close() {
   socket_.close(ignored);
 }
 
-void Connection::end(Error reason) {
+void Connection::end(Error reason, Ending ending) {
+  ending_ = ending;
   if (owner_ == nullptr) return;
   ConnectionOwner* const owner = owner_;
   const auto self = shared_from_this();
@@ -119,7 +126,8 @@ void Connection::read_more() {
         if (error) {
           const bool half = self->begin_ < self->end_;
           return self->end(Error{Errc::unavailable,
-                                 half ? "closed in the middle of a message" : error.message()});
+                                 half ? "closed in the middle of a message" : error.message()},
+                           half ? Ending::other : ending_of(error));
         }
         if (self->tls_) {
           self->came_encrypted(count);
@@ -168,14 +176,15 @@ void Connection::came_encrypted(std::size_t count) {
   if (is_clear && is_client_) {
     return end(Error{Errc::corrupt,
                      "speaks without TLS, and this side has a certificate: give `serve` one, too, "
-                     "or leave out --tls and PLUMERIA_TLS"});
+                     "or leave out --tls and PLUMERIA_TLS"},
+               Ending::by_tls);
   }
   const Status taken = tls_->receive(come);
   if (count == encrypted_.size()) encrypted_.resize(buffer_size_min);
   if (is_clear) tell_that_tls_is_wanted();
   write_now();  // this side's part of the negotiation, or an alert
   if (owner_ == nullptr) return;
-  if (!taken) return end(taken.error());
+  if (!taken) return end(taken.error(), Ending::by_tls);
   take_decrypted();
 }
 
@@ -183,7 +192,7 @@ void Connection::take_decrypted() {
   while (owner_ != nullptr && backlog_ <= backlog_max) {
     const MutableByteView free_part = MutableByteView(buffer_).subspan(end_);
     const Result<std::size_t> plain = tls_->read(free_part);
-    if (!plain) return end(plain.error());
+    if (!plain) return end(plain.error(), Ending::by_tls);
     if (*plain == 0) return;
     came(*plain);
   }
@@ -193,7 +202,7 @@ bool Connection::take_handshake() {
   const ByteView come = ByteView(buffer_).subspan(begin_, end_ - begin_);
   const Status so_far = check_handshake_start(come, own_fields_);
   if (!so_far) {
-    end(so_far.error());
+    end(so_far.error(), begins_tls(come) ? Ending::by_tls : Ending::other);
     return false;
   }
   if (come.size() < handshake_size) return false;
@@ -334,7 +343,7 @@ void Connection::write_now() {
     asio::error_code error;
     const std::size_t written = socket_.write_some(buffers, error);
     if (error && error != asio::error::would_block && error != asio::error::interrupted) {
-      return end(Error{Errc::unavailable, error.message()});
+      return end(Error{Errc::unavailable, error.message()}, ending_of(error));
     }
     consume(written);
     done += written;
@@ -354,7 +363,7 @@ void Connection::write_encrypted() {
       for (const asio::const_buffer& buffer : buffers) {
         const Status encrypted =
             tls_->write({static_cast<const std::byte*>(buffer.data()), buffer.size()});
-        if (!encrypted) return end(encrypted.error());
+        if (!encrypted) return end(encrypted.error(), Ending::by_tls);
       }
       consume(wanted);
     }
@@ -363,7 +372,7 @@ void Connection::write_encrypted() {
     const std::size_t written =
         socket_.write_some(asio::const_buffer(output.data(), output.size()), error);
     if (error && error != asio::error::would_block && error != asio::error::interrupted) {
-      return end(Error{Errc::unavailable, error.message()});
+      return end(Error{Errc::unavailable, error.message()}, ending_of(error));
     }
     tls_->sent(written);
     done += written;
@@ -377,7 +386,7 @@ void Connection::wait_to_write() {
   socket_.async_wait(Socket::wait_write, [self = shared_from_this()](asio::error_code error) {
     self->write_scheduled_ = false;
     if (self->owner_ == nullptr) return;
-    if (error) return self->end(Error{Errc::unavailable, error.message()});
+    if (error) return self->end(Error{Errc::unavailable, error.message()}, ending_of(error));
     self->write_now();
   });
 }
@@ -391,15 +400,6 @@ void Connection::consume(std::size_t written) {
     outgoing_.pop_front();
   }
   if (reading_waits_ && backlog_ <= backlog_max) resume_reading();
-}
-
-bool is_end_of_peer(const Error& reason) {
-  for (const asio::error_code error :
-       {asio::error_code(asio::error::eof), asio::error_code(asio::error::broken_pipe),
-        asio::error_code(asio::error::connection_reset)}) {
-    if (reason.what == error.message()) return true;
-  }
-  return false;
 }
 
 }  // namespace plumeria::os

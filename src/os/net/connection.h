@@ -62,6 +62,12 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   // Closes the connection if the peer has exceeded one of the timeouts in `options`.
   void look_for_timeout(const AsioTransport::Options& options);
   bool is_established() const { return established_; }
+  enum class Ending {
+    other,
+    by_peer,  // The peer has closed it, with or without unread data.
+    by_tls,   // TLS has failed, or only one side speaks it.
+  };
+  Ending ending() const { return ending_; }
 
  private:
   struct Outgoing {
@@ -73,7 +79,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
     std::size_t size() const { return header_size + head.size() + payload.size(); }
   };
 
-  void end(Error reason);
+  void end(Error reason, Ending ending = Ending::other);
   void read_more();
   void resume_reading();
   void came(std::size_t count);
@@ -99,6 +105,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   Socket socket_;
   const HandshakeFields own_fields_;
   bool established_ = false;
+  Ending ending_ = Ending::other;
   std::uint64_t identity_ = 0;
   TimerId handshake_timer_{};
 
@@ -121,7 +128,5 @@ class Connection final : public std::enable_shared_from_this<Connection> {
 };
 
 bool is_unix(const Socket& socket);
-// Whether `reason` says that the peer closed the connection, with or without unread data.
-bool is_end_of_peer(const Error& reason);
 
 }  // namespace plumeria::os

@@ -14,14 +14,13 @@ constexpr std::size_t handshake_checksum_at = 40, frame_checksum_at = 16;
 
 std::uint32_t short_checksum(ByteView bytes) { return static_cast<std::uint32_t>(checksum(bytes)); }
 
-// Whether the bytes start a TLS record that a peer can send first: an alert or a handshake.
+}  // namespace
+
 bool begins_tls(ByteView bytes) {
   constexpr std::byte alert{21}, handshake{22}, major_version{3};
   return bytes.size() >= 2 && (bytes[0] == alert || bytes[0] == handshake) &&
          bytes[1] == major_version;
 }
-
-}  // namespace
 
 Handshake encode_handshake(const HandshakeFields& ours) {
   Handshake bytes{};

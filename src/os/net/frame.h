@@ -46,6 +46,8 @@ struct HandshakeFields {
 Handshake encode_handshake(const HandshakeFields& ours);
 // Whether the bytes start a handshake of this protocol, without TLS.
 bool begins_handshake(ByteView bytes);
+// Whether the bytes start a TLS record that a peer can send first: an alert or a handshake.
+bool begins_tls(ByteView bytes);
 // check_handshake_start() accepts a prefix of any length. decode_handshake() requires bytes.size()
 // >= handshake_size. Errc::version names both versions. Errc::corrupt: the bytes are not a
 // handshake.

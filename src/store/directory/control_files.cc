@@ -307,8 +307,15 @@ Status ControlFiles::lock(bool read_only) {
   return {};
 }
 
+constexpr const char* ending_mark = ", which is ending\n";
+
+bool is_holder_ending(const std::string& path) {
+  const Result<Bytes> holder = os::read_file(path + "/lock", 4096);
+  return holder && as_text(*holder).ends_with(ending_mark);
+}
+
 void ControlFiles::say_ending() {
-  const std::string holder = absl::StrCat(describe_this_process(), std::string(ending_mark), "\n");
+  const std::string holder = describe_this_process() + ending_mark;
   (void)os::write_at(lock_.get(), path_ + "/lock", 0, as_bytes(holder));
 }
 

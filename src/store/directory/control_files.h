@@ -49,8 +49,8 @@ struct StoredRegister {
   disk::Register content;
 };
 
-// Appears in the message of Errc::in_use if the holder has announced that it is shutting down.
-constexpr std::string_view ending_mark = ", which is ending";
+// Whether the last holder of the store at `path` has announced that it is shutting down.
+bool is_holder_ending(const std::string& path);
 
 class ControlFiles {
  public:
@@ -82,7 +82,7 @@ class ControlFiles {
   // call, even if another process has seen that error already. The first call may also report an
   // earlier failure. May be called from any thread.
   Status sync_host_file_system() const;
-  // Appends ending_mark to the holder's name, which other processes see when the store is in use.
+  // Appends a remark to the holder's name, which other processes see when the store is in use.
   void say_ending();
   // Records a clean shutdown and releases the lock. Requires: everything is flushed.
   Status mark_clean();
