@@ -3,7 +3,7 @@
 # Which tests this build directory has. The release build ("") has all of them, asan those of code
 # that needs no kernel, and tsan those of the layers with threads.
 set(PLUMERIA_VARIANT "" CACHE STRING "Prefix of the names of tests: empty, asan or tsan")
-set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse cli)
+set(PLUMERIA_LAYERS_WITH_THREADS os http store bench disk diskd fuse access shell cli)
 
 # Everything that the tests of this build directory run, and what those of the first tier do.
 add_custom_target(test_programs)

@@ -1,50 +1,68 @@
 // This machine's TLS identity, loaded from the directory that --tls or PLUMERIA_TLS names, or taken
-// from a mount that the command was given.
+// from a mount that the command was given. A value, which is empty without TLS.
 //
-// A process has one identity. It is kept here once the arguments are parsed, so that it need not be
-// passed through every command to the few places that connect.
+// Threads  Loading also sets PLUMERIA_TLS for child processes, so it comes before any thread.
 #pragma once
 
-#include <CLI/CLI.hpp>
+#include <functional>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
 
-#include "cli/command.h"
+#include "access/local/sockets.h"
+#include "admin/status.h"
+#include "base/result.h"
 #include "os/net/asio_transport.h"
+#include "os/net/certificates.h"
 #include "os/net/local_sockets.h"
+#include "os/net/tls.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
-// `plumeria cert`.
-void add_cert(CLI::App& app, Exit& exit);
+// Shows one line to the user who is waiting.
+using Tell = std::function<void(std::string_view)>;
+using Tls = std::shared_ptr<const os::TlsIdentity>;
 
-// Adds --tls to each of these commands of `app`, and to their subcommands.
-void add_tls_options(CLI::App& app, const std::vector<std::string>& commands);
-// Returns `options` with this machine's identity added, unless they have another one.
-os::AsioTransport::Options secured(os::AsioTransport::Options options);
-// This machine's certificate, if it has one.
-std::optional<os::CertificateFacts> own_certificate();
-// Whether this machine shows the server at `address` a certificate that is read-only.
-bool is_read_only_at(const std::string& address);
+constexpr const char* tls_variable = "PLUMERIA_TLS";
 
-nlohmann::json report_certificate(const os::CertificateFacts& certificate);
-// Adds the member "certificate" to the status of a mount, if it has one.
-void report_own_certificate(nlohmann::json& status);
-// For the daemon of a mount: tells commands where its certificate is, for as long as the result
-// lives. They cannot ask for that, because `evict` is for a daemon that no longer answers.
-std::unique_ptr<os::SocketNote> publish_own_certificate(const std::string& admin_address);
-// From now on this process uses the certificate of the mount with this admin socket, or none if the
-// mount has none. That takes precedence over PLUMERIA_TLS, but not over --tls.
-Status adopt_certificate_of_mount(const std::string& admin_address);
+class MachineIdentity {
+ public:
+  // --tls takes precedence over a mount, and a mount over the environment. `tell` gets the
+  // key_warning().
+  Status load_named(const std::string& directory, const Tell& tell);
+  Status load_from_environment(const Tell& tell);
+  // Takes the certificate of the mount with this admin socket, or none if the mount has none.
+  Status adopt_from_mount(const std::string& admin_address, const Tell& tell);
+  // For the daemon of a mount: tells commands where its certificate is, for as long as the result
+  // lives. They cannot ask for that, because `evict` is for a daemon that no longer answers.
+  std::unique_ptr<os::SocketNote> publish(const std::string& admin_address) const;
 
-// A warning if this machine's certificate has expired or soon will; otherwise empty.
-std::string expiry_warning();
-// A warning if other users can read this machine's key; otherwise empty. The terminal has had it
-// already, when the key was loaded.
-std::string key_warning();
-// Errc::invalid if clients would reject this machine's certificate when it listens at `address`. If
-// `is_reached_there`, clients connect by that host name, so the certificate must list it.
-Status check_may_serve(const std::string& address, bool is_reached_there);
+  const Tls& tls() const { return tls_; }
+  std::optional<admin::CertificateReport> report() const;
+  // The certificate that the server at `address` is shown, if any.
+  std::optional<os::CertificateFacts> shown_at(const std::string& address) const;
+  // A warning if the certificate has expired or soon will; otherwise empty.
+  std::string expiry_warning() const;
+  // A warning if other users can read the key; otherwise empty.
+  std::string key_warning() const;
+  // Errc::invalid if clients would reject the certificate of a server that listens at `address`. If
+  // `is_reached_there`, clients connect by that host name, so the certificate must list it.
+  Status check_may_serve(const std::string& address, bool is_reached_there) const;
 
-}  // namespace plumeria::cli
+ private:
+  Status load(const std::string& directory, const Tell& tell);
+
+  Tls tls_;
+  std::string directory_;  // absolute
+  bool is_named_ = false;
+};
+
+// For a transport that connects to lock servers. A restarted one waits one lease for its clerks, so
+// the pause between attempts must be shorter than the shortest lease.
+inline os::AsioTransport::Options client_options(Tls tls) {
+  return {.retry_max = 400ms, .tls = std::move(tls)};
+}
+
+}  // namespace plumeria::access

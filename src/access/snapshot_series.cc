@@ -5,10 +5,11 @@
 
 #include <algorithm>
 
-#include "base/number.h"
+#include "base/coro/async.h"
 #include "disk/snapshot_name.h"
+#include "os/loop/real_world.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 constexpr const char* series_suffix_format = "-%Y-%m-%d-%H%M%S";
@@ -41,4 +42,28 @@ std::vector<std::string> SnapshotSeries::surplus(const std::vector<disk::Snapsho
   return names;
 }
 
-}  // namespace plumeria::cli
+Result<admin::NewSnapshot> create_next(Store& store, const SnapshotSeries& series) {
+  constexpr int attempts_max = 10;
+  os::RealExecutor executor;
+  for (int attempt = 1;; ++attempt) {
+    Result<admin::NewSnapshot> made = store.create_snapshot(series.name_at(executor.wall()));
+    if (made || made.error().code != Errc::exist || attempt == attempts_max) return made;
+    executor.run_until_done(sleep_until(executor, executor.now() + 1s));
+  }
+}
+
+Status prune_series(Store& store, const SnapshotSeries& series, std::size_t keep,
+                    std::vector<std::string>& deleted) {
+  TRY(const std::vector<disk::Snapshot> all, store.list_snapshots());
+  for (const std::string& name : series.surplus(all, keep)) {
+    const Status removed = store.delete_snapshot(name);
+    if (removed) {
+      deleted.push_back(name);
+    } else if (removed.error().code != Errc::no_entry && removed.error().code != Errc::stale) {
+      return fail(removed.error());  // Otherwise another machine has pruned it meanwhile.
+    }
+  }
+  return {};
+}
+
+}  // namespace plumeria::access

@@ -1,18 +1,19 @@
-// The snapshots that `plumeria snapshot create --keep` makes and prunes. Does no I/O.
+// The snapshots that `plumeria snapshot create --keep` makes and prunes.
 //
 // Their names are PREFIX-YYYY-MM-DD-HHMMSS, in UTC. Only a name of exactly that form belongs to the
 // series, so `daily` never prunes `daily-before-upgrade`, nor the series `daily-db`.
 #pragma once
 
 #include <string>
-#include <string_view>
 #include <utility>
 #include <vector>
 
-#include "base/result.h"
+#include "access/store.h"
+#include "admin/questions.h"
+#include "base/time.h"
 #include "disk/disk.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
 class SnapshotSeries {
  public:
@@ -30,4 +31,10 @@ class SnapshotSeries {
   std::string prefix_;
 };
 
-}  // namespace plumeria::cli
+// Makes the snapshot of this second, or else of one of the next.
+Result<admin::NewSnapshot> create_next(Store& store, const SnapshotSeries& series);
+// Deletes all but the newest `keep`. Appends their names to `deleted`, also if it fails in the end.
+Status prune_series(Store& store, const SnapshotSeries& series, std::size_t keep,
+                    std::vector<std::string>& deleted);
+
+}  // namespace plumeria::access

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-namespace plumeria::cli {
+namespace plumeria::access::snapshot_series_test {
 namespace {
 
 std::vector<std::string> surplus_of_daily(const std::vector<std::string>& names, std::size_t keep) {
@@ -44,4 +44,4 @@ TEST(SnapshotSeries, APrefixMustLeaveRoomForTheTime) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::access::snapshot_series_test

@@ -6,11 +6,10 @@
 #include <absl/strings/str_format.h>
 
 #include <cstdio>
-#include <optional>
-#include <utility>
 
+#include "access/pool/ceph_access.h"
+#include "base/number.h"
 #include "os/http/http_server.h"
-#include "os/net/address.h"
 
 namespace plumeria::cli {
 namespace {
@@ -43,33 +42,113 @@ std::optional<double> parse_seconds(const std::string& text) {
   }
 }
 
+std::string what_is_wrong(const Status& status) { return status ? "" : status.error().what; }
+
 }  // namespace
 
-Exit exit_of(const Error& error) {
-  switch (error.code) {
-    case Errc::in_use:
-    case Errc::busy:
-      return Exit::in_use;
-    case Errc::corrupt:
-    case Errc::not_a_store:
-    case Errc::version:
-      return Exit::damaged;
-    case Errc::unavailable:
-      return Exit::unreachable;
-    case Errc::invalid:
-      return Exit::usage;
-    default:
-      return Exit::failed;
-  }
+Exit Invocation::show(const std::string& text, json::Visit describe) const {
+  return print(wants_json ? json::write(describe, json::Layout::indented) : text);
 }
 
-std::string exit_codes() {
-  return "Exit codes: 0 done; 1 failed; 2 wrong arguments; 3 in use; 4 damaged, foreign or of\n"
-         "another version; 5 nobody answers; 6 repaired; 7 lease lost; 8 data seem to be missing.";
+Exit print(std::string_view text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  return Exit::ok;
 }
 
-CLI::Validator seconds_between(double low, double high) {
-  const auto convert = [low, high](std::string& text) -> std::string {
+// ---- Options ----
+
+void add_json_flag(Command command, const char* help) {
+  command.flag("--json", command.invocation().wants_json, help);
+}
+
+void add_ceph_options(Command command) {
+  access::Context& context = command.invocation().context;
+  const auto add = [&](const std::string& name, const char* type, const char* help) {
+    const auto set = [name, &context](const std::string& text) {
+      access::set_ceph_option(name, text, context.ceph);
+    };
+    command.setting("--ceph-" + name, type, set, help).not_empty();
+  };
+  add("conf", "FILE",
+      "for rados://: Ceph's configuration (default: CEPH_CONF, or /etc/ceph/ceph.conf)");
+  add("user", "NAME", "for rados://: the Ceph user (default: as in CEPH_ARGS, or admin)");
+  add("keyring", "FILE",
+      "for rados://: the file with that user's key (default: as Ceph's configuration says)");
+  if (command.has_option("--timeout")) return;
+  const auto set = [&context](const std::string& text) { context.set_timeout(duration_of(text)); };
+  command
+      .setting("--timeout", "DURATION", set, "for rados://: how long to wait for the Ceph cluster")
+      .convert(seconds_between(0.1, 86400))
+      .shows_default("30");
+}
+
+void add_tls_option(Command command) {
+  access::Context& context = command.invocation().context;
+  // If the variable is set but unusable, the command fails rather than connect without TLS.
+  command.check_environment(access::tls_variable, [&context] {
+    return what_is_wrong(context.identity.load_from_environment(context.tell));
+  });
+  command
+      .setting("--tls", "DIRECTORY", {},
+               "directory with this machine's certificate (see plumeria cert)")
+      .check([&context](const std::string& directory) {
+        return what_is_wrong(context.identity.load_named(directory, context.tell));
+      });
+}
+
+void add_access_options(Command command) {
+  add_ceph_options(command);
+  add_tls_option(command);
+}
+
+void add_launch_options(Command command, daemon::LaunchOptions& options, bool raises_priority) {
+  options.raises_priority = raises_priority;
+  options.complain = complain;
+  options.exit_code_of = [](const Error& error) { return raw(exit_of(error)); };
+  const Option foreground =
+      command.flag("-f,--foreground", options.foreground,
+                   "stay in the foreground and print messages to the terminal");
+  command
+      .option("--log", "FILE", options.log,
+              "file that gets the daemon's messages, or \"syslog\" (not with --foreground); "
+              "without it plumeria.log in /var/log, or for a user in ~/.local/state")
+      .excludes(foreground);
+  command.option("--pid-file", "FILE", options.pid_file,
+                 "file that gets the number of the process");
+  command
+      .option("--nice", "N", options.nice,
+              raises_priority
+                  ? "priority, -20 (first) to 19; without it -10, or what nice(1) has set"
+                  : "priority, -20 (first) to 19")
+      .between(-20, 19);
+}
+
+void add_metrics_option(Command command, daemon::LaunchOptions& options) {
+  command
+      .option("--metrics", "ADDR:PORT", options.metrics,
+              "offer metrics to Prometheus at this address; see plumeria-metrics(7)")
+      .check(an_http_address);
+}
+
+void add_lock_options(Command command, std::string& store, std::string& table) {
+  table = "default";
+  command.option("--store", "STORE|HOST:PORT", store,
+                 "its directory, a mount of it, rados://POOL/NAME, or HOST:PORT of `plumeria "
+                 "serve` (default: the environment's PLUMERIA_STORE)");
+  command.option("--table", "TABLE", table, "the table (namespace) of the lock")
+      .not_empty()
+      .shows_default();
+}
+
+void add_any_store(Command command, const char* name, std::string& store) {
+  command.argument(name, store,
+                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`");
+}
+
+// ---- Values ----
+
+Conversion seconds_between(double low, double high) {
+  return [low, high](std::string& text) -> std::string {
     const std::optional<double> seconds = parse_seconds(text);
     if (!seconds) {
       return absl::StrCat("\"", text, "\" is not a duration (such as 30, 500ms, 3s, 5m, 2h or 1d)");
@@ -81,15 +160,10 @@ CLI::Validator seconds_between(double low, double high) {
     text = absl::StrFormat("%.3f", *seconds);
     return {};
   };
-  return CLI::Validator(convert, "");
 }
 
-Duration duration_of(double seconds) {
-  return std::chrono::round<std::chrono::milliseconds>(std::chrono::duration<double>(seconds));
-}
-
-CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of) {
-  const auto convert = [=](std::string& text) -> std::string {
+Conversion size_between(std::uint64_t low, std::uint64_t high, std::uint64_t multiple_of) {
+  return [=](std::string& text) -> std::string {
     const std::size_t digits = text.find_first_not_of("0123456789");
     const std::string unit = digits == text.npos ? "" : absl::AsciiStrToUpper(text.substr(digits));
     const std::size_t power = unit.empty() ? 0 : std::string_view("KMGT").find(unit[0]) + 1;
@@ -109,37 +183,17 @@ CLI::Validator size_between(std::uint64_t low, std::uint64_t high, std::uint64_t
     text = absl::StrCat(number);
     return {};
   };
-  return CLI::Validator(convert, "");
 }
 
-CLI::Validator not_empty() {
-  return CLI::Validator(
-      [](const std::string& text) { return text.empty() ? "is empty" : std::string(); }, "");
+std::string an_address(const std::string& text) { return what_is_wrong(os::check_address(text)); }
+
+std::string an_http_address(const std::string& text) {
+  return what_is_wrong(os::check_http_address(text));
 }
 
-CLI::Validator an_address() {
-  const auto check = [](const std::string& text) {
-    const Status is_address = os::check_address(text);
-    return is_address ? std::string() : is_address.error().what;
-  };
-  return CLI::Validator(check, "");
-}
-
-CLI::Validator an_http_address() {
-  const auto check = [](const std::string& text) {
-    const Status is_address = os::check_http_address(text);
-    return is_address ? std::string() : is_address.error().what;
-  };
-  return CLI::Validator(check, "");
-}
-
-void complain(std::string_view text) {
-  std::fprintf(stderr, "plumeria: %.*s\n", static_cast<int>(text.size()), text.data());
-}
-
-Exit complain(const Error& error) {
-  complain(error.message());
-  return exit_of(error);
+Status check_lock_name(const lock::ProgramName& name) {
+  if (lock::is_valid(name)) return {};
+  return fail(Errc::invalid, "a name has 1 to 4096 bytes, the name of a table 1 to 255");
 }
 
 }  // namespace plumeria::cli

@@ -1,30 +1,61 @@
-// `plumeria lockd` for a store on a pool: a serve::Candidate with a listening socket, a certificate
-// and the admin channel.
+// `plumeria lockd` for a store that elects its coordinator: a serve::Candidate that answers
+// questions about itself, guards the fences of the store, and follows its machine's address. See
+// daemon/process.h for ownership and threads.
 #pragma once
 
+#include <optional>
 #include <string>
+#include <utility>
 
-#include "cli/command.h"
-#include "daemon/shell/launch.h"
-#include "serve/coordinator_finder.h"
+#include "access/link.h"
+#include "admin/questions.h"
+#include "admin/server.h"
+#include "admin/status.h"
+#include "base/time.h"
+#include "daemon/process.h"
+#include "observe/lock_server_answers.h"
+#include "observe/metrics/daemon_metrics.h"
+#include "observe/space_watch.h"
+#include "serve/candidate.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 
-struct PoolLockdOptions {
-  std::string url;
-  std::string listen;   // empty: a free port at the address from which Ceph is reached
-  std::string address;  // to publish; empty: where it listens
-  std::string metrics;  // the address for them; empty: none
-  Duration timeout{};
-  Duration program_deadline{};
-  bool is_provisional = false;  // started by a CandidateStarter, for `vacancy`
-  serve::Vacancy vacancy;
+struct CandidateDaemonOptions {
+  std::string store;   // for messages
+  Duration timeout{};  // after which it is ready even without a role
+  // The address, `on_stuck` and what the superblock has are filled in.
+  serve::CandidateOptions candidate;
 };
 
-// Errc::invalid unless `address` is empty, or one at which other machines can reach a coordinator.
-Status check_coordinator_address(const std::string& address);
+class CandidateDaemon {
+ public:
+  CandidateDaemon(Process& process, access::Seat& seat, CandidateDaemonOptions options)
+      : process_(process), seat_(seat), options_(std::move(options)) {}
 
-// Becomes a daemon, and returns in it when the candidate has ended.
-Exit run_pool_lockd(const PoolLockdOptions& options, LaunchOptions launch_options);
+  Task<Status> run();
+  void stop();
 
-}  // namespace plumeria::cli
+ private:
+  serve::CandidateOptions candidate_options() const;
+  bool is_provisional() const { return options_.candidate.is_provisional; }
+  Task<void> announce();
+  Task<void> guard_blocklist();
+  Task<void> follow_address();
+  Result<admin::Nothing> hand_over(const std::string& to);
+  std::string description() const;
+  admin::StatusReport status();
+  observe::DaemonSample metrics_sample();
+  observe::LockServerRole lock_server_role();
+
+  Process& process_;
+  const World world_ = process_.world();
+  access::Seat& seat_;
+  const CandidateDaemonOptions options_;
+  serve::Candidate candidate_{world_, seat_.disk(), seat_.transport(), candidate_options()};
+  admin::Server admin_{world_, seat_.transport()};
+  std::optional<observe::SpaceWatch> space_watch_;
+  bool has_moved_ = false, is_ending_ = false;
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::daemon

@@ -5,15 +5,13 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <string>
 
-#include "access/runtime.h"
-#include "base/coro/task.h"
-#include "cli/mount_source.h"
-#include "os/process/life_note.h"
+#include "access/link.h"
+#include "base/time.h"
+#include "base/world.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 
 // What the view records of the daemon with each of its leases (mount::MountOptions).
 struct DaemonName {
@@ -21,15 +19,10 @@ struct DaemonName {
   std::uint32_t id = 0;
 };
 
-// For the watchdog of a daemon that has ended. Connects to the store, and exits the process when
-// the lease has ended. The caller bounds the time.
-[[noreturn]] void abandon_leases_and_exit(const Target& target, const DaemonName& dead);
+constexpr Duration abandon_timeout = 60s;
 
-// Does the same for the former daemon of this store and directory, whose watchdog may have died
-// with it, as in a container. The result tells the next daemon of this one's death. Requires:
-// `source` has started, and outlives `tasks`.
-std::unique_ptr<os::LifeNote> succeed_dead_daemon(World world, MountSource& source,
-                                                  const Target& target, const DaemonName& own,
-                                                  TaskScope& tasks);
+// Returns when no lease of the daemon is live, or `abandon_timeout` after its death. The link
+// outlives the task.
+Task<void> abandon_leases(World world, access::Link& link, DaemonName dead, TimePoint dead_since);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

@@ -1,146 +1,149 @@
 // Converts plain structures to JSON and back, from one list of their fields.
 //
-// A structure takes part by an overload of `json_fields(coder, value)` in this namespace, which
-// calls `coder.field(name, member)` for each member. A duration is a number of milliseconds.
+// A structure lists its fields in a method `void json_fields(json::Coder)`. A type that should not
+// know JSON gets an overload `void code(Coder, T&)` in this namespace instead. Neither is a
+// template, and only json.cc compiles the JSON library. Members are written in alphabetical order,
+// and bytes that are not UTF-8 are replaced.
 //
-// Errors     None. The JSON may come from a peer: a member that is missing, of another type or out
-//            of range keeps its default value.
+// Threads  Any.
+// Errors   None. The JSON may come from a peer: a member that is missing or of another type keeps
+//          its default value.
 #pragma once
 
-#include <algorithm>
-#include <chrono>
+#include <absl/functional/function_ref.h>
+
 #include <cstdint>
-#include <nlohmann/json.hpp>
+#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <type_traits>
-#include <utility>
 #include <vector>
 
 #include "base/time.h"
 
-namespace plumeria::cli::codec {
+namespace plumeria::json {
 
-using Json = nlohmann::json;
+// One place in a document that is being read or written. Valid until read() or write() returns.
+class Coder {
+ public:
+  // `node` is null for a member that the document which is read does not have.
+  Coder(nlohmann::json* node, bool is_reading) : node_(node), is_reading_(is_reading) {}
 
-// A type that is no structure of fields specializes this, with static encode() and decode().
-template <class T>
-struct Form;
+  // A list of fields must not change its structure unless this is true.
+  bool is_reading() const { return is_reading_; }
+  bool exists() const { return node_ != nullptr; }
+  bool is_null() const;
+  Coder member(const char* name) const;
 
-template <class T>
-Json encode(const T& value) {
-  return Form<T>::encode(value);
-}
-template <class T>
-T decode(const Json& json) {
-  T value{};
-  Form<T>::decode(json, value);
-  return value;
-}
-// The member of an object, or its type's default.
-template <class T>
-T member(const Json& object, const char* name) {
-  const auto found = object.find(name);
-  return found == object.end() ? T{} : decode<T>(*found);
-}
-
-struct FieldWriter {
+  // Reads or writes `content` at this place. Several structures may share one object.
   template <class T>
-  void field(const char* name, const T& value) {
-    object[name] = encode(value);
-  }
-  Json object = Json::object();
-};
-
-struct FieldReader {
-  template <class T>
-  void field(const char* name, T& value) {
-    const auto found = object.find(name);
-    if (found != object.end()) Form<T>::decode(*found, value);
-  }
-  const Json& object;
-};
-
-template <class T>
-struct Form {
-  static Json encode(const T& value) {
-    FieldWriter writer;
-    json_fields(writer, const_cast<T&>(value));  // The writer only reads.
-    return std::move(writer.object);
-  }
-  static void decode(const Json& json, T& value) {
-    FieldReader reader{json};
-    json_fields(reader, value);
-  }
-};
-
-template <class T>
-requires std::is_unsigned_v<T>
-struct Form<T> {
-  static Json encode(T value) { return value; }
-  static void decode(const Json& json, T& value) {
-    if (std::is_same_v<T, bool> ? json.is_boolean() : json.is_number_unsigned()) {
-      value = json.get<T>();
+  void value(T& content) const {
+    if (!exists()) return;
+    if constexpr (requires { content.json_fields(*this); }) {
+      make_object();
+      content.json_fields(*this);
+    } else {
+      code(*this, content);
     }
   }
-};
-
-template <>
-struct Form<std::string> {
-  static Json encode(const std::string& value) { return value; }
-  static void decode(const Json& json, std::string& value) {
-    if (json.is_string()) value = json.get<std::string>();
+  template <class T>
+  void field(const char* name, T& content) const {
+    member(name).value(content);
   }
-};
-
-template <>
-struct Form<Duration> {
-  // Thirty years, so that the sum of a few durations cannot overflow.
-  static constexpr double milliseconds_max = 1e12;
-
-  static Json encode(Duration value) { return static_cast<double>(value / 1us) / 1e3; }
-  static void decode(const Json& json, Duration& value) {
-    if (!json.is_number()) return;
-    const double milliseconds = std::clamp(json.get<double>(), 0.0, milliseconds_max);
-    value = std::chrono::round<std::chrono::microseconds>(
-        std::chrono::duration<double, std::milli>(milliseconds));
+  // A field that is left out if it equals `absent`.
+  template <class T>
+  void sparse(const char* name, T& content, const T& absent = T()) const {
+    if (is_reading_) content = absent;
+    if (is_reading_ || content != absent) field(name, content);
   }
-};
-
-// Milliseconds since 1970.
-template <>
-struct Form<WallTime> {
-  static constexpr std::int64_t milliseconds_max = 9'000'000'000'000;
-
-  static Json encode(WallTime value) { return static_cast<std::int64_t>(value) / 1'000'000; }
-  static void decode(const Json& json, WallTime& value) {
-    if (!json.is_number_integer()) return;
-    value = WallTime{std::clamp<std::int64_t>(json.get<std::int64_t>(), 0, milliseconds_max) *
-                     1'000'000};
+  // A field that is left out if it is empty, where field() would write null.
+  template <class T>
+  void sparse(const char* name, std::optional<T>& content) const {
+    if (is_reading_ && member(name).exists()) content = std::make_optional(T());
+    if (content) field(name, *content);
   }
+  // A field that is a whole number of `unit`.
+  void whole(const char* name, Duration& content, Duration unit = 1ms) const;
+
+  // These are for what is computed. They do nothing while a document is read.
+  template <class T>
+  void put(const T& content) const {
+    if (!is_reading_) value(const_cast<T&>(content));
+  }
+  template <class T>
+  void put(const char* name, const T& content) const {
+    member(name).put(content);
+  }
+  void put(const char* name, const char* text) const { put(name, std::string(text)); }
+  // Writes an array, by calling `describe(Coder, element)` for each element.
+  template <class Range, class Describe>
+  void put_each(const Range& all, Describe describe) const {
+    if (is_reading_) return;
+    make_array(all.size());
+    for (std::size_t i = 0; i < all.size(); ++i) describe(element(i), all[i]);
+  }
+
+  // What the overloads of code() are made of. All require: exists().
+  void make_object() const;
+  std::size_t make_array(std::size_t size) const;  // Returns the size that the document has.
+  Coder element(std::size_t index) const;
+  template <class T>  // bool, std::uint64_t, std::int64_t, double or std::string
+  void scalar(T& content) const;
+
+ private:
+  nlohmann::json* node_;
+  bool is_reading_;
 };
+
+inline void code(Coder coder, bool& value) { coder.scalar(value); }
+inline void code(Coder coder, double& value) { coder.scalar(value); }
+inline void code(Coder coder, std::string& value) { coder.scalar(value); }
+void code(Coder coder, Duration& value);  // milliseconds, with three decimal places
+void code(Coder coder, WallTime& value);  // milliseconds since 1970
 
 template <class T>
-struct Form<std::optional<T>> {
-  static Json encode(const std::optional<T>& value) {
-    return value ? codec::encode(*value) : Json();
-  }
-  static void decode(const Json& json, std::optional<T>& value) {
-    if (!json.is_null()) value = codec::decode<T>(json);
-  }
-};
+requires std::is_integral_v<T> || std::is_enum_v<T>
+void code(Coder coder, T& value) {
+  auto wide =
+      static_cast<std::conditional_t<std::is_signed_v<T>, std::int64_t, std::uint64_t>>(value);
+  coder.scalar(wide);
+  if (coder.is_reading()) value = static_cast<T>(wide);
+}
 
 template <class T>
-struct Form<std::vector<T>> {
-  static Json encode(const std::vector<T>& values) {
-    Json array = Json::array();
-    for (const T& value : values) array.push_back(codec::encode(value));
-    return array;
-  }
-  static void decode(const Json& json, std::vector<T>& values) {
-    if (!json.is_array()) return;
-    for (const Json& element : json) values.push_back(codec::decode<T>(element));
-  }
-};
+void code(Coder coder, std::optional<T>& value) {
+  if (coder.is_reading() && !coder.is_null()) value = T();
+  if (value) coder.value(*value);
+}
 
-}  // namespace plumeria::cli::codec
+template <class T>
+void code(Coder coder, std::vector<T>& values) {
+  const std::size_t size = coder.make_array(values.size());
+  if (coder.is_reading()) values = std::vector<T>(size);
+  for (std::size_t i = 0; i < size; ++i) coder.element(i).value(values[i]);
+}
+
+enum class Layout {
+  line,      // without a newline
+  indented,  // with a final newline
+};
+using Visit = absl::FunctionRef<void(Coder)>;
+
+std::string write(Visit visit, Layout layout = Layout::line);
+// Returns false, without calling `visit`, unless `text` is a JSON object.
+bool read(std::string_view text, Visit visit);
+
+template <class T>
+std::string encode(const T& value, Layout layout = Layout::line) {
+  return write([&value](Coder coder) { coder.put(value); }, layout);
+}
+
+template <class T>
+std::optional<T> decode(std::string_view text) {
+  T value{};
+  if (!read(text, [&value](Coder coder) { coder.value(value); })) return std::nullopt;
+  return value;
+}
+
+}  // namespace plumeria::json

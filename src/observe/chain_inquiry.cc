@@ -1,42 +1,30 @@
 #include "observe/chain_inquiry.h"
 
 #include <algorithm>
-#include <utility>
-#include <vector>
 
-#include "admin/stats_json.h"
+#include "admin/questions.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 constexpr std::size_t chain_locks_max = 16;
 constexpr Duration chain_time_max = 3s;       // after which no further lock is asked about
 constexpr std::size_t asked_leases_max = 40;  // so many fit into a question
 
-nlohmann::json question_about_parties(lock::LockName name) {
-  return {{"ask", "parties"}, {"lock", codec::encode(name)}};
-}
-
-nlohmann::json question_about_mounts(const ChainInquiry& inquiry, lock::LockName name,
-                                     const lock::Parties& parties) {
+admin::AskCluster question_about_mounts(const ChainInquiry& inquiry, lock::LockName name,
+                                        const lock::Parties& parties) {
   std::vector<lock::LeaseNumber> leases = stats::leases_among(parties);
   leases.resize(std::min(leases.size(), asked_leases_max));
   leases.push_back(inquiry.own_lease);
-  return {{"ask", "cluster"},
-          {"leases", codec::encode(leases)},
-          {"refresh", inquiry.refresh},
-          {"inode", name.lock_class == lock::LockClass::inode ? name.number : std::uint64_t{0}}};
+  return {leases, inquiry.refresh, name.lock_class == lock::LockClass::inode ? name.number : 0};
 }
 
 // The coordinator has the file locks, and knows which server has the lock itself.
 Task<Result<lock::Parties>> ask_for_parties(const ChainInquiry& inquiry, lock::LockName name) {
-  Task<Result<nlohmann::json>> asking = inquiry.ask("", question_about_parties(name));
-  CO_TRY(const nlohmann::json of_coordinator, co_await asking);
-  lock::Parties parties = codec::decode<lock::Parties>(of_coordinator);
+  const admin::AskParties question{name};
+  CO_TRY(lock::Parties parties, co_await inquiry.lock_service.ask("", question));
   if (parties.server.empty()) co_return parties;
-  asking = inquiry.ask(parties.server, question_about_parties(name));
-  CO_TRY(const nlohmann::json of_member, co_await asking);
-  lock::Parties there = codec::decode<lock::Parties>(of_member);
+  CO_TRY(lock::Parties there, co_await inquiry.lock_service.ask(parties.server, question));
   parties.holders = std::move(there.holders);
   parties.waiters = std::move(there.waiters);
   parties.is_rebuilding = parties.is_rebuilding || there.is_rebuilding;
@@ -54,10 +42,9 @@ bool may_lack_somebody(const lock::Parties& parties) {
 Task<Status> extend_chain(const ChainInquiry& inquiry, stats::WaitChain& chain, std::size_t index) {
   const lock::LockName name = chain.locks[index].name;
   CO_TRY(const lock::Parties parties, co_await ask_for_parties(inquiry, name));
-  Task<Result<nlohmann::json>> asking =
-      inquiry.ask("", question_about_mounts(inquiry, name, parties));
-  CO_TRY(const nlohmann::json answer, co_await asking);
-  const auto view = codec::decode<stats::ClusterView>(answer);
+  const admin::AskCluster question = question_about_mounts(inquiry, name, parties);
+  CO_TRY(stats::ClusterView answer, co_await inquiry.lock_service.ask("", question));
+  const stats::ClusterView view = admin::with_figures(std::move(answer));
   const stats::LockReport report =
       stats::describe_lock(name, chain.locks[index].path, parties, view);
   chain.locks[index] = report;
@@ -90,4 +77,4 @@ Task<stats::WaitChain> follow_chain(const Clock& clock, ChainInquiry inquiry) {
   co_return chain;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -7,20 +7,17 @@
 // Errors     They end the chain, and are in its member `trouble`.
 #pragma once
 
-#include <functional>
-#include <nlohmann/json.hpp>
 #include <string>
 
-#include "base/coro/task.h"
-#include "base/result.h"
-#include "base/world.h"
+#include "lock/lease.h"
+#include "lock/name.h"
+#include "observe/mount/lock_service_client.h"
 #include "stats/wait_chain.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 struct ChainInquiry {
-  // Puts a question of observe/lock_server_answers.h. An empty address means the coordinator.
-  std::function<Task<Result<nlohmann::json>>(std::string address, nlohmann::json question)> ask;
+  LockServiceClient& lock_service;
   lock::LockName first;
   std::string path;               // of `first`
   lock::LeaseNumber own_lease{};  // Its waiting calls are listed even if it is no party.
@@ -29,4 +26,4 @@ struct ChainInquiry {
 
 Task<stats::WaitChain> follow_chain(const Clock& clock, ChainInquiry inquiry);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

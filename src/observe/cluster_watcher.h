@@ -1,59 +1,50 @@
 // Fetches the view of all mounts of a store, again and again, for `plumeria top` and the dashboard.
 //
 // Only the coordinator is asked, which answers from what the mounts have reported. So a mount that
-// hangs delays nothing. On a pool the watcher finds the coordinator through the store's register,
-// and looks there again whenever it gets no answer. It starts none, and takes no lease.
+// hangs delays nothing. The watcher looks for the coordinator again whenever it gets no answer.
 //
+// Ownership  Borrows the inquiry.
 // Threads    Every call blocks, for some seconds at most, and comes from one thread at a time.
 // Errors     Errc::unavailable while nobody answers, and Errc::again while a pool answers and its
 //            coordinator does not. A later call may succeed.
 #pragma once
 
-#include <memory>
-#include <nlohmann/json.hpp>
 #include <string>
+#include <utility>
 #include <vector>
 
-#include "access/served/contact.h"
-#include "admin/server.h"
-#include "base/result.h"
+#include "admin/inquiry.h"
+#include "admin/message.h"
 #include "stats/cluster_view.h"
+#include "stats/death.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class ClusterWatcher {
  public:
-  // `named` is rados://POOL/NAME, HOST:PORT of a server, the directory of a store that is in use on
-  // this machine, or a path in a mount, whose daemon then passes the questions on. Asks nobody yet.
-  // On a pool it asks in `role`, if the Ceph key allows that.
-  static Result<ClusterWatcher> open(const std::string& named, PeerRole role = PeerRole::read_only);
+  explicit ClusterWatcher(admin::Inquiry& inquiry) : inquiry_(inquiry) {}
 
   // The figures are up to a second old. With `refresh` every mount is asked to report first, and is
   // given a second for it. The view also has the deaths that earlier calls have seen. A pool that
   // nobody uses has no coordinator, and a view without clients.
   Result<stats::ClusterView> fetch(bool refresh = false);
 
-  // Puts another question of observe/lock_server_answers.h to the coordinator. Requires: the
-  // watcher was not opened with a mount. A pool that nobody uses answers {}.
-  Result<nlohmann::json> ask(const nlohmann::json& question);
+  // Like fetch(), but it waits up to ten seconds for a coordinator to be elected.
+  Result<stats::ClusterView> fetch_after_election(bool refresh);
 
-  // The path of the store, its URL, or the address of its server.
-  const std::string& store() const { return store_; }
+  // Puts any question to the coordinator. A pool that nobody uses gives an empty answer.
+  template <class Question>
+  admin::AnswerTo<Question> ask(Question question) {
+    return admin::decode_answer<Question>(exchange(admin::Request::of(std::move(question))));
+  }
 
  private:
-  enum class Kind { server, store_directory, mount, pool };
-  ClusterWatcher(Kind kind, std::string store, std::string address);
+  Status find_coordinator();
+  Result<std::string> exchange(const admin::Request& request);
 
-  Result<bool> connect();
-  Error explained(Error error) const;
-
-  Kind kind_;
-  std::string store_, address_;
-  std::string mount_point_;    // for Kind::mount
-  PeerRole role_{};            // for Kind::pool
-  Tell tell_ = tell_terminal;  // only until the first answer, after which a screen may be shown
-  std::unique_ptr<AdminClient> client_;
+  admin::Inquiry& inquiry_;
+  admin::Whereabouts found_;
   std::vector<stats::Death> deaths_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -3,15 +3,13 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
-#include <optional>
 #include <set>
-#include <utility>
-#include <vector>
 
-#include "admin/stats_json.h"
+#include "admin/questions.h"
 #include "base/coro/async.h"
+#include "lock/view.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 using RoleNow = std::function<LockServerRole()>;
@@ -19,15 +17,6 @@ using LeaseSet = std::set<lock::LeaseNumber>;
 
 constexpr Duration refresh_timeout = 1s, refresh_look_again = 5ms;
 constexpr const char* not_the_coordinator = "this lock server is not the coordinator";
-
-nlohmann::json in_reply_to(const nlohmann::json& question, nlohmann::json answer) {
-  answer["id"] = codec::member<std::uint64_t>(question, "id");
-  return answer;
-}
-
-nlohmann::json error_in_reply_to(const nlohmann::json& question, Errc code, std::string why) {
-  return in_reply_to(question, {{"error", std::move(why)}, {"code", static_cast<int>(code)}});
-}
 
 stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
                                         const LeaseSet& silent) {
@@ -54,17 +43,15 @@ stats::ClusterView view_without_figures(const lockd::LockServer& coordinator,
 }
 
 // An empty `wanted` stands for all leases.
-nlohmann::json view_to_json(const stats::ClusterView& view, const lockd::LockServer& coordinator,
-                            const LeaseSet& wanted) {
-  nlohmann::json answer = codec::encode(view);
-  for (std::size_t i = 0; i < view.clients.size(); ++i) {
-    if (!wanted.empty() && !wanted.contains(view.clients[i].lease)) continue;
-    const auto figures = coordinator.figures_of(view.clients[i].lease);
+void add_encoded_figures(stats::ClusterView& view, const lockd::LockServer& coordinator,
+                         const LeaseSet& wanted) {
+  for (stats::ClientView& client : view.clients) {
+    if (!wanted.empty() && !wanted.contains(client.lease)) continue;
+    const auto figures = coordinator.figures_of(client.lease);
     if (!figures) continue;
-    answer["clients"][i]["figures"] = std::string(as_text(figures->encoded));
-    answer["clients"][i]["figures_age_ms"] = codec::encode(figures->age);
+    client.encoded_figures = as_text(figures->encoded);
+    client.figures_age = figures->age;
   }
-  return answer;
 }
 
 // Asks these mounts, or all, for their figures. Returns those that have not sent any in time.
@@ -93,74 +80,71 @@ Task<LeaseSet> refresh_figures(World world, RoleNow role, LeaseSet wanted, std::
   co_return awaited;
 }
 
-Task<nlohmann::json> answer_cluster(World world, RoleNow role, nlohmann::json question) {
-  const auto listed = codec::member<std::vector<lock::LeaseNumber>>(question, "leases");
-  const LeaseSet wanted(listed.begin(), listed.end());
+Task<Result<stats::ClusterView>> answer_cluster(World world, RoleNow role,
+                                                admin::AskCluster question) {
+  const LeaseSet wanted(question.leases.begin(), question.leases.end());
   LeaseSet silent;
-  if (codec::member<bool>(question, "refresh")) {
-    Task<LeaseSet> refreshing =
-        refresh_figures(world, role, wanted, codec::member<std::uint64_t>(question, "inode"));
-    silent = co_await refreshing;
-  }
+  if (question.refresh) silent = co_await refresh_figures(world, role, wanted, question.inode);
   const LockServerRole now = role();
-  if (now.coordinator == nullptr) {
-    co_return error_in_reply_to(question, Errc::unavailable, not_the_coordinator);
-  }
+  if (now.coordinator == nullptr) co_return fail(Errc::unavailable, not_the_coordinator);
   stats::ClusterView view = view_without_figures(*now.coordinator, silent);
   // The status keeps the last error after a later attempt has succeeded.
   if (std::ranges::count(view.clients, std::string("recovering"), &stats::ClientView::state) > 0) {
     view.replay_error = now.status().last_replay_error;
   }
-  co_return in_reply_to(question, view_to_json(view, *now.coordinator, wanted));
+  add_encoded_figures(view, *now.coordinator, wanted);
+  co_return view;
 }
 
-nlohmann::json answer_parties(const LockServerRole& role, const nlohmann::json& question) {
-  const auto name = codec::member<lock::LockName>(question, "lock");
-  if (role.coordinator != nullptr) {
-    return in_reply_to(question, codec::encode(role.coordinator->parties(name)));
-  }
-  if (role.member != nullptr)
-    return in_reply_to(question, codec::encode(role.member->parties(name)));
-  return error_in_reply_to(question, Errc::unavailable, "this lock server has no locks now");
+Result<lock::Parties> answer_parties(const LockServerRole& role, lock::LockName name) {
+  if (role.coordinator != nullptr) return role.coordinator->parties(name);
+  if (role.member != nullptr) return role.member->parties(name);
+  return fail(Errc::unavailable, "this lock server has no locks now");
 }
 
-nlohmann::json answer_evict(const LockServerRole& role, const nlohmann::json& question) {
-  if (role.coordinator == nullptr) {
-    return error_in_reply_to(question, Errc::unavailable, not_the_coordinator);
-  }
-  const auto lease = codec::member<lock::LeaseNumber>(question, "lease");
-  const lock::LeaseRecord* record = role.coordinator->view().find(lease);
+lockd::ListPage page_of_locks(const LockServerRole& role, const lockd::ListQuestion& question) {
+  if (role.coordinator != nullptr) return role.coordinator->program_locks(question);
+  return role.member != nullptr ? role.member->program_locks(question) : lockd::ListPage();
+}
+
+Result<admin::Nothing> answer_evict(const LockServerRole& role, admin::AskEvict question) {
+  if (role.coordinator == nullptr) return fail(Errc::unavailable, not_the_coordinator);
+  const lock::LeaseRecord* record = role.coordinator->view().find(question.lease);
   if (record == nullptr || record->is_server) {
-    return error_in_reply_to(question, Errc::no_entry,
-                             absl::StrCat("no client has lease ", raw(lease)));
+    return fail_because(Errc::no_entry, absl::StrCat("no client has lease ", raw(question.lease)));
   }
-  role.coordinator->evict(lease, "evicted by an administrator",
-                          codec::member<bool>(question, "now"));
-  return in_reply_to(question, nlohmann::json::object());
+  role.coordinator->evict(question.lease, "evicted by an administrator", question.now);
+  return {};
 }
 
 }  // namespace
 
-void answer_about_cluster(AdminServer& admin, World world, std::function<LockServerRole()> role) {
-  admin.answer_with("cluster", Right::read, [world, role](nlohmann::json question) {
-    return answer_cluster(world, role, std::move(question));
+void answer_about_cluster(admin::Server& server, World world,
+                          std::function<LockServerRole()> role) {
+  server.answer_later<admin::AskCluster>(
+      [world, role](const auto& asked) { return answer_cluster(world, role, asked); });
+  server.answer<admin::AskParties>(
+      [role](auto asked) { return answer_parties(role(), asked.name); });
+  server.answer<admin::AskLocks>([role](auto asked) {
+    return admin::list_of(page_of_locks(role(), {asked.from, asked.chain_of}));
   });
-  admin.answer_with("parties", Right::read, [role](nlohmann::json question) {
-    return Task<nlohmann::json>::ready(answer_parties(role(), question));
-  });
-  admin.answer_with("evict", Right::administer, [role](nlohmann::json question) {
-    return Task<nlohmann::json>::ready(answer_evict(role(), question));
-  });
+  server.answer<admin::AskEvict>([role](auto asked) { return answer_evict(role(), asked); });
 }
 
-stats::ClusterView cluster_view_of(const lockd::LockServer& coordinator) {
-  const stats::ClusterView view = view_without_figures(coordinator, {});
-  return codec::decode<stats::ClusterView>(view_to_json(view, coordinator, {}));
+void report_role(const LockServerRole& role, admin::StatusReport& report) {
+  if (role.member != nullptr) report.member = role.member->status();
+  if (role.coordinator == nullptr) return;
+  report.server = role.status();
+  report.warnings = stats::outage_warnings(view_without_figures(*role.coordinator, {}));
 }
 
-void report_warnings(const lockd::LockServer& coordinator, nlohmann::json& status) {
-  const auto warnings = stats::outage_warnings(view_without_figures(coordinator, {}));
-  if (!warnings.empty()) status["warnings"] = warnings;
+DaemonSample sample_of(const LockServerRole& role) {
+  if (role.member != nullptr) return {.member = role.member->status()};
+  if (role.coordinator == nullptr) return {};
+  stats::ClusterView view = view_without_figures(*role.coordinator, {});
+  add_encoded_figures(view, *role.coordinator, {});
+  return {.coordinator =
+              CoordinatorSample{role.status(), admin::with_figures(std::move(view)).clients}};
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

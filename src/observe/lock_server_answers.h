@@ -1,12 +1,5 @@
-// A lock server's answers to the questions of `top`, `who` and `evict` on the admin channel.
-//
-//   {"ask": "parties", "lock": "inode:17"}     lock::Parties; members answer it too
-//   {"ask": "cluster", "leases": [...], "refresh": true, "inode": 17}
-//                       stats::ClusterView, with the figures of these leases or else of all. With
-//                       "refresh" those mounts are first asked to report, for up to a second.
-//   {"ask": "evict", "lease": 3, "now": false}  {} when the eviction has begun
-//
-// An answer that cannot be given is {"error": "..."}. Each answer repeats the question's "id".
+// What a lock server tells about itself and its clients: its answers to `top`, `who`, `locks` and
+// `evict`, its part of a status, and its metrics.
 //
 // Threads    The executor's.
 #pragma once
@@ -14,13 +7,13 @@
 #include <functional>
 
 #include "admin/server.h"
-#include "base/world.h"
+#include "admin/status.h"
 #include "lockd/members/member.h"
 #include "lockd/server.h"
+#include "observe/metrics/daemon_metrics.h"
 #include "serve/server.h"
-#include "stats/cluster_view.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 // What a process is at this moment. On a pool that changes, so the pointers are valid only until
 // the next wait. At most one is set.
@@ -30,14 +23,11 @@ struct LockServerRole {
   std::function<serve::ServerStatus()> status;  // of the coordinator
 };
 
-// Registers the three questions. `role` must stay callable for as long as `admin` answers.
-void answer_about_cluster(AdminServer& admin, World world, std::function<LockServerRole()> role);
+// `role` must stay callable for as long as `server` answers.
+void answer_about_cluster(admin::Server& server, World world, std::function<LockServerRole()> role);
 
-// The view within the coordinator's own process, without `replay_error`. It parses the last report
-// of every mount.
-stats::ClusterView cluster_view_of(const lockd::LockServer& coordinator);
+void report_role(const LockServerRole& role, admin::StatusReport& report);
+// For a coordinator it parses the last figures of every mount.
+DaemonSample sample_of(const LockServerRole& role);
 
-// Adds stats::outage_warnings() to the coordinator's status report, if there are any.
-void report_warnings(const lockd::LockServer& coordinator, nlohmann::json& status);
-
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -2,12 +2,9 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <utility>
-
 #include "base/log/log.h"
-#include "cli/output/status_report.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 constexpr Duration space_watch_interval = 1s;
@@ -52,8 +49,4 @@ void SpaceWatch::report_change(disk::Space space) {
   }
 }
 
-void report_space(const std::optional<SpaceWatch>& watch, nlohmann::json& status) {
-  if (watch && watch->space()) status["space"] = report(*watch->space());
-}
-
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

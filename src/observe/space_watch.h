@@ -7,15 +7,16 @@
 // Errors     While the disk gives no answer, the last one stays.
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
 
 #include "base/coro/alarm.h"
+#include "base/coro/task.h"
+#include "base/world.h"
 #include "disk/disk.h"
 #include "disk/space.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class SpaceWatch {
  public:
@@ -40,7 +41,4 @@ class SpaceWatch {
   TaskScope asking_;
 };
 
-// Adds the member `space` to a daemon's status, if there are figures.
-void report_space(const std::optional<SpaceWatch>& watch, nlohmann::json& status);
-
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

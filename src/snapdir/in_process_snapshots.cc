@@ -8,12 +8,9 @@
 #include "base/coro/async.h"
 #include "base/coro/scoped_executor.h"
 #include "base/number.h"
-#include "disk/snapshot_view.h"
-#include "fsck/scan/superblocks.h"
 #include "lock/server_end.h"
 #include "mount/mount.h"
-#include "net/loopback.h"
-#include "serve/server.h"
+#include "serve/snapshot_server.h"
 
 namespace plumeria::snapdir {
 namespace {
@@ -43,22 +40,13 @@ class NothingToInvalidate final : public mount::KernelCache {
 class InProcessSnapshot final : public OpenSnapshot {
  public:
   InProcessSnapshot(World world, disk::VirtualDisk& disk, disk::SnapshotId id)
-      : outer_(world), executor_(world.executor), view_(disk, id), loopback_(executor_) {}
+      : outer_(world), executor_(world.executor), server_(world_, disk, id) {}
   ~InProcessSnapshot() override { executor_.stop(); }
 
   Task<Status> start(mount::MountOptions options) {
-    const World world{outer_.clock, outer_.random, executor_};
-    CO_TRY(const format::Superblock superblock, co_await fsck::read_superblock(view_));
-    serve::ServerOptions server;
-    server.lease_duration = snapshot_lease_duration;
-    server.log_size = superblock.log_size;
-    server.geometry = superblock.geometry;
-    server.in_process = server.of_snapshot = true;
-    server.searches_whole_logs = false;
-    server_.emplace(world, view_, loopback_.server(), server);
-    CO_TRY_STATUS(co_await server_->start());
-    mount_.emplace(world, view_, loopback_.client(), loopback_.client().connect("this process"),
-                   kernel_, std::move(options));
+    CO_TRY_STATUS(co_await server_.start(snapshot_lease_duration));
+    mount_.emplace(world_, server_.disk(), server_.transport(), server_.lock_server(), kernel_,
+                   std::move(options));
     co_return co_await mount_->start();
   }
 
@@ -68,16 +56,15 @@ class InProcessSnapshot final : public OpenSnapshot {
   Task<void> close() override {
     co_await yield_to(outer_.executor);  // The caller may be running in a callback of executor_.
     executor_.stop();
-    while (view_.is_reading()) co_await sleep_for(outer_, reads_poll_interval);
+    while (server_.disk().is_reading()) co_await sleep_for(outer_, reads_poll_interval);
   }
 
  private:
   const World outer_;
   ScopedExecutor executor_;
-  disk::SnapshotView view_;
-  net::Loopback loopback_;
+  const World world_{outer_.clock, outer_.random, executor_};
   NothingToInvalidate kernel_;
-  std::optional<serve::Server> server_;
+  serve::SnapshotServer server_;
   std::optional<mount::Mount> mount_;
 };
 

@@ -1,8 +1,8 @@
 // Opens snapshots inside a mount's daemon, for its directory .snapshots.
 //
-// An open snapshot is a small embedded mount without a kernel: a disk::SnapshotView, a server that
-// replays the logs in it, and a mount::Mount. It reads through the daemon's own disk, and needs no
-// lease and no lock of the store. All that it writes stays in memory, so closing it is a crash.
+// An open snapshot is a small embedded mount without a kernel: a serve::SnapshotServer and a
+// mount::Mount. It reads through the daemon's own disk, and needs no lease and no lock of the
+// store. All that it writes stays in memory, so closing it is a crash.
 //
 // Ownership  Borrows the world and the disk, which also outlive the snapshots that it has opened.
 // Threads    The executor's.

@@ -34,6 +34,7 @@ struct ClientView {
   std::optional<MountFigures> figures;  // nothing until its first report to this coordinator
   Duration figures_age{};               // An idle mount rarely reports, so this may be large.
   Duration store_silence{};             // as it has told with a recent renewal
+  std::string encoded_figures;          // `figures` in transit, since daemons pass them on unparsed
 };
 
 struct ClusterView {

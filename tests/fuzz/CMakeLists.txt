@@ -22,6 +22,8 @@ endfunction()
 
 set(fuzz_objects)
 foreach(source base/bytes base/check base/checksum base/testing/no_fault base/log/log base/result disk/admission disk/wire
+    admin/lock_list admin/stats_json admin/status base/rights json/json observe/lock_listing
+    stats/activity stats/outage
     cli/output/lock_report lock/file_locks lock/messages lock/program_name lock/range lock/view
     os/net/frame format/block format/contents
     format/directory format/inode format/log_chunk format/log_record format/alloc_group format/superblock

@@ -1,8 +1,11 @@
 // The questions and answers of `locks` and `who`, on the channel for administration.
 #include <absl/strings/str_replace.h>
 
+#include "admin/questions.h"
 #include "cli/output/lock_report.h"
 #include "fuzz.h"
+#include "observe/lock_listing.h"
+#include "observe/test_inquiry.h"
 
 namespace plumeria::fuzz {
 namespace {
@@ -23,10 +26,10 @@ constexpr const char* forms[] = {
 void run(ByteView bytes) {
   const std::string text(as_text(bytes).substr(0, 1000));  // More takes seconds, in all its copies.
   for (const char* form : forms) {
-    const auto said = nlohmann::json::parse(absl::StrReplaceAll(form, {{"@", text}}), nullptr,
-                                            /*allow_exceptions=*/false);
-    (void)cli::list_question(said);
-    const auto report = cli::gather_locks([&said](const auto&, const auto&) { return said; }, {});
+    const std::string said = absl::StrReplaceAll(form, {{"@", text}});
+    (void)json::decode<admin::AskLocks>(said);
+    observe::ScriptedInquiry servers([&said](const auto&, const auto&) { return said; });
+    const auto report = observe::gather_locks(servers, {});
     if (!report) continue;
     (void)cli::locks_to_text(*report);
     (void)cli::chain_to_text(*report, "t", "n");

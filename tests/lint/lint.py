@@ -26,21 +26,28 @@ import citations
 # The levels of ARCHITECTURE.md. A directory includes only directories of lower levels, and itself.
 LEVELS = {
     "base": 0,
-    "format": 1, "net": 1, "lock": 1,
+    "format": 1, "json": 1, "net": 1, "lock": 1,
     "disk": 2, "os": 2, "stats": 2,
     "store": 3, "diskd": 3, "lockd": 3, "clerk": 3,
     "wal": 4,
     "cache": 5, "recovery": 5,
     "fs": 6, "fsck": 6,
     "mount": 7, "serve": 7, "backup": 7, "policy": 7,
-    "snapdir": 8,
-    "fuse": 9, "library": 9, "sim": 9,
-    "cli": 10,
-    "tests": 11,
+    "snapdir": 8, "admin": 8,
+    "fuse": 9, "library": 9,
+    "access": 10,
+    "observe": 11,
+    "daemon": 12,
+    "shell": 13, "sim": 13,
+    "cli": 14,
+    "tests": 15,
 }
-# What decides in the kernel layer. Its name in LEVELS is "policy", and the simulator runs it too.
-POLICY = "fuse/cache/policy/"
-# The headers with values that it shares with the rest of the kernel layer.
+# Parts of a directory that have a level of their own: what decides in the kernel layer, and what
+# puts the daemons into real processes.
+PARTS = {"policy": "fuse/cache/policy/", "shell": "daemon/shell/"}
+# Headers that know no operating system, although the rest of their directory does.
+PORTS = {"access/link.h", "fuse/timeouts.h"}
+# The headers with values that the policy shares with the rest of the kernel layer.
 FUSE_VALUES = {"fuse/page_size.h", "fuse/timeouts.h", "fuse/connection/thread_state.h"}
 # The simulated time, network and disk, which the unit tests of every level may use.
 WORLD = "sim/world/"
@@ -48,12 +55,19 @@ WORLD = "sim/world/"
 TRANSCRIPTS = "sim/transcripts"
 # Directories whose business is the operating system.
 WORLDLY = {"os", "store", "fuse", "tests"}
-# Directories that put parts together for a real process. They may include `os`, `store` and these
-# headers, but make no system call themselves. Their unit tests run in the real world.
-PROGRAMS = {
-    "cli": {"CLI/CLI.hpp", "nlohmann/json.hpp", "absl/time/time.h",
-            "prometheus/metric_family.h", "prometheus/text_serializer.h"},
-    "library": {"plumeria/lock.h"},
+# Directories that put parts together for a real process. They may include those, but make no
+# system call themselves. Their unit tests run in the real world.
+PROGRAMS = {"access", "shell", "cli", "library"}
+# Headers from outside that only some files of src/ may include, by the beginning of their paths.
+# The first two take long to compile.
+CONFINED = {
+    "CLI/CLI.hpp": "cli/parser.cc",
+    "nlohmann/json.hpp": ("json/json.cc", "observe/dashboard/overview_test.cc"),
+    "nlohmann/json_fwd.hpp": "json/",
+    "prometheus/metric_family.h": "observe/metrics/",
+    "prometheus/text_serializer.h": "observe/metrics/",
+    "absl/time/time.h": ("access/", "cli/"),
+    "plumeria/lock.h": "library/",
 }
 
 # What the others may include from outside: headers that only compute, or have constants that they
@@ -123,12 +137,13 @@ def tree(root):
     return sorted(p for p in root.rglob("*") if p.is_file()
                   and not {"build", ".git"} & set(p.relative_to(root).parts))
 
+def directory_in_src(name):
+    return next((part for part, at in PARTS.items() if name.startswith(at)), name.split("/")[0])
+
 def directory_of(root, path):
     parts = path.relative_to(root).parts
-    if "/".join(parts).startswith(f"src/{POLICY}"):
-        return "policy"
     if parts[0] == "src" and len(parts) > 2:
-        return parts[1]
+        return directory_in_src("/".join(parts[1:]))
     return parts[0] if parts[0] in ("sim", "tests") else None
 
 def code_lines(text):
@@ -181,7 +196,7 @@ def check_levels(root, files):
                 continue
             if included.startswith(WORLD) and is_for_tests(path):
                 continue
-            to = "policy" if included.startswith(POLICY) else included.split("/")[0]
+            to = directory_in_src(included)
             if where.parts[0] == "src" and not is_for_tests(path) \
                     and is_for_tests(pathlib.Path(included)):
                 yield f"{where}:{number}: the product includes {included}, which is for tests"
@@ -190,7 +205,8 @@ def check_levels(root, files):
             elif to != directory and LEVELS[to] >= LEVELS[directory]:
                 yield (f"{where}:{number}: {directory} (level {LEVELS[directory]}) includes "
                        f"{to} (level {LEVELS[to]})")
-            elif to in ("os", "store") and directory not in WORLDLY and directory not in PROGRAMS:
+            elif to in WORLDLY | PROGRAMS and included not in PORTS and \
+                    (directory not in WORLDLY | PROGRAMS or "/".join(where.parts[1:]) in PORTS):
                 yield f"{where}:{number}: {directory} must not know the operating system"
 
 def check_seams(root, files):
@@ -202,9 +218,10 @@ def check_seams(root, files):
         if (is_test and directory in PROGRAMS) or path.is_relative_to(root / TRANSCRIPTS):
             continue
         rules = SEAMS if is_test else [*SEAMS, GENERATORS]
+        name = str(path.relative_to(root)).removeprefix("src/")
         for number, line in code_lines(path.read_text()):
             header = re.match(r"\s*#\s*include\s*<([^>]+)>", line)
-            if header and header[1] in PROGRAMS.get(directory, ()):
+            if header and name.startswith(CONFINED.get(header[1], ())):
                 continue
             if header and not HARMLESS.fullmatch(header[1]) and own_include(root, line) is None:
                 yield (f"{path.relative_to(root)}:{number}: header in {directory}: "

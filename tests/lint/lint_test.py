@@ -27,6 +27,11 @@ BREACHES = [
     ("levels", "src/fsck/scan/a.cc", '#include "os/loop/real_world.h"'),
     ("levels", "src/serve/a.cc", '#include "os/loop/real_world.h"'),
     ("levels", "sim/a.cc", '#include "os/loop/real_world.h"'),
+    ("levels", "src/daemon/b.cc", '#include "fuse/session.h"'),
+    ("levels", "src/daemon/b.cc", '#include "daemon/shell/launch.h"'),
+    ("levels", "src/observe/a.cc", '#include "access/store.h"'),
+    ("levels", "src/access/link.h", '#include "access/store.h"'),
+    ("seams", "src/cli/a.cc", "#include <CLI/CLI.hpp>"),
     ("levels", "src/mount/a.cc", '#include "store/directory/directory_store.h"'),
     ("levels", "src/os/net/a.cc", '#include "store/directory/directory_store.h"'),
     ("levels", "src/fs/data/a.h", '#include "disk/test_contract.h"'),
@@ -120,7 +125,8 @@ Task<Status> FileSystem::open(Inode inode, int flags) {
     "src/os/world.cc": "#include <sys/socket.h>\n\n#include <thread>\n\nint s = ::socket(1, 2);\n",
     "src/cli/command.h": '// A command.\n#pragma once\n#include "fuse/session.h"\n'
                          '#include "os/loop/real_world.h"\n',
-    "src/cli/main.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
+    "src/daemon/a.cc": '#include "access/link.h"\n',
+    "src/cli/parser.cc": '#include <CLI/CLI.hpp>\n\nint n = std::puts("done");\n',
     "src/cli/real_test.cc": "#include <thread>\n",
     "src/library/client.cc": '#include "os/loop/real_world.h"\n',
     "src/os/loop/real_world.h": "// The real world.\n#pragma once\n",
@@ -140,8 +146,8 @@ def tree(files):
 def build_libraries(root, text):
     """One for each directory, all empty but that of fs."""
     for name in set(lint.LEVELS) - lint.WORLDLY:
-        directory = root / {"sim": "sim", "policy": f"src/{lint.POLICY}"}.get(name, f"src/{name}")
-        directory.mkdir(parents=True)
+        directory = root / ("sim" if name == "sim" else f"src/{lint.PARTS.get(name, name)}")
+        directory.mkdir(parents=True, exist_ok=True)
         subprocess.run(["ar", "rc", directory / f"lib{name}.a"], check=True)
     source = "#include <fcntl.h>\n#include <chrono>\n#include <iostream>\n" + text
     subprocess.run(["c++", "-std=c++20", "-c", "-x", "c++", "-", "-o", root / "a.o"], input=source,

@@ -32,14 +32,18 @@ ALLOWED = [
     ("library/", r"__tls_get_addr"),
     # How plumeria-scale measures the coordinator's memory (base/testing/heap_size.h).
     ("sim/", r"mallinfo2"),
+    # How nlohmann-json reads and writes numbers.
+    ("json/", r"__errno_location|localeconv|snprintf"),
+    # They read the environment, and exit at a signal.
+    (("access/", "shell/"), r"getenv|strerror|stdin|_Exit"),
     # It reads its arguments and environment, prints, and exits.
     ("cli/", r"getenv|__errno_location|strerror|isspace|localeconv|strtold|v?snprintf|"
              r"stdin|stdout|printf|f?puts|fputc|putchar|fwrite|ferror|setvbuf|_Exit|"
              r"std::basic_ostream<.*|std::basic_iostream<.*|std::cout|std::cerr|plumeria::cli::.*"),
-    # CLI11's header brings checks of paths into each file, and a reader of configuration files to
-    # the one that parses. lint.py sees to it that our own text names neither.
-    ("cli/", r"std::filesystem::(status\(|__cxx11::path::).*"),
-    ("cli/main.cc", r"(\w+ for )?std::basic_(ifstream|filebuf)<.*"),
+    # CLI11 brings checks of paths and a reader of configuration files. lint.py sees to it that our
+    # own text names neither.
+    ("cli/parser.cc", r"std::filesystem::(status\(|__cxx11::path::).*"),
+    ("cli/parser.cc", r"(\w+ for )?std::basic_(ifstream|filebuf)<.*"),
 ]
 # Code that is in no static library: {directory: the target that it is compiled for}.
 LINKED_DIRECTLY = {"cli": "plumeria", "library": "plumeria-lock"}

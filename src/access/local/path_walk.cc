@@ -4,19 +4,23 @@
 #include <absl/strings/str_split.h>
 
 #include <deque>
-#include <vector>
 
-#include "access/runtime.h"
-#include "admin/server.h"
+#include "access/asker.h"
+#include "access/local/mounts.h"
+#include "access/local/sockets.h"
 #include "fs/operations.h"
-#include "snapdir/snapshot_tree.h"
-#include "json/json.h"
+#include "fuse/connection/kernel_locks.h"
+#include "fuse/connection/thread_state.h"
+#include "lock/name.h"
 #include "os/file/host_path.h"
+#include "snapdir/snapshot_tree.h"
+#include "stats/mount_figures.h"
+#include "stats/wait_chain.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
-constexpr Duration entry_answer_timeout = 3s;
+constexpr Duration entry_answer_timeout = 3s, chain_answer_timeout = 10s;
 constexpr int walked_links_max = 40;  // as in the kernel
 
 class PathWalk {
@@ -78,28 +82,27 @@ class PathWalk {
 
   Result<bool> step_in_mount(const Place& parent, const std::string& name,
                              const std::string& path) {
-    const std::string address = admin_address_of_connection(parent.mount->connection);
+    const std::string address = admin_address(parent.mount->connection);
     // Another user's daemon cannot be asked, and the text may well be the name of a lock.
     if (!may_ask(address)) {
       if (!exists_for_kernel()) return false;
       return fail(no_answer_of_mount(parent.mount->directory));
     }
-    const nlohmann::json question{
-        {"ask", "entry"}, {"directory", parent.inode}, {"name", absl::CEscape(name)}};
-    const Result<nlohmann::json> answer = ask(address, question, entry_answer_timeout);
-    if (!answer) return fail(silence_of_mount(parent.mount->directory));
-    if (answer->contains("error")) {
-      return fail_because(Errc::io, path + ": " + codec::member<std::string>(*answer, "error"));
+    const admin::AskEntry question{parent.inode, absl::CEscape(name)};
+    const auto answer = ask_daemon(address, question, entry_answer_timeout);
+    if (!answer && answer.error().code == Errc::io) {
+      return fail_because(Errc::io, path + ": " + answer.error().message());
     }
-    if (const auto blocked = codec::member<std::uint64_t>(*answer, "blocked"); blocked != 0) {
+    if (!answer) return fail(silence_of_mount(parent.mount->directory));
+    if (answer->blocked != 0) {
       is_blocked_ = true;
-      if (answer->contains("inode")) places_.push_back({path, parent.mount, blocked});
-    } else if (answer->contains("link")) {
+      if (answer->inode != 0) places_.push_back({path, parent.mount, answer->blocked});
+    } else if (answer->link) {
       std::string target;
-      if (!absl::CUnescape(codec::member<std::string>(*answer, "link"), &target)) return false;
+      if (!absl::CUnescape(*answer->link, &target)) return false;
       follow(target);
     } else {
-      places_.push_back({path, parent.mount, codec::member<std::uint64_t>(*answer, "inode")});
+      places_.push_back({path, parent.mount, answer->inode});
       if (places_.back().inode != 0) return true;
       if (name != snapdir::snapshot_directory_name || !exists_for_kernel()) return false;
       return fail(Errc::invalid, text_ + " is part of a snapshot, which no mount can change");
@@ -114,16 +117,36 @@ class PathWalk {
   bool is_blocked_ = false;
 };
 
+// `own` describes the mount.
+void add_kernel_locks(stats::LockReport& report, const WalkedPath& walked,
+                      const stats::Party& own) {
+  const auto locks = fuse::kernel_locks_of(walked.mount.connection, report.name.number);
+  for (std::size_t i = 0; i < locks.size(); ++i) {
+    const fuse::KernelLock& one = locks[i];
+    stats::Party party = own;
+    party.kind = one.is_flock ? stats::Party::Kind::flock : stats::Party::Kind::fcntl;
+    party.mode = one.is_exclusive ? lock::Mode::exclusive : lock::Mode::shared;
+    if (!one.is_flock) party.range = one.range;
+    party.process = stats::Process{.pid = one.pid};
+    if (const auto state = fuse::process_of(one.pid)) {
+      party.process = stats::Process{state->pid, state->uid, state->command, {}};
+    }
+    // The kernel lists waiters below the lock that they wait for.
+    party.blocks = !one.is_waiting && i + 1 < locks.size() && locks[i + 1].is_waiting;
+    (one.is_waiting ? report.waiters : report.holders).push_back(std::move(party));
+  }
+}
+
 }  // namespace
 
 Result<std::optional<WalkedPath>> walk_to(const std::string& text) { return PathWalk(text).run(); }
 
-Error silence_of_mount(const std::string& point) {
-  if (!may_ask(admin_address_of_mount(point))) return no_answer_of_mount(point);
-  return {
-      Errc::unavailable,
-      point +
-          ": its daemon does not answer, and every call there waits for it; see plumeria-evict(1)"};
+Result<admin::AskChain::Answer> chain_at(const WalkedPath& walked) {
+  auto answer = ask_daemon(admin_address(walked.mount.connection), admin::AskChain{walked.inode},
+                           chain_answer_timeout);
+  if (!answer) return fail(silence_of_mount(walked.mount.directory));
+  if (!answer->chain.locks.empty()) add_kernel_locks(answer->chain.locks[0], walked, answer->own);
+  return answer;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

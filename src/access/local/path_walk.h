@@ -1,6 +1,6 @@
 // Finds the inode that a path leads to inside a mount, without the kernel's help and without that
-// inode's lock. The mount's daemon is asked for one name after the other (cli/observe/
-// entry_answer.h), so the walk ends within seconds whoever hangs.
+// inode's lock. The mount's daemon is asked for one name after the other (admin::AskEntry), so
+// the walk ends within seconds whoever hangs.
 //
 // Threads    Blocks.
 // Errors     Errc::unavailable if the path leads into a mount whose daemon does not answer.
@@ -10,10 +10,11 @@
 #include <optional>
 #include <string>
 
+#include "admin/questions.h"
 #include "base/result.h"
 #include "fuse/connection/mount_table.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
 struct WalkedPath {
   fuse::MountEntry mount;
@@ -26,8 +27,8 @@ struct WalkedPath {
 // Follows symbolic links. Returns nothing if `text` names nothing inside a Plumeria mount.
 Result<std::optional<WalkedPath>> walk_to(const std::string& text);
 
-// Like no_answer_of_mount(), but it does not touch the mount while its daemon still listens, which
-// would only make one more call wait.
-Error silence_of_mount(const std::string& point);
+// Asks the mount's daemon, which has the certificate and knows the coordinator, for the chain of
+// waits at that inode. Adds the file locks that only the kernel knows.
+Result<admin::AskChain::Answer> chain_at(const WalkedPath& walked);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -2,17 +2,15 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <utility>
-
 #include "access/pool/ceph_access.h"
 #include "base/log/log.h"
+#include "os/file/host_file.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
-std::vector<std::string> candidate_arguments(const std::string& url, const StarterOptions& options,
-                                             const serve::Vacancy& vacancy) {
-  std::vector<std::string> arguments = {"lockd", url, "--provisional", "--log=" + options.log};
-  if (!options.listen.empty()) arguments.push_back("--listen=" + options.listen);
+std::vector<std::string> CandidateStarter::arguments_for(const serve::Vacancy& vacancy) const {
+  std::vector<std::string> arguments = {"lockd", url_, "--provisional", "--log=" + options_.log};
+  if (!options_.listen.empty()) arguments.push_back("--listen=" + options_.listen);
   if (vacancy.stalled_version) {
     arguments.push_back(absl::StrCat("--stalled-version=", *vacancy.stalled_version));
   }
@@ -20,16 +18,19 @@ std::vector<std::string> candidate_arguments(const std::string& url, const Start
     arguments.push_back(absl::StrCat("--challenged-term=", *vacancy.challenged_term));
   }
   arguments.emplace_back("--inherit-access");
-  for (std::string& argument : ceph_arguments()) arguments.push_back(std::move(argument));
+  for (std::string& argument : ceph_arguments(ceph_)) arguments.push_back(std::move(argument));
   return arguments;
 }
 
-CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url,
-                                   StarterOptions options)
-    : executor_(executor), url_(std::move(url)), options_(std::move(options)) {}
+CandidateStarter::CandidateStarter(os::RealExecutor& executor, std::string url, JoinOptions options,
+                                   stores::CephOptions ceph)
+    : executor_(executor),
+      url_(std::move(url)),
+      options_(std::move(options)),
+      ceph_(std::move(ceph)) {}
 
 void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectStore& store) {
-  if (!options_.starts_candidates) return;
+  if (options_.as == JoinOptions::As::watchdog) return;
   const bool is_same = vacancy.stalled_version == latest_vacancy_.stalled_version &&
                        vacancy.challenged_term == latest_vacancy_.challenged_term;
   if (is_same && !candidates_.empty()) {
@@ -43,8 +44,7 @@ void CandidateStarter::start(const serve::Vacancy& vacancy, const disk::ObjectSt
                              exit_code, "; its log is ", options_.log));
   };
   auto candidate = stores::hand_down_access(store).and_then([&](os::FileDescriptor access) {
-    return os::DetachedProcess::start(executor_, candidate_arguments(url_, options_, vacancy),
-                                      std::move(access), ended);
+    return os::DetachedProcess::start(executor_, arguments_for(vacancy), std::move(access), ended);
   });
   if (!candidate) {
     return log_error(absl::StrCat(url_, " has no coordinator: ", candidate.error().message()));
@@ -64,4 +64,4 @@ std::vector<pid_t> CandidateStarter::running() const {
   return pids;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

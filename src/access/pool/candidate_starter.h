@@ -11,27 +11,19 @@
 #include <string>
 #include <vector>
 
+#include "access/store.h"
 #include "disk/object/object_store.h"
+#include "os/loop/real_world.h"
 #include "os/process/detached_process.h"
 #include "serve/coordinator_finder.h"
+#include "store/rados/rados_store.h"
 
-namespace plumeria::cli {
-
-// What a mount or a command passes on to the candidates that it starts.
-struct StarterOptions {
-  std::string listen;          // as for `lockd --listen`; empty: its default
-  std::string log = "syslog";  // as for --log
-  std::string label;           // as in serve::FinderOptions
-  bool starts_candidates = true;
-};
-
-// The arguments of `plumeria` that run a provisional candidate.
-std::vector<std::string> candidate_arguments(const std::string& url, const StarterOptions& options,
-                                             const serve::Vacancy& vacancy);
+namespace plumeria::access {
 
 class CandidateStarter {
  public:
-  CandidateStarter(os::RealExecutor& executor, std::string url, StarterOptions options);
+  CandidateStarter(os::RealExecutor& executor, std::string url, JoinOptions options,
+                   stores::CephOptions ceph);
 
   // Does nothing while an earlier candidate is still at work on the same vacancy. One that has won
   // and then fallen silent does not count, or a single mount would wait for it for ever.
@@ -41,11 +33,14 @@ class CandidateStarter {
   std::vector<pid_t> running() const;
 
  private:
+  std::vector<std::string> arguments_for(const serve::Vacancy& vacancy) const;
+
   os::RealExecutor& executor_;
   const std::string url_;
-  const StarterOptions options_;
+  const JoinOptions options_;
+  const stores::CephOptions ceph_;
   std::vector<std::unique_ptr<os::DetachedProcess>> candidates_;  // the latest is last
   serve::Vacancy latest_vacancy_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -8,7 +8,7 @@
 
 #include "os/net/local_sockets.h"
 
-namespace plumeria::cli::ceph_access_test {
+namespace plumeria::access::ceph_access_test {
 namespace {
 
 using testing::ElementsAre;
@@ -16,13 +16,12 @@ using testing::ElementsAre;
 class CephAccessTest : public testing::Test {
  protected:
   ~CephAccessTest() override {
-    for (const char* option : {"ceph_conf=", "ceph_user=", "ceph_keyring="}) {
-      apply_ceph_mount_option(option);
-    }
-    adopt_ceph_access(before);
+    options = {};
+    adopt_ceph_access(before, options);
   }
 
-  const nlohmann::json before = describe_ceph_access();
+  stores::CephOptions options;
+  const admin::AskCeph::Answer before = describe_ceph_access(options);
   const std::string here = std::filesystem::current_path() / "";
 };
 
@@ -45,28 +44,28 @@ TEST(SocketDirectory, IsNotTrustedIfOthersCanHaveMadeItsSockets) {
 }
 
 TEST_F(CephAccessTest, OptionsReachAnotherProcessWithAbsolutePaths) {
-  CLI::App app;
-  add_ceph_options(app);
-  app.parse("--ceph-conf my.conf --ceph-user client.anna");
-  EXPECT_TRUE(apply_ceph_mount_option("ceph_keyring=/etc/anna.keyring"));
-  EXPECT_FALSE(apply_ceph_mount_option("ceph_key=secret"));
-  EXPECT_THAT(ceph_arguments(), ElementsAre("--ceph-conf=" + here + "my.conf", "--ceph-user=anna",
-                                            "--ceph-keyring=/etc/anna.keyring"));
+  set_ceph_option("conf", "my.conf", options);
+  set_ceph_option("user", "client.anna", options);
+  EXPECT_TRUE(set_ceph_option("keyring", "/etc/anna.keyring", options));
+  EXPECT_FALSE(set_ceph_option("key", "secret", options));
+  EXPECT_THAT(ceph_arguments(options),
+              ElementsAre("--ceph-conf=" + here + "my.conf", "--ceph-user=anna",
+                          "--ceph-keyring=/etc/anna.keyring"));
 }
 
 TEST_F(CephAccessTest, ACommandReachesTheClusterAsTheMountDoes) {
   ::setenv("CEPH_ARGS", "--id another", 1);
-  adopt_ceph_access({{"user", "anna"}, {"CEPH_CONF", "/mount.conf"}});
-  EXPECT_EQ(ceph_options().user, "anna");
+  adopt_ceph_access({.user = "anna", .environment = {"/mount.conf"}}, options);
+  EXPECT_EQ(options.user, "anna");
   EXPECT_STREQ(std::getenv("CEPH_CONF"), "/mount.conf");
   EXPECT_EQ(std::getenv("CEPH_ARGS"), nullptr);
 }
 
 TEST_F(CephAccessTest, OwnOptionsWinOverThoseOfTheMount) {
-  apply_ceph_mount_option("ceph_user=admin");
-  adopt_ceph_access({{"user", "anna"}, {"keyring", "/anna.keyring"}});
-  EXPECT_THAT(ceph_arguments(), ElementsAre("--ceph-user=admin"));
+  set_ceph_option("user", "admin", options);
+  adopt_ceph_access({.user = "anna", .keyring = "/anna.keyring"}, options);
+  EXPECT_THAT(ceph_arguments(options), ElementsAre("--ceph-user=admin"));
 }
 
 }  // namespace
-}  // namespace plumeria::cli::ceph_access_test
+}  // namespace plumeria::access::ceph_access_test

@@ -2,12 +2,14 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "access/pool/ceph_access.h"
+#include <chrono>
+
 #include "base/log/log.h"
 #include "disk/restore_mark.h"
 #include "fsck/scan/superblocks.h"
+#include "lock/lease.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 constexpr const char* secret_setting = "secret";
@@ -28,121 +30,149 @@ Task<Result<std::unique_ptr<disk::ObjectStore>>> checked_for_new_store(
   co_return connection;
 }
 
-}  // namespace
-
-PoolStore::PoolStore(Runtime& runtime, std::string url, Duration timeout)
-    : runtime_(runtime), url_(std::move(url)), timeout_(timeout) {}
-
-Error PoolStore::named(Error error) const {
-  if (error.what.starts_with(url_)) return error;
-  error.what = url_ + (error.what.empty() ? "" : ": " + error.what);
-  return error;
+Task<Result<bool>> look_for_removal(std::unique_ptr<disk::ObjectStore> connection,
+                                    std::string name) {
+  co_return co_await disk::ObjectDisk::is_partly_removed(*connection, name);
 }
 
-Error PoolStore::no_answer(Duration timeout) const {
+}  // namespace
+
+Error OpenPool::no_answer(Duration timeout) const {
   const std::string awaited = is_open_ ? stores::awaited_daemons(disk_->store()) : "";
   return {Errc::unavailable,
-          absl::StrCat(url_, " (the pool has not answered for ",
+          absl::StrCat(name_, " (the pool has not answered for ",
                        std::chrono::duration<double>(timeout).count(), " s",
                        awaited.empty() ? "" : ", waiting for ", awaited,
                        "; `ceph health detail` tells whether OSDs or monitors are down)")};
 }
 
-Task<Result<PoolStore::Connection>> PoolStore::connect(bool encrypts) {
-  stores::CephOptions options = ceph_options();
-  options.timeout = timeout_;
+void OpenPool::tell_of_wait() const {
+  context_.tell(absl::StrCat(name_, " (no answer from the Ceph cluster yet); trying for ",
+                             std::chrono::duration<double>(timeout()).count(), " s"));
+}
+
+Result<OpenPool::Connection> OpenPool::connect(bool encrypts) {
+  stores::CephOptions options = context_.ceph;
   options.encrypts = encrypts;
-  const stores::RadosUrl url = *stores::parse_rados_url(url_);
-  Result<Connection> connection = co_await stores::connect_to_pool(runtime_.executor, url, options);
+  const stores::RadosUrl url = *stores::parse_rados_url(name_);
+  auto connection = runtime_.run(stores::connect_to_pool(runtime_.executor, url, options));
   // A daemon that refuses to encrypt looks like one that does not answer.
   if (!connection && encrypts && connection.error().code == Errc::unavailable) {
     connection.error().what +=
         "; the cluster must also allow encrypted connections (msgr2, mode secure)";
   }
-  co_return connection;
+  return connection;
 }
 
-Task<Status> PoolStore::open_disk() {
-  CO_TRY(Connection connection, co_await connect(/*encrypts=*/false));
-  auto opening = disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_);
-  CO_TRY(disk_, co_await within(timeout_, std::move(opening)));
-  is_open_ = true;
-  co_return Status();
-}
-
-Task<Status> PoolStore::open() {
-  CO_TRY_STATUS(co_await open_disk());
-  Result<format::Superblock> found = co_await within(timeout_, fsck::read_superblock(*disk_));
-  if (found) {
-    superblock_ = *std::move(found);
-    co_return Status();
+Status OpenPool::attach() {
+  if (purpose_ == Purpose::create || purpose_ == Purpose::receive) {
+    Status made = create();
+    if (made || made.error().code != Errc::exist || purpose_ != Purpose::receive) return made;
   }
-  if (found.error().code != Errc::not_a_store) co_return fail(named(found.error()));
-  co_return fail(Errc::not_a_store,
-                 url_ + " (its mkfs has not finished; `plumeria destroy` removes it)");
+  if (purpose_ == Purpose::read_snapshots || purpose_ == Purpose::read ||
+      purpose_ == Purpose::join) {
+    worth_telling_.set(runtime_.executor.now() + 3s);  // A busy cluster answers sooner.
+  }
+  TRY_STATUS(open_disk());
+  if (purpose_ == Purpose::read_snapshots)
+    worth_telling_.cancel();  // The others await the superblock.
+  // An interrupted creation may have left it without a secret, or without a file system.
+  if (purpose_ == Purpose::receive) TRY_STATUS(secrets());
+  if (purpose_ == Purpose::repair) TRY_STATUS(read_superblock());
+  return {};
 }
 
-Task<Status> PoolStore::make_disk(Connection connection) {
-  CO_TRY(disk_, co_await disk::ObjectDisk::create(runtime_.world(), std::move(connection), url_));
+Status OpenPool::open_disk() {
+  TRY(Connection connection, connect(/*encrypts=*/false));
+  TRY(disk_, run_in_time(disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_)));
   is_open_ = true;
-  CO_TRY_STATUS(co_await add_secret(*disk_));
-  co_return Status();
+  return {};
 }
 
-Task<Status> PoolStore::create() {
-  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  CO_TRY(connection, co_await within(timeout_, checked_for_new_store(std::move(connection))));
-  const Status made = co_await make_disk(std::move(connection));
-  if (made || made.error().code != Errc::exist) co_return made;
-  co_return fail(Errc::exist,
-                 url_ + " (choose another name; `plumeria destroy` removes a store for good)");
+// Writes nothing if the name is taken, or if the user could not mount the store. The timeout ends
+// once the whole pool has answered, because the search for objects of that name may take long.
+Status OpenPool::create() {
+  TRY(Connection connection, connect(/*encrypts=*/true));
+  TRY(connection, run_in_time(checked_for_new_store(std::move(connection))));
+  auto made =
+      runtime_.run(disk::ObjectDisk::create(runtime_.world(), std::move(connection), name_));
+  if (!made && made.error().code == Errc::exist) {
+    return fail(Errc::exist,
+                name_ + " (choose another name; `plumeria destroy` removes a store for good)");
+  }
+  TRY(disk_, std::move(made));
+  is_open_ = true;
+  TRY_STATUS(runtime_.run(add_secret(*disk_)));
+  return {};
 }
 
-Task<void> PoolStore::close() {
-  if (!std::exchange(is_open_, false)) co_return;
+Result<format::Superblock> OpenPool::read_superblock() {
+  Result<format::Superblock> found = run_in_time(fsck::read_superblock(*disk_));
+  worth_telling_.cancel();
+  if (found) return found;
+  if (found.error().code != Errc::not_a_store) return fail(named(found.error()));
+  return fail(Errc::not_a_store,
+              name_ + " (its mkfs has not finished; `plumeria destroy` removes it)");
+}
+
+Status OpenPool::check_rights() { return runtime_.run(stores::check_may_fence(disk_->store())); }
+
+Status OpenPool::check_not_half_restored() {
+  const auto version = run_in_time(disk::check_not_half_restored(*disk_));
+  return version ? Status() : fail(named(version.error()));
+}
+
+Status OpenPool::check_unused() {
+  if (!unused_at_ && purpose_ != Purpose::repair) {
+    TRY(const fsck::StoreUse use, observe_unused());
+    unused_at_ = use.view.epoch;
+    return {};
+  }
+  TRY(const lock::View view, read_view());
+  // A repair has ended all leases, so whoever uses the store after it has a coordinator.
+  if (!unused_at_ && view.coordinator.lease == lock::LeaseNumber::none) unused_at_ = view.epoch;
+  if (view.epoch == unused_at_) return {};
+  return fail(Errc::in_use, name_ + " (somebody began to use it while it was read)");
+}
+
+Task<Status> OpenPool::close(bool /*has_failed*/) {
+  if (!std::exchange(is_open_, false)) co_return Status();
   const Status closed = co_await within(pool_close_timeout, disk_->close());
   if (!closed) log_info("not closed: " + closed.error().message());
-}
-
-Task<Status> PoolStore::finish_removal() {
-  co_await close();
-  CO_TRY(const Connection connection, co_await connect(/*encrypts=*/false));
-  co_return co_await disk::ObjectDisk::finish_removal(runtime_.world(), *connection, url_);
-}
-
-Duration PoolStore::lease_duration() const {
-  return std::chrono::milliseconds(superblock_.lease_milliseconds);
-}
-
-Task<Status> PoolStore::check_may_coordinate() { return stores::check_may_fence(disk_->store()); }
-
-Task<Status> PoolStore::check_not_half_restored() {
-  const auto version = co_await within(timeout_, disk::check_not_half_restored(*disk_));
-  if (!version) co_return fail(named(version.error()));
   co_return Status();
 }
 
-Task<Result<lock::View>> PoolStore::read_view() {
-  CO_TRY(const disk::Register stored,
-         co_await within(timeout_, disk_->read_register(lock::view_register)));
-  if (stored.version == 0) co_return lock::View();
-  co_return lock::decode_view(stored.value);
+Result<bool> OpenPool::is_partly_removed() {
+  TRY(Connection connection, connect(/*encrypts=*/false));
+  return run_in_time(look_for_removal(std::move(connection), name_));
 }
 
-Task<Result<fsck::StoreUse>> PoolStore::observe_unused() {
-  CO_TRY(const lock::View view, co_await read_view());
-  const Duration timeout = timeout_ + 2 * view.lease_duration;
-  CO_TRY(fsck::StoreUse use, co_await within(timeout, fsck::observe_use(runtime_.world(), *disk_)));
+Status OpenPool::finish_removal() {
+  TRY_STATUS(runtime_.run(close(/*has_failed=*/false)));
+  TRY(const Connection connection, connect(/*encrypts=*/false));
+  return runtime_.run(disk::ObjectDisk::finish_removal(runtime_.world(), *connection, name_));
+}
+
+Result<lock::View> OpenPool::read_view() {
+  TRY(const disk::Register stored, run_in_time(disk_->read_register(lock::view_register)));
+  if (stored.version == 0) return lock::View();
+  return lock::decode_view(stored.value);
+}
+
+Result<fsck::StoreUse> OpenPool::observe_unused() {
+  TRY(const lock::View view, read_view());
+  const Duration limit = timeout() + 2 * view.lease_duration;
+  TRY(fsck::StoreUse use, runtime_.run(within(limit, fsck::observe_use(runtime_.world(), *disk_))));
   const Status unused = fsck::refuse_if_in_use(use);
-  if (!unused) co_return fail(named(unused.error()));
-  co_return use;
+  if (!unused) return fail(named(unused.error()));
+  return use;
 }
 
-Task<Result<PoolStore::Secrets>> PoolStore::read_secrets(Connection connection) {
+Task<Result<OpenPool::Secrets>> OpenPool::read_secrets(Connection connection) {
   Secrets found;
   found.key = stores::key_of(*connection);
   CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
-         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_));
+         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
   const Result<Bytes> authority = co_await encrypted->setting(authority_setting);
   const Result<Bytes> secret = co_await encrypted->setting(secret_setting);
   (void)co_await encrypted->close();  // It has written nothing.
@@ -152,7 +182,7 @@ Task<Result<PoolStore::Secrets>> PoolStore::read_secrets(Connection connection) 
   if (const std::size_t key = text.find(key_begins); key != std::string::npos) {
     found.shared_authority = os::Authority{text.substr(0, key), text.substr(key)};
   } else if (secret->empty()) {
-    co_return fail(Errc::corrupt, url_ + ": certificate authority");
+    co_return fail(Errc::corrupt, name_ + ": certificate authority");
   } else {
     found.of_store = as_text(*secret);
   }
@@ -161,15 +191,15 @@ Task<Result<PoolStore::Secrets>> PoolStore::read_secrets(Connection connection) 
 
 // Secrets must not cross the network in the clear. They get a connection of their own, so that the
 // cluster's configuration still decides whether file data pay for encryption.
-Task<Result<PoolStore::Secrets>> PoolStore::secrets() {
-  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  co_return co_await within(timeout_, read_secrets(std::move(connection)));
+Result<OpenPool::Secrets> OpenPool::secrets() {
+  TRY(Connection connection, connect(/*encrypts=*/true));
+  return run_in_time(read_secrets(std::move(connection)));
 }
 
 // The removal of the authority is the step that counts, for programs of either version.
-Task<Status> PoolStore::replace_authority(Connection connection) {
+Task<Status> OpenPool::write_secret(Connection connection) {
   CO_TRY(const std::unique_ptr<disk::ObjectDisk> encrypted,
-         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), url_));
+         co_await disk::ObjectDisk::open(runtime_.world(), std::move(connection), name_));
   const Result<bool> added = co_await add_secret(*encrypted);
   (void)co_await encrypted->close();  // It has no lease.
   CO_TRY_STATUS(added);
@@ -178,9 +208,9 @@ Task<Status> PoolStore::replace_authority(Connection connection) {
   co_return Status();
 }
 
-Task<Status> PoolStore::upgrade() {
-  CO_TRY(Connection connection, co_await connect(/*encrypts=*/true));
-  co_return co_await within(timeout_, replace_authority(std::move(connection)));
+Status OpenPool::replace_authority() {
+  TRY(Connection connection, connect(/*encrypts=*/true));
+  return run_in_time(write_secret(std::move(connection)));
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -5,7 +5,7 @@
 //            of disk() have none.
 // Ownership  Borrows the runtime. What has timed out may still be in flight, so the object is
 //            destroyed only when the executor runs no more.
-// Threads    Every call comes from the runtime's executor.
+// Threads    As for any OpenStore.
 // Errors     Each message names the store.
 #pragma once
 
@@ -13,91 +13,92 @@
 #include <optional>
 #include <string>
 #include <utility>
-#include <vector>
 
+#include "access/context.h"
+#include "access/open_store.h"
 #include "access/runtime.h"
+#include "base/coro/alarm.h"
 #include "base/coro/async.h"
 #include "disk/object/object_disk.h"
+#include "disk/object/object_store.h"
 #include "format/superblock.h"
 #include "fsck/repair/store_claim.h"
 #include "lock/view.h"
 #include "os/net/certificates.h"
+#include "serve/store_options.h"
 #include "store/rados/rados_store.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
-class PoolStore {
+class OpenPool final : public OpenStore {
  public:
-  // Requires: `url` is the text of a Target of the kind `pool`.
-  PoolStore(Runtime& runtime, std::string url, Duration timeout);
-
-  // Opens the disk and reads the superblock.
-  Task<Status> open();
-  // Opens only the disk, which an interrupted mkfs may have left without a superblock.
-  Task<Status> open_disk();
-  // Makes an empty disk with a new secret, and opens it. Writes nothing if the name is taken
-  // (Errc::exist), or if the user could not mount the store (Errc::access). The timeout ends once
-  // the whole pool has answered, because the search for objects of that name may take long.
-  Task<Status> create();
-  // Waits briefly for the disk's work to end. Nothing is lost if it does not, because all writes
-  // are durable when they are acknowledged. Does nothing unless the disk is open.
-  Task<void> close();
-  // Closes the disk and calls ObjectDisk::finish_removal(), however long that takes.
-  Task<Status> finish_removal();
   // What the certificate authorities come from (access/pool/pool_trust.h).
   struct Secrets {
     std::string of_store;                           // Whoever may read the store knows it.
     std::optional<os::Authority> shared_authority;  // instead, in a store that awaits its upgrade
     stores::CephKey key;
   };
-  Task<Result<Secrets>> secrets();
-  // Gives the store a secret in place of its shared authority. It can be repeated if it was
-  // interrupted. Requires: the disk is open, and nobody uses the store.
-  Task<Status> upgrade();
 
-  bool is_open() const { return is_open_; }
+  // Requires: `url` is the name of a Location.
+  OpenPool(Runtime& runtime, std::string url, Purpose purpose, Context context)
+      : OpenStore(runtime, std::move(url), purpose), context_(std::move(context)) {}
 
-  // The rest requires that the disk is open.
-  disk::ObjectDisk& disk() { return *disk_; }
-  const format::Superblock& superblock() const { return superblock_; }  // Requires: open().
-  Duration lease_duration() const;                                      // Requires: open().
-
+  // Waits briefly for the disk's work to end, and never fails. Nothing is lost if the work goes on,
+  // because all writes are durable when they are acknowledged.
+  Task<Status> close(bool has_failed) override;
+  disk::ObjectDisk& disk() override { return *disk_; }
+  Status check_unused() override;
   // Errc::access unless the user has the capabilities that a coordinator needs.
-  Task<Status> check_may_coordinate();
-  Task<Status> check_not_half_restored();
+  Status check_rights() override;
+
+  Duration timeout() const { return context_.ceph.timeout; }
+  Duration lease_duration() const { return serve::options_for(superblock()).lease_duration; }
   // A store that was never used has an empty view.
-  Task<Result<lock::View>> read_view();
+  Result<lock::View> read_view();
   // Errc::in_use if somebody uses the store. See fsck::observe_use() for how long that takes.
-  Task<Result<fsck::StoreUse>> observe_unused();
+  Result<fsck::StoreUse> observe_unused();
+  Result<Secrets> secrets();
+  // Gives the store a secret in place of its shared authority. It can be repeated if it was
+  // interrupted. Requires: nobody uses the store.
+  Status replace_authority();
 
-  const std::string& url() const { return url_; }
-  Duration timeout() const { return timeout_; }
-  // Puts the name of the store before the message, unless it is there.
-  Error named(Error error) const;
+  // These three may also follow an open() that has failed. See disk::ObjectDisk for the last two.
+  bool is_open() const { return is_open_; }
+  Result<bool> is_partly_removed();
+  Status finish_removal();  // closes the disk first, and has no timeout
 
-  // Returns the result of `task`, or Errc::unavailable after `timeout`. The task then goes on.
+  // Both return the result of `task`, or Errc::unavailable in time. The task then goes on.
   template <class T>
   Task<Result<T>> within(Duration timeout, Task<Result<T>> task);
+  template <class T>
+  Result<T> run_in_time(Task<Result<T>> task) {
+    return runtime_.run(within(timeout(), std::move(task)));
+  }
 
  private:
   using Connection = std::unique_ptr<disk::ObjectStore>;
-  Task<Result<Connection>> connect(bool encrypts);
-  Task<Status> make_disk(Connection connection);
-  Task<Result<Secrets>> read_secrets(Connection connection);
-  Task<Status> replace_authority(Connection connection);
-  Error no_answer(Duration timeout) const;
 
-  Runtime& runtime_;
-  const std::string url_;
-  const Duration timeout_;
+  Status attach() override;
+  Result<format::Superblock> read_superblock() override;
+  Status check_not_half_restored() override;
+  Result<Connection> connect(bool encrypts);
+  Status open_disk();
+  Status create();
+  Task<Result<Secrets>> read_secrets(Connection connection);
+  Task<Status> write_secret(Connection connection);
+  Error no_answer(Duration timeout) const;
+  void tell_of_wait() const;
+
+  const Context context_;
   std::unique_ptr<disk::ObjectDisk> disk_;
   bool is_open_ = false;
-  format::Superblock superblock_;
+  std::optional<lock::Epoch> unused_at_;  // Every new coordinator raises the epoch.
+  Alarm worth_telling_{runtime_.executor, [this] { tell_of_wait(); }};
   TaskScope waited_for_;  // after the disk, which its tasks use
 };
 
 template <class T>
-Task<Result<T>> PoolStore::within(Duration timeout, Task<Result<T>> task) {
+Task<Result<T>> OpenPool::within(Duration timeout, Task<Result<T>> task) {
   struct Race {
     static Task<void> run(Task<Result<T>> runner, Promise<Result<T>> first) {
       Result<T> result = co_await runner;
@@ -116,13 +117,7 @@ Task<Result<T>> PoolStore::within(Duration timeout, Task<Result<T>> task) {
   co_return result;
 }
 
-// Succeeds when `task` has ended, so that it can be passed to PoolStore::within().
-inline Task<Status> with_status(Task<void> task) {
-  co_await task;
-  co_return Status();
-}
-
 // How long a process that ends waits for a pool that does not answer.
 constexpr Duration pool_close_timeout = 3s;
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -1,160 +1,172 @@
 #include "access/pool/pool_link.h"
 
-#include <absl/strings/str_cat.h>
+#include <functional>
 
-#include <optional>
-#include <utility>
-
-#include "access/pool/open_pool.h"
+#include "access/pool/candidate_starter.h"
 #include "access/pool/pool_trust.h"
-#include "cli/output/pool_report.h"
-#include "fsck/repair/store_claim.h"
+#include "base/log/log.h"
+#include "lock/ballot.h"
+#include "os/net/address.h"
 #include "os/process/this_process.h"
-#include "serve/coordinator_finder.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
-constexpr Duration cluster_worth_telling = 3s;  // A cluster that is merely busy answers sooner.
-
-Task<Status> open_and_tell(Runtime& runtime, PoolStore& store, Reads reads, const Tell& tell) {
-  const TimerId timer =
-      runtime.executor.at(runtime.executor.now() + cluster_worth_telling, [&store, &tell] {
-        tell(absl::StrCat(store.url(), " (no answer from the Ceph cluster yet); trying for ",
-                          std::chrono::duration<double>(store.timeout()).count(), " s"));
-      });
-  Task<Status> opening = reads == Reads::present ? store.open() : store.open_disk();
-  const Status opened = co_await opening;
-  runtime.executor.cancel(timer);
-  co_return opened;
-}
-
-class PoolSource final : public MountSource {
+class PoolLink final : public Link {
  public:
-  PoolSource(Runtime& runtime, std::string url, StarterOptions options)
+  PoolLink(Runtime& runtime, const std::string& url, const Context& context,
+           const JoinOptions& options)
       : runtime_(runtime),
-        url_(std::move(url)),
-        listen_(options.listen),
-        label_(options.label),
-        starter_(runtime.executor, url_, std::move(options)) {}
+        starter_(runtime.executor, url, options, context.ceph),
+        store_(runtime, url, Purpose::join, context) {}
 
-  Task<Status> start(Duration timeout, const Tell& tell) override {
-    store_.emplace(runtime_, url_, timeout);
-    CO_TRY_STATUS(co_await open_and_tell(runtime_, *store_, Reads::present, tell));
-    CO_TRY_STATUS(co_await store_->check_may_coordinate());
-    os::AsioTransport::Options secure;
-    secure.retry_max = reconnect_pause_max;
-    trust_.emplace(runtime_.world(), *store_);
-    CO_TRY_STATUS(co_await trust_->load(PeerRole::administrator));
-    if (!trust_->warning().empty()) tell("warning: " + trust_->warning());
-    CO_TRY(secure.tls, trust_->identity({}));
-    trust_->follow_as_client();
-    tls_ = secure.tls;
-    CO_TRY_STATUS(check_listen_address(secure));
-    transport_.emplace(runtime_.executor, runtime_.random, secure);
+  Status start(const JoinOptions& joining, const Tell& tell) {
+    TRY_STATUS(store_.open());
+    TRY_STATUS(trust_.load(PeerRole::administrator));
+    if (!trust_.warning().empty()) tell("warning: " + trust_.warning());
+    TRY(const Tls tls, trust_.identity({}));
+    trust_.follow_as_client();
+    TRY_STATUS(check_listen_address(joining.listen, tls));
+    transport_.emplace(runtime_.executor, runtime_.random, client_options(tls));
+    admin_transport_.emplace(runtime_.executor, runtime_.random, client_options(tls));
     serve::FinderOptions options;
-    options.lease_duration = store_->lease_duration();
+    options.lease_duration = store_.lease_duration();
     options.machine = lock::MachineId{os::network_stack_id()};
-    options.label = label_;
+    options.label = joining.label;
     options.on_vacancy = [this](const serve::Vacancy& vacancy) {
-      starter_.start(vacancy, store_->disk().store());
+      starter_.start(vacancy, store_.disk().store());
     };
     options.on_store_gone = [this](const Error& error) {
       if (on_store_gone_) on_store_gone_(error);
     };
-    finder_ = serve::CoordinatorFinder::start(runtime_.world(), store_->disk(), *transport_,
+    finder_ = serve::CoordinatorFinder::start(runtime_.world(), store_.disk(), *transport_,
                                               std::move(options));
-    co_return Status();
-  }
-  void ending() override {}
-  void on_store_gone(std::function<void(const Error&)> handler) override {
-    on_store_gone_ = std::move(handler);
+    return {};
   }
   Task<Status> stop() override {
     co_await finder_->leave();
-    (void)co_await store_->within(pool_close_timeout, with_status(finder_->stop()));
-    co_await store_->close();
-    co_return Status();
+    (void)co_await store_.within(pool_close_timeout, stop_finder());
+    co_return co_await store_.close(/*has_failed=*/false);
   }
 
-  disk::VirtualDisk& disk() override { return store_->disk(); }
+  Traits traits() const override { return {.is_shared = true, .is_on_pool = true}; }
+  disk::VirtualDisk& disk() override { return store_.disk(); }
   net::Transport& transport() override { return *finder_; }
   net::PeerId lock_server() override { return finder_->coordinator(); }
-  std::optional<CoordinatorAccess> coordinator_access() const override {
-    return CoordinatorAccess{finder_->address(), tls_};
+  std::string coordinator_address() const override { return finder_->address(); }
+  net::Transport* admin_transport() override { return &*admin_transport_; }
+  void on_store_gone(std::function<void(const Error&)> handler) override {
+    on_store_gone_ = std::move(handler);
   }
   std::vector<pid_t> helpers() const override { return starter_.running(); }
   bool is_connected() const override { return finder_->last_error(finder_->coordinator()).empty(); }
-  bool is_on_pool() const override { return true; }
-  std::string awaited_daemons() override { return stores::awaited_daemons(store_->disk().store()); }
-  void report_to(nlohmann::json& to) override {
-    to["coordinator"] = coordinator_report(finder_->view());
+  std::string awaited_daemons() override { return stores::awaited_daemons(store_.disk().store()); }
+  void report_to(admin::StatusReport& to) override {
+    to.coordinator.emplace(admin::coordinator_in(finder_->view()));
     const std::string why_not = finder_->last_error(finder_->coordinator());
-    to["connection"] = why_not.empty() ? finder_->address() + ", connected"
-                                       : "not connected to a coordinator: " + why_not;
+    const char* const state = to.outage ? ", stalled by the outage" : ", connected";
+    to.connection =
+        why_not.empty() ? finder_->address() + state : "not connected to a coordinator: " + why_not;
   }
 
  private:
   // A wrong host would otherwise show only when the present coordinator dies. The port is not
   // tried, because a candidate of another mount on this machine may have it.
-  Status check_listen_address(const os::AsioTransport::Options& secure) {
-    if (listen_.empty()) return {};
-    TRY(os::Place place, os::parse_address(listen_));
-    os::AsioTransport trial(runtime_.executor, runtime_.random, secure);
+  Status check_listen_address(const std::string& listen, const Tls& tls) {
+    if (listen.empty()) return {};
+    TRY(os::Place place, os::parse_address(listen));
+    os::AsioTransport trial(runtime_.executor, runtime_.random, client_options(tls));
     TRY_STATUS(trial.listen(os::join_address(place.host, "0")));
     return {};
   }
 
+  Task<Status> stop_finder() {
+    co_await finder_->stop();
+    co_return Status();
+  }
+
   Runtime& runtime_;
-  const std::string url_, listen_, label_;
   CandidateStarter starter_;
   std::function<void(const Error&)> on_store_gone_;
-  std::optional<PoolStore> store_;
-  std::optional<PoolTrust> trust_;
-  std::shared_ptr<const os::TlsIdentity> tls_;
-  std::optional<os::AsioTransport> transport_;
+  OpenPool store_;
+  PoolTrust trust_{runtime_, store_};
+  std::optional<os::AsioTransport> transport_, admin_transport_;
   std::unique_ptr<serve::CoordinatorFinder> finder_;
 };
 
-class PoolReader final : public StoreReader {
+class PoolSeat final : public Seat {
  public:
-  PoolReader(Runtime& runtime, std::string url, Reads reads)
-      : runtime_(runtime), url_(std::move(url)), reads_(reads) {}
+  // A provisional candidate lets the snapshots of a half-restored store be deleted.
+  PoolSeat(Runtime& runtime, const std::string& url, const Context& context, bool is_provisional)
+      : runtime_(runtime),
+        store_(runtime, url, is_provisional ? Purpose::inspect : Purpose::coordinate, context) {}
 
-  Task<Status> open(Duration timeout, const Tell& tell) override {
-    store_.emplace(runtime_, url_, timeout);
-    return open_and_tell(runtime_, *store_, reads_, tell);
+  Status take(const SeatOptions& options) {
+    TRY_STATUS(store_.open());
+    // The starter of a provisional candidate has checked the rights, and waits for it. But a
+    // challenger may be needed because they have changed since.
+    if (options.vacancy.challenged_term) TRY_STATUS(store_.check_rights());
+    return listen(options);
   }
-  Task<Status> check_unused() override {
-    if (unused_at_) {
-      CO_TRY(const lock::View view, co_await store_->read_view());
-      if (view.epoch == *unused_at_) co_return Status();
-      co_return fail(Errc::in_use, url_ + " (somebody began to use it while it was read)");
-    }
-    CO_TRY(const fsck::StoreUse use, co_await store_->observe_unused());
-    unused_at_ = use.view.epoch;
-    co_return Status();
+
+  disk::VirtualDisk& disk() override { return store_.disk(); }
+  const format::Superblock& superblock() const override { return store_.superblock(); }
+  net::Transport& transport() override { return *transport_; }
+  std::string address() const override { return address_; }
+  bool has_moved() override {
+    return published_own_host_ &&
+           stores::local_ip_address(store_.disk().store()) != published_own_host_;
   }
-  Task<void> close() override { return store_->close(); }
-  disk::VirtualDisk& disk() override { return store_->disk(); }
+  Task<Result<std::vector<std::string>>> restore_blocklist() override {
+    return store_.disk().restore_blocklist();
+  }
+  Task<Status> close() override { return store_.close(/*has_failed=*/false); }
 
  private:
+  // The certificate must name the published host, and the port is known only after listening.
+  Status listen(const SeatOptions& options) {
+    const std::string own_host = stores::local_ip_address(store_.disk().store());
+    const std::string wanted =
+        options.listen.empty() ? os::join_address(own_host, "0") : options.listen;
+    TRY(const os::Place named,
+        os::parse_address(options.address.empty() ? wanted : options.address));
+    const std::string host = os::is_any_host(named.host) ? own_host : named.host;
+    if (os::is_any_host(named.host) || (options.listen.empty() && options.address.empty())) {
+      published_own_host_ = own_host;
+    }
+    TRY_STATUS(trust_.load(PeerRole::administrator));
+    if (!trust_.warning().empty()) log_warning(trust_.warning());
+    TRY(const Tls tls, trust_.identity({host}));
+    transport_.emplace(runtime_.executor, runtime_.random, client_options(tls));
+    trust_.follow_as_server([this] { transport_->disconnect_clients("a Ceph key was revoked"); });
+    TRY(const std::string listening, transport_->listen(wanted));
+    TRY(const os::Place bound, os::parse_address(listening));
+    address_ = os::join_address(host, options.address.empty() ? bound.port : named.port);
+    return {};
+  }
+
   Runtime& runtime_;
-  const std::string url_;
-  const Reads reads_;
-  std::optional<PoolStore> store_;
-  std::optional<lock::Epoch> unused_at_;  // Every new coordinator raises the epoch.
+  OpenPool store_;
+  PoolTrust trust_{runtime_, store_};
+  std::string address_;                            // as published
+  std::optional<std::string> published_own_host_;  // unless the user has named a host
+  std::optional<os::AsioTransport> transport_;
 };
 
 }  // namespace
 
-std::unique_ptr<MountSource> make_pool_source(Runtime& runtime, std::string url,
-                                              StarterOptions options) {
-  return std::make_unique<PoolSource>(runtime, std::move(url), std::move(options));
+Result<std::unique_ptr<Link>> start_pool_link(Runtime& runtime, const std::string& url,
+                                              const Context& context, const JoinOptions& options) {
+  auto link = std::make_unique<PoolLink>(runtime, url, context, options);
+  TRY_STATUS(link->start(options, context.tell));
+  return link;
 }
 
-std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url, Reads reads) {
-  return std::make_unique<PoolReader>(runtime, std::move(url), reads);
+Result<std::unique_ptr<Seat>> take_pool_seat(Runtime& runtime, const std::string& url,
+                                             const Context& context, const SeatOptions& options) {
+  auto seat = std::make_unique<PoolSeat>(runtime, url, context, options.is_provisional);
+  TRY_STATUS(seat->take(options));
+  return seat;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -1,24 +1,23 @@
-// A store on a pool as the commands see any store: as the source of a mount, or as a disk to read.
-//
-// Ownership  Both borrow the runtime, and are destroyed only when its executor runs no more.
-// Threads    Every call comes from the runtime's executor.
+// How a process takes part in a store on a pool (access/link.h). Both fail with Errc::access if the
+// Ceph user could not act as a coordinator.
 #pragma once
 
 #include <memory>
 #include <string>
 
-#include "access/pool/candidate_starter.h"
-#include "cli/mount_source.h"
-#include "cli/store_reader.h"
+#include "access/context.h"
+#include "access/link.h"
+#include "access/runtime.h"
+#include "access/store.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
-// Its lock server is whoever coordinates the store. It starts a candidate whenever nobody does, so
-// start() fails with Errc::access if the Ceph user could not act as a coordinator.
-std::unique_ptr<MountSource> make_pool_source(Runtime& runtime, std::string url,
-                                              StarterOptions options);
+// Its lock server is whoever coordinates the store. It starts a candidate whenever nobody does.
+Result<std::unique_ptr<Link>> start_pool_link(Runtime& runtime, const std::string& url,
+                                              const Context& context, const JoinOptions& options);
 
-// It needs no coordinator, and writes nothing.
-std::unique_ptr<StoreReader> make_pool_reader(Runtime& runtime, std::string url, Reads reads);
+// It listens with a certificate that it has made for itself.
+Result<std::unique_ptr<Seat>> take_pool_seat(Runtime& runtime, const std::string& url,
+                                             const Context& context, const SeatOptions& options);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

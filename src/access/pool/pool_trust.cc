@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <set>
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 constexpr const char* writers_setting = "writers";
@@ -16,33 +16,33 @@ constexpr Duration server_reads_writers = 500ms, client_reads_writers = 60s;
 
 }  // namespace
 
-Task<Status> PoolTrust::load(PeerRole role) {
+Status PoolTrust::load(PeerRole role) {
   followed_key_ = stores::key_of(store_.disk().store()).secret;
-  CO_TRY(const PoolStore::Secrets secrets, co_await store_.secrets());
+  TRY(const OpenPool::Secrets secrets, store_.secrets());
   role_ = role;
   user_ = secrets.key.user;
   if (secrets.shared_authority) {
-    if (role != PeerRole::read_only) CO_TRY_STATUS(co_await store_.check_may_coordinate());
+    if (role != PeerRole::read_only) TRY_STATUS(store_.check_rights());
     awaits_upgrade_ = true;
     own_ = *secrets.shared_authority;
     writers_ = own_.certificate;
-    co_return Status();
+    return {};
   }
   own_ = os::derive_authority(readers_name, secrets.of_store);
   readers_ = own_.certificate;
   if (role == PeerRole::read_only) {
-    CO_TRY(writers_, co_await store_.within(store_.timeout(), read_writers()));
-    co_return Status();
+    TRY(writers_, store_.run_in_time(read_writers()));
+    return {};
   }
   if (!secrets.key.secret) {
-    co_return fail_because(
+    return fail_because(
         Errc::access,
-        absl::StrCat(store_.url(), ": the key of ", user_,
+        absl::StrCat(store_.name(), ": the key of ", user_,
                      " is not found in its keyring (write that anew with `ceph auth get ", user_,
                      "`)"));
   }
   store_secret_ = secrets.of_store;
-  co_return co_await enter(*secrets.key.secret);
+  return runtime_.run(enter(*secrets.key.secret));
 }
 
 Task<Status> PoolTrust::enter(std::string key) {
@@ -59,7 +59,7 @@ std::string PoolTrust::warning() const {
   return absl::StrCat(
       "whoever may read this store can change it through its coordinator; unmount it "
       "everywhere, and run `plumeria upgrade ",
-      store_.url(), "`");
+      store_.name(), "`");
 }
 
 Result<os::Credentials> PoolTrust::issue(const std::string& machine,
@@ -70,8 +70,7 @@ Result<os::Credentials> PoolTrust::issue(const std::string& machine,
   return credentials;
 }
 
-Result<std::shared_ptr<const os::TlsIdentity>> PoolTrust::identity(
-    const std::vector<std::string>& hosts) {
+Result<Tls> PoolTrust::identity(const std::vector<std::string>& hosts) {
   TRY(const os::Credentials credentials, issue(user_, hosts, std::nullopt, role_));
   TRY(identity_, os::TlsIdentity::of(credentials, readers_));
   hosts_ = hosts;
@@ -156,9 +155,9 @@ Task<Status> PoolTrust::revoke(std::string user) {
   if (has_changed) co_return Status();
   co_return fail_because(
       Errc::invalid,
-      absl::StrCat(store_.url(), " has no Ceph user ", user,
+      absl::StrCat(store_.name(), " has no Ceph user ", user,
                    " to revoke; besides this command's own key it trusts ",
                    others.empty() ? "none" : "keys of " + absl::StrJoin(others, ", ")));
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -6,8 +6,8 @@
 //
 // Ownership  Borrows the store, whose disk is open, and like it is destroyed only when the executor
 //            runs no more.
-// Threads    Every call comes from the executor.
-// Errors     Those of PoolStore, with its timeout.
+// Threads    The executor's. load() runs it, so it must not be called from a task.
+// Errors     Those of OpenPool, with its timeout.
 #pragma once
 
 #include <functional>
@@ -16,19 +16,22 @@
 #include <string>
 #include <vector>
 
+#include "access/identity.h"
 #include "access/pool/open_pool.h"
-#include "base/coro/alarm.h"
+#include "access/runtime.h"
+#include "base/rights.h"
+#include "os/net/certificates.h"
 #include "os/net/tls.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
 class PoolTrust {
  public:
-  PoolTrust(World world, PoolStore& store) : world_(world), store_(store) {}
+  PoolTrust(Runtime& runtime, OpenPool& store) : runtime_(runtime), store_(store) {}
 
   // Finds this process's authority; all other calls require that. For PeerRole::read_only it writes
   // nothing. For any other role it enters the Ceph key into the list, or fails with Errc::access.
-  Task<Status> load(PeerRole role);
+  Status load(PeerRole role);
   // Empty unless the store awaits its upgrade.
   std::string warning() const;
 
@@ -36,7 +39,7 @@ class PoolTrust {
   Result<os::Credentials> issue(const std::string& machine, const std::vector<std::string>& hosts,
                                 std::optional<int> days, PeerRole role) const;
   // Issues a certificate for this process, which others reach at `hosts`; none for a client.
-  Result<std::shared_ptr<const os::TlsIdentity>> identity(const std::vector<std::string>& hosts);
+  Result<Tls> identity(const std::vector<std::string>& hosts);
   // Both keep that identity up to date with the list of writers and with a rotated Ceph key, until
   // the store is closed. Its sessions must run on the executor. `on_revocation` is called when a
   // writer has left the list.
@@ -55,8 +58,9 @@ class PoolTrust {
   Task<Status> follow_key();
   Task<void> follow(Duration interval, std::function<void()> on_revocation);
 
-  World world_;
-  PoolStore& store_;
+  Runtime& runtime_;
+  const World world_ = runtime_.world();
+  OpenPool& store_;
   PeerRole role_ = PeerRole::none;
   std::string user_, store_secret_;
   std::optional<std::string> followed_key_;  // that the store's connection had at the last look
@@ -70,4 +74,4 @@ class PoolTrust {
   TaskScope tasks_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

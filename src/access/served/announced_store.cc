@@ -9,7 +9,7 @@
 
 #include "net/transport.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 constexpr std::size_t service_name_max = 63;     // bytes of a label in DNS
@@ -102,4 +102,4 @@ std::vector<AnnouncedStore> stores_among(const std::vector<os::FoundService>& se
   return found;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -10,7 +10,7 @@
 #include "os/net/address.h"
 #include "os/net/dns_sd.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
 constexpr const char* store_service_type = "_plumeria._tcp";
 
@@ -35,4 +35,4 @@ struct AnnouncedStore {
 // Leaves out the services that make no sense, and sorts by label and address.
 std::vector<AnnouncedStore> stores_among(const std::vector<os::FoundService>& services);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -5,7 +5,7 @@
 
 #include "net/transport.h"
 
-namespace plumeria::cli::announced_store_test {
+namespace plumeria::access::announced_store_test {
 namespace {
 
 using testing::ElementsAre;
@@ -67,4 +67,4 @@ TEST(AnnouncedStore, IsLeftOutIfItMakesNoSense) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli::announced_store_test
+}  // namespace plumeria::access::announced_store_test

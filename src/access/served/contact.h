@@ -3,33 +3,23 @@
 // can talk to.
 #pragma once
 
-#include <functional>
 #include <string>
-#include <string_view>
 
+#include "access/context.h"
 #include "base/coro/task.h"
 #include "base/result.h"
 #include "base/world.h"
-#include "cli/command.h"
-#include "disk/remote_disk.h"
+#include "net/transport.h"
 #include "os/net/asio_transport.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
-// An Errc::unavailable whose message has the address, the reason (see Transport::last_error) and a
-// hint what to check.
-Error unreachable(const std::string& address, std::string why);
+// An Errc::unavailable whose message has the address, the reason and a hint what to check.
+Error unreachable_at(const std::string& address, const os::AsioTransport::Failure& failure);
 
-// Shows one line to the user who is waiting.
-using Tell = std::function<void(std::string_view)>;
-inline const Tell tell_terminal = [](std::string_view text) { complain(text); };
-
-// Waits until the handshake with `server` is complete. Fails with unreachable() after `timeout`, or
-// as soon as a retry cannot help. The reference arguments must outlive the task.
+// Waits until the handshake with `server` is complete. Fails after the context's timeout, or as
+// soon as a retry cannot help. The reference arguments must outlive the task.
 Task<Status> meet(World world, const os::AsioTransport& transport, net::PeerId server,
-                  Duration timeout, const Tell& tell);
-// Waits for the handshake with the server of `disk`, and then until the disk can be used.
-Task<Status> meet(World world, const os::AsioTransport& transport, disk::RemoteDisk& disk,
-                  Duration timeout, const Tell& tell);
+                  const Context& context);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

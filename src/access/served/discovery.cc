@@ -2,25 +2,15 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <optional>
-
-#include "access/identity.h"
-#include "access/runtime.h"
-#include "admin/server.h"
-#include "cli/command.h"
-#include "format/superblock.h"
+#include "access/asker.h"
+#include "access/location.h"
+#include "admin/questions.h"
 #include "os/process/this_process.h"
-#include "store/rados/rados_store.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 constexpr Duration label_answer_timeout = 3s;
-
-bool may_be_label(const std::string& text) {
-  return text.size() <= format::label_max && text.find('/') == std::string::npos &&
-         !stores::is_rados_url(text);
-}
 
 // Searches again and again, until there is a store of this label or the time has passed.
 Result<std::vector<AnnouncedStore>> stores_labelled(const std::string& label, Duration timeout) {
@@ -34,21 +24,19 @@ Result<std::vector<AnnouncedStore>> stores_labelled(const std::string& label, Du
 
 // The server is asked for its label, because a false announcement could lead to a genuine server of
 // another store.
-Status check_label_at(const std::string& address, const std::string& label) {
-  TRY(const nlohmann::json status, ask(address, "status", label_answer_timeout));
-  const nlohmann::json::json_pointer member("/store/label");
+Status check_label_at(const std::string& address, const std::string& label, const Tls& tls) {
+  TRY(const auto status, Asker(tls).ask(address, admin::AskStatus(), label_answer_timeout));
   // Bytes that are not UTF-8 have been replaced in the answer, so the comparison does the same.
-  const auto encoded = [](const nlohmann::json& value) {
-    return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-  };
-  if (status.contains(member) && encoded(status.at(member)) == encoded(label)) return {};
+  if (status.store && json::encode(status.store->superblock.label) == json::encode(label)) {
+    return {};
+  }
   return fail_because(Errc::mismatch, address + " serves no store of that label");
 }
 
-Result<std::string> address_that_answers(const AnnouncedStore& store) {
+Result<std::string> address_that_answers(const AnnouncedStore& store, const Tls& tls) {
   std::optional<Error> first_error;
   for (const std::string& address : store.addresses) {
-    const Status checked = check_label_at(address, store.label);
+    const Status checked = check_label_at(address, store.label, tls);
     if (checked) return address;
     if (!first_error) first_error = checked.error();
   }
@@ -66,7 +54,7 @@ tl::unexpected<Error> fail_as_ambiguous(const std::vector<AnnouncedStore>& all) 
 }  // namespace
 
 std::unique_ptr<os::Announcement> announce_store(const std::string& label, const std::string& named,
-                                                 const std::string& bound) {
+                                                 const std::string& bound, bool has_tls) {
   const Result<os::Place> named_place = os::parse_address(named);
   const Result<os::Place> bound_place = os::parse_address(bound);
   if (!named_place || !bound_place) return nullptr;
@@ -74,7 +62,7 @@ std::unique_ptr<os::Announcement> announce_store(const std::string& label, const
                                                       .machine = os::host_name(),
                                                       .named_host = named_place->host,
                                                       .bound = *bound_place,
-                                                      .has_tls = secured({}).tls != nullptr});
+                                                      .has_tls = has_tls});
   if (!offer) return nullptr;
   return std::make_unique<os::Announcement>(store_service_type, *std::move(offer),
                                             /*is_only_ipv4=*/bound_place->host == "0.0.0.0");
@@ -85,8 +73,8 @@ Result<std::vector<AnnouncedStore>> discover_stores(Duration timeout) {
   return stores_among(services);
 }
 
-Result<std::string> resolve_label(const std::string& text, Duration timeout) {
-  const Result<Target> known = resolve(text);
+Result<std::string> resolve_label(const std::string& text, Duration timeout, Context context) {
+  const Result<Location> known = locate(text, Naming::server, context);
   if (known) return text;
   const Error& unknown = known.error();
   if (!may_be_label(text)) return fail(unknown);
@@ -97,12 +85,12 @@ Result<std::string> resolve_label(const std::string& text, Duration timeout) {
     return fail_because(unknown.code, absl::StrCat(unknown.message(), "; ", why));
   }
   if (found->size() > 1) return fail_as_ambiguous(*found);
-  TRY(const std::string address, address_that_answers(found->front()));
-  if (secured({}).tls == nullptr) {
-    complain(absl::StrCat("warning: ", address, " claims to be ", text,
-                          ", and without --tls anybody on the network can claim that"));
+  TRY(const std::string address, address_that_answers(found->front(), context.identity.tls()));
+  if (context.identity.tls() == nullptr) {
+    context.tell(absl::StrCat("warning: ", address, " claims to be ", text,
+                              ", and without --tls anybody on the network can claim that"));
   }
   return address;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

@@ -9,11 +9,12 @@
 #include <string>
 #include <vector>
 
+#include "access/context.h"
 #include "access/served/announced_store.h"
 #include "base/result.h"
-#include "base/time.h"
+#include "os/net/dns_sd.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 
 // Long enough for a busy machine to answer.
 constexpr Duration discovery_timeout = 3s;
@@ -21,14 +22,14 @@ constexpr Duration discovery_timeout = 3s;
 // Announces the store that this process serves. `named` is what --listen says, and `bound` is the
 // address that came of it. Returns null if only this machine can reach that.
 std::unique_ptr<os::Announcement> announce_store(const std::string& label, const std::string& named,
-                                                 const std::string& bound);
+                                                 const std::string& bound, bool has_tls);
 
 // Errc::unavailable: Avahi does not run.
 Result<std::vector<AnnouncedStore>> discover_stores(Duration timeout);
 
-// Returns `text` if it names a directory, a pool or a server (see resolve()). Otherwise it is taken
+// Returns `text` if it names a directory, a pool or a server (see locate()). Otherwise it is taken
 // for a label, which is looked for until `timeout`, and the result is the address at which the one
 // store of that label has answered.
-Result<std::string> resolve_label(const std::string& text, Duration timeout);
+Result<std::string> resolve_label(const std::string& text, Duration timeout, Context context);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::access

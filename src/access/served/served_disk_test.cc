@@ -14,7 +14,7 @@
 #include "os/net/asio_transport.h"
 #include "store/directory/directory_store.h"
 
-namespace plumeria::cli {
+namespace plumeria::access {
 namespace {
 
 // A directory, its server and one client, connected over TCP on loopback. Both ends share one
@@ -71,15 +71,15 @@ class ServedHarness final : public disk::ContractHarness {
 };
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::access
 
 namespace plumeria::disk {
 INSTANTIATE_TEST_SUITE_P(
     Served, DiskContract,
     testing::Values(
-        ContractCase{"served", [] { return std::make_unique<cli::ServedHarness>(0ms); }},
+        ContractCase{"served", [] { return std::make_unique<access::ServedHarness>(0ms); }},
         // The interval must exceed the longest transfer under a sanitizer, or that transfer never
         // completes.
-        ContractCase{"interrupted", [] { return std::make_unique<cli::ServedHarness>(300ms); }}),
+        ContractCase{"interrupted", [] { return std::make_unique<access::ServedHarness>(300ms); }}),
     contract_case_name);
 }  // namespace plumeria::disk

@@ -1,19 +1,14 @@
-// plumeria bench DIR
+// plumeria bench DIR, plumeria bench lock [HOST:PORT]
 #include <absl/strings/str_format.h>
 
 #include <csignal>
 #include <cstdio>
 #include <functional>
-#include <memory>
-#include <optional>
-#include <utility>
 
-#include "access/programs/lock_bench.h"
-#include "access/runtime.h"
 #include "cli/command.h"
+#include "cli/commands/commands.h"
 #include "cli/output/bench_report.h"
-#include "cli/output/status_report.h"
-#include "os/bench/directory_bench.h"
+#include "os/loop/real_world.h"
 #include "os/process/signals.h"
 #include "os/process/this_process.h"
 
@@ -29,7 +24,7 @@ struct BenchArguments {
   std::string directory;
   std::optional<std::uint64_t> files, size;
   std::uint64_t threads = 1;
-  bool json = false, quick = false;
+  bool quick = false;
 };
 
 // Shows progress on the terminal, and stops the benchmark at the first signal. That signal ends the
@@ -82,61 +77,83 @@ class Watch {
   TimePoint last_progress_{};
 };
 
-Exit run_bench(const BenchArguments& arguments) {
-  auto path = directory_path(arguments.directory);
-  if (!path) return complain(path.error());
+Result<Exit> run_bench(BenchArguments& arguments, Invocation& invocation) {
+  if (arguments.directory.empty()) return wrong_usage("DIR is required", "plumeria bench");
   os::BenchPlan plan;
-  plan.directory = *path;
+  TRY(plan.directory, access::directory_path(arguments.directory));
   plan.threads = arguments.threads;
   plan.files = arguments.files.value_or(arguments.quick ? quick_files : plan.files);
   plan.size = arguments.size.value_or(arguments.quick ? quick_size : plan.size);
   Watch watch;
   const auto figures = os::bench_directory(plan, std::ref(watch));
   watch.clear();
-  if (!figures) return complain(figures.error());
-  const std::string text =
-      arguments.json ? to_json_text(bench_report(plan, *figures)) : bench_table(plan, *figures);
-  std::fputs(text.c_str(), stdout);
-  return Exit::ok;
+  TRY_STATUS(figures);
+  return invocation.show(bench_table(plan, *figures),
+                         [&](json::Coder to) { put_bench(to, plan, *figures); });
+}
+
+struct BenchLockArguments {
+  std::string store;
+  std::string contended;  // the lock's name, in the second process
+  std::uint64_t count = 20'000;
+};
+
+Result<Exit> run_bench_lock(BenchLockArguments& arguments, Invocation& invocation) {
+  if (!arguments.contended.empty()) {
+    access::contend_for_lock(arguments.store, invocation.context, arguments.contended);
+    return Exit::ok;
+  }
+  TRY(const auto store, invocation.store(arguments.store, access::Naming::lock_service));
+  if (store->traits().elects_coordinator) {
+    return fail(Errc::invalid, "name the address of a `plumeria lockd` that coordinates " +
+                                   store->name() +
+                                   ", with --tls and a certificate from `plumeria cert issue`");
+  }
+  TRY(const auto parts, access::bench_locks(store->name(), store->context(), arguments.count));
+  return invocation.show(bench_table(parts), [&](json::Coder to) { put_bench(to, parts); });
+}
+
+void add_bench_lock(Command parent) {
+  Command command = parent.add(
+      "lock", "Measure the locks of programs, beside a bare TCP round trip",
+      "Takes locks in a table of its own. What another machine's server does is compared with a\n"
+      "round trip on this one.\n"
+      "  plumeria bench lock 127.0.0.1:7411\n");
+  auto& arguments = command.runs(run_bench_lock);
+  command.option("STORE", "", arguments.store, "HOST:PORT of `plumeria serve` (or PLUMERIA_STORE)");
+  command.option("--count", "N", arguments.count, "locks to take singly; scales the other parts")
+      .between(std::uint64_t{10}, std::uint64_t{10'000'000})
+      .shows_default();
+  add_json_flag(command);
+  command.option("--contend", "", arguments.contended, "").hidden();
+  add_tls_option(command);
 }
 
 }  // namespace
 
-void add_bench(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<BenchArguments>();
-  CLI::App* command = app.add_subcommand(
-      "bench", "Measure a directory of any file system, or the lock service (bench lock)");
-  command->footer(
+void add_bench(Command parent) {
+  Command command = parent.add(
+      "bench", "Measure a directory of any file system, or the lock service (bench lock)",
       "Works in a directory of its own in DIR and removes it at the end, also after ^C.\n"
       "Caches are left as they are: what was written is read back warm.\n"
       "  plumeria bench /mnt --quick\n"
-      "  plumeria bench /mnt --threads 4 --json\n" +
-      exit_codes());
-  command->add_option("DIR", arguments->directory, "an existing directory")
-      ->check(not_empty())
-      ->type_name("");
-  command->add_option("--files", arguments->files, "number of small files (default: 4000)")
-      ->check(CLI::Range(std::uint64_t{1}, files_max))
-      ->type_name("N");
+      "  plumeria bench /mnt --threads 4 --json\n");
+  auto& arguments = command.runs(run_bench);
+  command.option("DIR", "", arguments.directory, "an existing directory").not_empty();
+  command.option("--files", "N", arguments.files, "number of small files (default: 4000)")
+      .between(std::uint64_t{1}, files_max);
   command
-      ->add_option("--size", arguments->size,
-                   "size of the large files together, at least 1M (default: 256M)")
-      ->transform(size_between(size_min, size_max, 1))
-      ->type_name("BYTES");
+      .option("--size", "BYTES", arguments.size,
+              "size of the large files together, at least 1M (default: 256M)")
+      .convert(size_between(size_min, size_max, 1));
   command
-      ->add_option("--threads", arguments->threads,
-                   "how many work at a time, each on files of its own")
-      ->check(CLI::Range(std::uint64_t{1}, threads_max))
-      ->type_name("N")
-      ->capture_default_str();
-  command->add_flag("--quick", arguments->quick, "400 files and 16M, for a first impression");
-  command->add_flag("--json", arguments->json, "as JSON, for programs");
-  add_bench_lock(*command, exit);
-  command->callback([arguments, command, &exit] {
-    if (!command->get_subcommands().empty()) return;
-    if (arguments->directory.empty()) throw CLI::RequiredError("DIR");
-    exit = run_bench(*arguments);
-  });
+      .option("--threads", "N", arguments.threads,
+              "how many work at a time, each on files of its own")
+      .between(std::uint64_t{1}, threads_max)
+      .shows_default();
+  command.flag("--quick", arguments.quick, "400 files and 16M, for a first impression");
+  add_json_flag(command);
+  add_bench_lock(command);
 }
 
 }  // namespace plumeria::cli

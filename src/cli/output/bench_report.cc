@@ -22,26 +22,34 @@ std::string time_text(double microseconds) {
                              : absl::StrFormat("%.1f s", microseconds / 1e6);
 }
 
+void put_figure(json::Coder to, const os::Figure& figure) {
+  to.put("group", figure.group);
+  to.put("name", figure.name);
+  to.put("unit", figure.unit + "/s");
+  to.put("rate", figure.rate);
+  to.put("calls", figure.calls);
+  to.put("seconds", figure.seconds);
+  to.put("median_us", figure.median_us);
+  to.put("p99_us", figure.p99_us);
+  to.put("max_us", figure.max_us);
+}
+
+void put_part(json::Coder to, access::LockFigure part) {
+  to.put("name", part.name);
+  to.put("count", part.count);
+  to.put("per_second", part.per_second);
+  to.sparse("p50_us", part.p50_us);
+  to.sparse("p99_us", part.p99_us);
+}
+
 }  // namespace
 
-nlohmann::json bench_report(const os::BenchPlan& plan, const std::vector<os::Figure>& figures) {
-  nlohmann::json list = nlohmann::json::array();
-  for (const os::Figure& figure : figures) {
-    list.push_back({{"group", figure.group},
-                    {"name", figure.name},
-                    {"unit", absl::StrCat(figure.unit, "/s")},
-                    {"rate", figure.rate},
-                    {"calls", figure.calls},
-                    {"seconds", figure.seconds},
-                    {"median_us", figure.median_us},
-                    {"p99_us", figure.p99_us},
-                    {"max_us", figure.max_us}});
-  }
-  return {{"directory", plan.directory},
-          {"threads", plan.threads},
-          {"files", plan.files},
-          {"size", plan.size},
-          {"figures", list}};
+void put_bench(json::Coder to, const os::BenchPlan& plan, const std::vector<os::Figure>& figures) {
+  to.put("directory", plan.directory);
+  to.put("threads", plan.threads);
+  to.put("files", plan.files);
+  to.put("size", plan.size);
+  to.member("figures").put_each(figures, put_figure);
 }
 
 std::string bench_table(const os::BenchPlan& plan, const std::vector<os::Figure>& figures) {
@@ -59,6 +67,20 @@ std::string bench_table(const os::BenchPlan& plan, const std::vector<os::Figure>
                           rate_text(figure.rate), absl::StrCat(figure.unit, "/s"),
                           time_text(figure.median_us), time_text(figure.p99_us),
                           time_text(figure.max_us));
+  }
+  return text;
+}
+
+void put_bench(json::Coder to, const std::vector<access::LockFigure>& parts) {
+  to.member("parts").put_each(parts, put_part);
+}
+
+std::string bench_table(const std::vector<access::LockFigure>& parts) {
+  std::string text = absl::StrFormat("%-36s%12s%10s%10s\n", "", "a second", "p50 us", "p99 us");
+  for (const access::LockFigure& part : parts) {
+    absl::StrAppendFormat(&text, "%-36s%12.0f", part.name, part.per_second);
+    if (part.p50_us) absl::StrAppendFormat(&text, "%10.1f%10.1f", *part.p50_us, *part.p99_us);
+    text += "\n";
   }
   return text;
 }

@@ -1,16 +1,20 @@
 // What `plumeria bench` has measured: as JSON for programs, as a table for people.
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
+#include "access/programs/lock_bench.h"
+#include "json/json.h"
 #include "os/bench/directory_bench.h"
 
 namespace plumeria::cli {
 
 // The members are documented in plumeria-bench(1).
-nlohmann::json bench_report(const os::BenchPlan& plan, const std::vector<os::Figure>& figures);
+void put_bench(json::Coder to, const os::BenchPlan& plan, const std::vector<os::Figure>& figures);
 std::string bench_table(const os::BenchPlan& plan, const std::vector<os::Figure>& figures);
+
+void put_bench(json::Coder to, const std::vector<access::LockFigure>& parts);
+std::string bench_table(const std::vector<access::LockFigure>& parts);
 
 }  // namespace plumeria::cli

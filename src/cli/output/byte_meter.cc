@@ -3,8 +3,8 @@
 #include <absl/strings/str_format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <cstdio>
-#include <utility>
 
 #include "os/process/this_process.h"
 

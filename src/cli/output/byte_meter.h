@@ -7,7 +7,9 @@
 #include <cstdint>
 #include <string>
 
+#include "base/time.h"
 #include "base/world.h"
+#include "cli/command.h"
 
 namespace plumeria::cli {
 
@@ -18,6 +20,7 @@ class ByteMeter {
  public:
   // `what` begins the line, as in "sending monday".
   ByteMeter(const Clock& clock, std::string what);
+  ~ByteMeter() { finish(); }
 
   void show(std::uint64_t bytes);
   // Shows the last figure, and ends the line so that other output may follow.

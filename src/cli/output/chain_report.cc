@@ -4,11 +4,11 @@
 #include <absl/strings/str_format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <set>
-#include <vector>
 
 #include "admin/stats_json.h"
-#include "cli/output/visible.h"
+#include "observe/visible.h"
 
 namespace plumeria::cli {
 namespace {
@@ -54,12 +54,12 @@ class ChainText {
 
  private:
   void line(const std::string& indent, const std::string& text) {
-    absl::StrAppend(&text_, indent, visible(text), "\n");
+    absl::StrAppend(&text_, indent, observe::visible(text), "\n");
   }
   std::string name(const Party& party) const { return to_string(party, user_of(report_, party)); }
 
   void party_line(const std::string& indent, const Party& party, const char* does) {
-    std::string text = absl::StrFormat("%-5s %s", codec::kind_name(party.kind), does);
+    std::string text = absl::StrFormat("%-5s %s", admin::kind_name(party.kind), does);
     if (party.mode != lock::Mode::none) absl::StrAppend(&text, " ", lock::mode_name(party.mode));
     if (!party.range.empty()) absl::StrAppend(&text, " bytes ", party.range);
     if (party.duration) {
@@ -126,35 +126,26 @@ class ChainText {
   std::set<lock::LockName> shown_;
 };
 
-nlohmann::json party_with_user(const ChainReport& report, const Party& party) {
-  nlohmann::json object = codec::encode(party);
-  if (party.process) object["process"]["user"] = user_of(report, party);
-  return object;
-}
-
-nlohmann::json parties_with_users(const ChainReport& report, const std::vector<Party>& parties) {
-  nlohmann::json array = nlohmann::json::array();
-  for (const Party& party : parties) array.push_back(party_with_user(report, party));
-  return array;
-}
-
 }  // namespace
 
 std::string chain_report_text(const ChainReport& report) { return ChainText(report).write(); }
 
-nlohmann::json chain_report_json(const ChainReport& report) {
-  nlohmann::json json = codec::encode(report.chain);
-  json["path"] = report.path;
-  json["blocked_at"] = report.blocked_at;
-  for (std::size_t i = 0; i < report.chain.locks.size(); ++i) {
-    json["locks"][i]["holders"] = parties_with_users(report, report.chain.locks[i].holders);
-    json["locks"][i]["waiters"] = parties_with_users(report, report.chain.locks[i].waiters);
-  }
-  json["in_the_way"] = nlohmann::json::array();
-  for (const Party* party : stats::in_the_way(report.chain)) {
-    json["in_the_way"].push_back(party_with_user(report, *party));
-  }
-  return json;
+void ChainReport::json_fields(json::Coder to) const {
+  const auto put_party = [this](json::Coder one, const Party& party) {
+    one.put(party);
+    if (party.process) one.member("process").put("user", user_of(*this, party));
+  };
+  to.put(chain);
+  to.put("path", path);
+  to.put("blocked_at", blocked_at);
+  to.member("locks").put_each(chain.locks, [&](json::Coder one, const stats::LockReport& lock) {
+    one.put(lock);
+    one.member("holders").put_each(lock.holders, put_party);
+    one.member("waiters").put_each(lock.waiters, put_party);
+  });
+  to.member("in_the_way")
+      .put_each(stats::in_the_way(chain),
+                [&](json::Coder one, const Party* party) { put_party(one, *party); });
 }
 
 }  // namespace plumeria::cli

@@ -3,9 +3,9 @@
 
 #include <cstdint>
 #include <functional>
-#include <nlohmann/json.hpp>
 #include <string>
 
+#include "json/json.h"
 #include "stats/wait_chain.h"
 
 namespace plumeria::cli {
@@ -17,9 +17,10 @@ struct ChainReport {
   stats::WaitChain chain;
   std::function<std::string(std::uint32_t uid)> user_name;  // empty for an unknown user
   std::uint64_t waiting_count = 0;                          // of all calls of the path's mount
+
+  void json_fields(json::Coder to) const;  // only for writing
 };
 
 std::string chain_report_text(const ChainReport& report);
-nlohmann::json chain_report_json(const ChainReport& report);
 
 }  // namespace plumeria::cli

@@ -1,10 +1,15 @@
 #include "cli/output/lock_report.h"
 
+#include <absl/strings/str_format.h>
 #include <gtest/gtest.h>
 
-#include "base/number.h"
+#include "admin/questions.h"
+#include "lock/range.h"
+#include "lockd/table/listing.h"
+#include "observe/lock_listing.h"
+#include "observe/test_inquiry.h"
 
-namespace plumeria::cli {
+namespace plumeria::cli::lock_report_test {
 namespace {
 
 using lockd::ProgramLock;
@@ -19,27 +24,36 @@ ProgramParty party(std::uint64_t lease, lock::Mode mode, std::uint64_t fence = 0
   return one;
 }
 
+Result<admin::LockList> gather_from(const observe::ScriptedInquiry::Script& script,
+                                    const observe::LockChoice& choice) {
+  observe::ScriptedInquiry inquiry(script);
+  return observe::gather_locks(inquiry, choice);
+}
+
+std::string page_to_json(const lockd::ListPage& page) { return json::encode(admin::list_of(page)); }
+
 // The report from a coordinator and one more lock server. Each lock is on a page of its own.
-nlohmann::json gathered(const std::vector<ProgramLock>& of_coordinator,
-                        const std::vector<ProgramLock>& of_other = {},
-                        const std::string& table = "") {
-  const auto ask = [&](const std::string& address, const nlohmann::json& question) {
-    if (question["ask"] == "status") {
-      return nlohmann::json::parse(R"({"server": {
+admin::LockList gathered(const std::vector<ProgramLock>& of_coordinator,
+                         const std::vector<ProgramLock>& of_other = {},
+                         const std::string& table = "") {
+  const auto ask = [&](const std::string& address, const admin::Request& question) {
+    if (question.name == "status") {
+      return std::string(R"({"server": {
           "lock_servers": [{"address": "", "groups": 128}, {"address": "other", "groups": 128}],
           "leases": [{"lease": 1, "label": "host:1"}, {"lease": 2, "label": "host:2"},
                      {"lease": 3, "label": "host:3"}]}})");
     }
-    const std::vector<ProgramLock>& locks = address.empty() ? of_coordinator : of_other;
-    const std::uint64_t at = list_question(question).from.number;
+    const std::vector<ProgramLock>& locks = address == "coordinator" ? of_coordinator : of_other;
+    const std::uint64_t at =
+        json::decode<admin::AskLocks>(json::write(question.body)).value().from.number;
     if (at == locks.size()) return page_to_json({});
     return page_to_json({{locks[at]}, lockd::ListPlace{at + 1}});
   };
-  return gather_locks(ask, {.table = table}).value();
+  return gather_from(ask, {.table = table}).value();
 }
 
 // Lease 3 waits for lock a. Lease 2 holds a and waits for b. Lease 1 holds b.
-nlohmann::json two_locks(const std::string& table = "") {
+admin::LockList two_locks(const std::string& table = "") {
   const ProgramLock a{
       {"t", "a"}, {party(2, lock::Mode::shared, 8)}, {party(3, lock::Mode::exclusive)}};
   const ProgramLock b{
@@ -74,9 +88,9 @@ TEST(LockReportTest, NamesDoNotControlTheTerminal) {
 }
 
 TEST(LockReportTest, OneTableIsChosen) {
-  EXPECT_EQ(two_locks("t")["locks"].size(), 2u);
-  EXPECT_EQ(two_locks("u")["locks"].size(), 0u);
-  EXPECT_EQ(two_locks("")["locks"].size(), 2u);
+  EXPECT_EQ(two_locks("t").locks.size(), 2u);
+  EXPECT_EQ(two_locks("u").locks.size(), 0u);
+  EXPECT_EQ(two_locks("").locks.size(), 2u);
 }
 
 TEST(LockReportTest, ALockOnTwoPagesIsOneWithItsRanges) {
@@ -91,20 +105,20 @@ TEST(LockReportTest, ALockOnTwoPagesIsOneWithItsRanges) {
 }
 
 TEST(LockReportTest, NoLockIsCalledFreeWhileAServerHasNotHeardFromEverybody) {
-  for (const std::string rebuilding : {"", "other"}) {
-    const auto ask = [&](const std::string& address, const nlohmann::json&) {
-      const nlohmann::json status = {{"rebuilding", address == rebuilding},
-                                     {"lock_servers", {{{"address", "other"}, {"groups", 128}}}}};
-      return nlohmann::json{{address.empty() ? "server" : "member", status}};
+  for (const std::string rebuilding : {"coordinator", "other"}) {
+    const auto ask = [&](const std::string& address, const admin::Request&) {
+      return absl::StrFormat(
+          R"({"%s": {"rebuilding": %s, "lock_servers": [{"address": "other", "groups": 128}]}})",
+          address == "coordinator" ? "server" : "member", address == rebuilding ? "true" : "false");
     };
-    const std::string text = chain_to_text(gather_locks(ask, {}).value(), "t", "n");
+    const std::string text = chain_to_text(gather_from(ask, {}).value(), "t", "n");
     EXPECT_TRUE(text.starts_with("t/n: nobody is known to hold it\nThere may be more")) << text;
   }
 }
 
 TEST(LockReportTest, PagesThatGoInACircleAreAnError) {
   const auto ask = [](const auto&, const auto&) { return page_to_json({{}, lockd::ListPlace{7}}); };
-  EXPECT_FALSE(gather_locks(ask, {}).has_value());
+  EXPECT_FALSE(gather_from(ask, {}).has_value());
 }
 
 // An answer may come from any peer, and contain anything.
@@ -112,14 +126,15 @@ TEST(LockReportTest, NonsenseIsNoHarm) {
   for (const char* text : {"{}", "[]", "3", R"({"locks": 3})", R"({"locks": [[]]})",
                            R"({"locks": [{"holders": [{}], "waiters": {}}]})",
                            R"({"locks": [{"table": 3, "holders": [3], "waiters": [[]]}]})"}) {
-    const auto nonsense = nlohmann::json::parse(text);
+    const auto nonsense = std::string(text);
     const auto ask = [&nonsense](const auto&, const auto&) { return nonsense; };
-    EXPECT_TRUE(gather_locks(ask, {}).has_value()) << text;
-    EXPECT_EQ(locks_to_text(gather_locks(ask, {.table = "t"}).value()), "") << text;
-    EXPECT_EQ(chain_to_text(nonsense, "t", "n"), "t/n: nobody holds it, nobody waits for it\n")
+    EXPECT_TRUE(gather_from(ask, {}).has_value()) << text;
+    EXPECT_EQ(locks_to_text(gather_from(ask, {.table = "t"}).value()), "") << text;
+    EXPECT_EQ(chain_to_text(gather_from(ask, {}).value(), "t", "n"),
+              "t/n: nobody holds it, nobody waits for it\n")
         << text;
   }
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::cli::lock_report_test

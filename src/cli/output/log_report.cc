@@ -5,34 +5,98 @@
 #include <absl/strings/str_cat.h>
 #include <absl/strings/str_format.h>
 
-#include <nlohmann/json.hpp>
-#include <utility>
-#include <vector>
+#include <algorithm>
 
 #include "base/number.h"
+#include "format/layout.h"
+#include "format/log_chunk.h"
 #include "format/log_record.h"
 #include "fsck/scan/store_reader.h"
+#include "json/json.h"
 #include "lock/view.h"
 #include "wal/log_reader.h"
 
 namespace plumeria::cli {
 namespace {
 
-using nlohmann::json;
+// ---- What is printed ----
 
-// Labels and messages may hold bytes that are not UTF-8.
-std::string to_line(const json& value) {
-  return value.dump(-1, ' ', /*ensure_ascii=*/false, json::error_handler_t::replace);
-}
+struct LogStart {
+  std::uint32_t slot = 0;
+  bool is_view_known = false;
+  std::optional<lock::LeaseRecord> owner;
+  std::optional<format::LogHeader> header, other;
+  std::string other_damage;
+};
 
-json header_json(const format::LogHeader& header) {
-  return {{"generation", header.generation},
-          {"state", header.state == format::LogState::in_use ? "in use" : "empty"},
-          {"lease", header.lease},
-          {"start", header.start},
-          {"first", header.first},
-          {"durable", header.durable},
-          {"log_size", header.log_size}};
+// It outlasts the bytes of its record.
+struct DumpedChange {
+  struct Range {
+    std::uint64_t offset = 0, length = 0;
+    std::string bytes;  // hexadecimal
+    void json_fields(json::Coder coder) {
+      coder.field("offset", offset);
+      coder.field("length", length);
+      coder.field("bytes", bytes);
+    }
+  };
+
+  format::BlockId block;
+  std::uint64_t version = 0, bytes = 0;
+  std::string kind;
+  std::optional<std::vector<Range>> ranges;
+  void json_fields(json::Coder coder) {
+    coder.put("block", format::to_string(block));
+    coder.field("segment", block.segment);
+    coder.field("number", block.number);
+    coder.field("version", version);
+    coder.field("bytes", bytes);
+    coder.field("kind", kind);
+    coder.sparse("ranges", ranges);
+  }
+};
+
+struct DumpedRecord {
+  std::uint64_t number = 0, bytes = 0;
+  std::optional<std::string> damage;
+  std::vector<DumpedChange> changes;
+  void json_fields(json::Coder coder) {
+    coder.field("number", number);
+    coder.field("bytes", bytes);
+    coder.sparse("damage", damage);
+    coder.field("changes", changes);
+  }
+};
+
+struct DumpedChunk {
+  format::ChunkHeader header;
+  std::vector<DumpedRecord> records;
+  void json_fields(json::Coder to) const {
+    to.put("position", header.position);
+    to.put("bytes", header.size());
+    to.put("durable", header.durable);
+    to.put("first", header.first);
+    to.put("last", header.last);
+    to.put("records", records);
+  }
+};
+
+struct LogEnd {
+  std::uint64_t record_count = 0, chunk_count = 0;
+  std::string ended;  // "end", "torn", "empty", "never used" or "damaged"
+  std::string damage;
+  std::optional<std::uint64_t> position;  // unless it is damaged
+  void json_fields(json::Coder coder) {
+    coder.field("record_count", record_count);
+    coder.field("chunk_count", chunk_count);
+    coder.field("ended", ended);
+    coder.sparse("damage", damage);
+    coder.sparse("position", position);
+  }
+};
+
+const char* name_of(format::LogState state) {
+  return state == format::LogState::in_use ? "in use" : "empty";
 }
 
 const char* name_of(format::ChangeKind kind) {
@@ -49,106 +113,112 @@ const char* name_of(format::ChangeKind kind) {
   return "unknown";
 }
 
-json change_json(const format::Change& change, bool with_ranges) {
-  const bool is_delta = change.kind == format::ChangeKind::delta;
-  json result{{"block", format::to_string(change.block)},
-              {"segment", change.block.segment},
-              {"number", change.block.number},
-              {"version", change.version},
-              {"kind", name_of(change.kind)},
-              {"bytes", change.payload.size()}};
-  if (!with_ranges || !is_delta) return result;
-  json& ranges = result["ranges"] = json::array();
+DumpedChange dumped(const format::Change& change, bool with_ranges) {
+  DumpedChange result{change.block, change.version, change.payload.size(), name_of(change.kind)};
+  if (!with_ranges || change.kind != format::ChangeKind::delta) return result;
+  result.ranges.emplace();
   for (const format::DeltaRange& range : format::delta_ranges(change)) {
-    ranges.push_back({{"offset", range.offset},
-                      {"length", range.bytes.size()},
-                      {"bytes", absl::BytesToHexString(std::string(as_text(range.bytes)))}});
+    result.ranges->push_back({range.offset, range.bytes.size(),
+                              absl::BytesToHexString(std::string(as_text(range.bytes)))});
   }
   return result;
 }
 
-json chunk_json(const format::ChunkHeader& chunk) {
-  return {{"position", chunk.position}, {"bytes", chunk.size()}, {"durable", chunk.durable},
-          {"first", chunk.first},       {"last", chunk.last},    {"records", json::array()}};
+void put_header(json::Coder to, const format::LogHeader& header) {
+  to.put("generation", header.generation);
+  to.put("state", name_of(header.state));
+  to.put("lease", header.lease);
+  to.put("start", header.start);
+  to.put("first", header.first);
+  to.put("durable", header.durable);
+  to.put("log_size", header.log_size);
 }
 
-std::uint64_t number_of(const json& value) { return value.get<std::uint64_t>(); }
-std::string text(const json& value) { return value.get<std::string>(); }
-std::string count(const json& value, const char* noun) {
-  return absl::StrCat(number_of(value), " ", noun, number_of(value) == 1 ? "" : "s");
+void put_log(json::Coder to, const LogStart& log) {
+  to.put("slot", log.slot);
+  if (log.header) put_header(to.member("header"), *log.header);
+  if (log.other) put_header(to.member("other"), *log.other);
+  if (!log.other_damage.empty()) to.put("other_damage", log.other_damage);
+  if (!log.is_view_known) return;
+  const json::Coder owner = to.member("owner");  // null: nobody
+  if (!log.owner) return;
+  owner.put("lease", log.owner->lease);
+  owner.put("label", log.owner->label);
+  owner.put("state", lock::state_name(log.owner->state));
 }
 
-// The functions below render the JSON objects above as text.
-std::string header_text(const char* which, const json& header) {
+// ---- As text ----
+
+std::string count(std::uint64_t number, const char* noun) {
+  return absl::StrCat(number, " ", noun, number == 1 ? "" : "s");
+}
+
+std::string header_text(const char* which, const format::LogHeader& header) {
   return absl::StrFormat(
       "  %s header: generation %d, %s, lease %d, from position %d and record %d on, durable to "
       "%d\n",
-      which, number_of(header["generation"]), text(header["state"]), number_of(header["lease"]),
-      number_of(header["start"]), number_of(header["first"]), number_of(header["durable"]));
+      which, header.generation, name_of(header.state), header.lease, header.start, header.first,
+      header.durable);
 }
 
-std::string log_text(const json& log) {
-  std::string result = absl::StrCat("\nlog of slot ", number_of(log["slot"]), ": ");
-  if (!log.contains("header")) return result + "no header\n";
-  if (number_of(log["header"]["generation"]) == 0) return result + "never used\n";
-  absl::StrAppend(&result, text(log["header"]["state"]));
-  const json owner = log.value("owner", json::object());  // null: nobody; empty: unknown
-  if (owner.is_null() && log["header"]["state"] == "in use") {
-    absl::StrAppend(&result, ", but no lease has this slot: nothing in it counts");
-  } else if (owner.is_object() && !owner.empty()) {
-    absl::StrAppend(&result, ", of lease ", number_of(owner["lease"]), " (", text(owner["label"]),
-                    ", ", text(owner["state"]), ")");
+std::string log_text(const LogStart& log) {
+  std::string result = absl::StrCat("\nlog of slot ", log.slot, ": ");
+  if (!log.header) return result + "no header\n";
+  if (log.header->generation == 0) return result + "never used\n";
+  result += name_of(log.header->state);
+  if (log.owner) {
+    absl::StrAppend(&result, ", of lease ", raw(log.owner->lease), " (", log.owner->label, ", ",
+                    lock::state_name(log.owner->state), ")");
+  } else if (log.is_view_known && log.header->state == format::LogState::in_use) {
+    result += ", but no lease has this slot: nothing in it counts";
   }
-  absl::StrAppend(&result, "\n", header_text("valid", log["header"]));
-  if (log.contains("other")) absl::StrAppend(&result, header_text("older", log["other"]));
-  if (log.contains("other_damage")) {
-    absl::StrAppend(&result, "  other header: ", text(log["other_damage"]), "\n");
+  absl::StrAppend(&result, "\n", header_text("valid", *log.header));
+  if (log.other) result += header_text("older", *log.other);
+  if (!log.other_damage.empty())
+    absl::StrAppend(&result, "  other header: ", log.other_damage, "\n");
+  return result;
+}
+
+std::string change_text(const DumpedChange& change) {
+  std::string result =
+      absl::StrFormat("      %-24s version %-8d %s of %s\n", format::to_string(change.block),
+                      change.version, change.kind, count(change.bytes, "byte"));
+  if (!change.ranges) return result;
+  for (const DumpedChange::Range& range : *change.ranges) {
+    absl::StrAppendFormat(&result, "        at %-5d %s: %s\n", range.offset,
+                          count(range.length, "byte"), range.bytes);
   }
   return result;
 }
 
-std::string change_text(const json& change) {
-  std::string result = absl::StrFormat("      %-24s version %-8d %s of %s\n", text(change["block"]),
-                                       number_of(change["version"]), text(change["kind"]),
-                                       count(change["bytes"], "byte"));
-  if (!change.contains("ranges")) return result;
-  for (const json& range : change["ranges"]) {
-    absl::StrAppendFormat(&result, "        at %-5d %s: %s\n", number_of(range["offset"]),
-                          count(range["length"], "byte"), text(range["bytes"]));
-  }
-  return result;
-}
-
-std::string chunk_text(const json& chunk) {
-  std::string result = absl::StrFormat(
-      "  chunk at position %d: %s, records %d to %d; before it durable to %d\n",
-      number_of(chunk["position"]), count(chunk["bytes"], "byte"), number_of(chunk["first"]),
-      number_of(chunk["last"]), number_of(chunk["durable"]));
-  for (const json& record : chunk["records"]) {
-    absl::StrAppend(&result, "    record ", number_of(record["number"]), ": ",
-                    count(record["bytes"], "byte"), "\n");
-    if (record.contains("damage")) {
-      absl::StrAppend(&result, "      damaged: ", text(record["damage"]), "\n");
+std::string chunk_text(const DumpedChunk& chunk) {
+  std::string result =
+      absl::StrFormat("  chunk at position %d: %s, records %d to %d; before it durable to %d\n",
+                      chunk.header.position, count(chunk.header.size(), "byte"), chunk.header.first,
+                      chunk.header.last, chunk.header.durable);
+  for (const DumpedRecord& record : chunk.records) {
+    absl::StrAppend(&result, "    record ", record.number, ": ", count(record.bytes, "byte"), "\n");
+    if (record.damage) {
+      absl::StrAppend(&result, "      damaged: ", *record.damage, "\n");
     }
-    for (const json& change : record["changes"]) absl::StrAppend(&result, change_text(change));
+    for (const DumpedChange& change : record.changes) absl::StrAppend(&result, change_text(change));
   }
   return result;
 }
 
-std::string end_text(const json& end) {
-  const std::string ended = text(end["ended"]);
+std::string end_text(const LogEnd& end) {
+  const std::string& ended = end.ended;
   if (ended == "never used") return {};
   std::string result = absl::StrCat("  ", ended);
-  if (ended == "damaged") absl::StrAppend(&result, ": ", text(end["damage"]), "; after");
+  if (ended == "damaged") absl::StrAppend(&result, ": ", end.damage, "; after");
   if (ended == "torn") {
-    absl::StrAppend(&result, ": a chunk was begun at position ", number_of(end["position"]),
+    absl::StrAppend(&result, ": a chunk was begun at position ", *end.position,
                     " and is not whole, as a crash leaves it; after");
   }
-  if (ended == "end")
-    absl::StrAppend(&result, " at position ", number_of(end["position"]), " after");
+  if (ended == "end") absl::StrAppend(&result, " at position ", *end.position, " after");
   if (ended == "empty") absl::StrAppend(&result, ": no record counts; after");
-  return absl::StrCat(result, " ", count(end["record_count"], "record"), " in ",
-                      count(end["chunk_count"], "chunk"), "\n");
+  return absl::StrCat(result, " ", count(end.record_count, "record"), " in ",
+                      count(end.chunk_count, "chunk"), "\n");
 }
 
 // Streams the output, as text or as one JSON object that is never in memory as a whole.
@@ -157,33 +227,37 @@ class Printer {
   Printer(bool json_wanted, std::function<void(std::string_view)> print)
       : json_(json_wanted), print_(std::move(print)) {}
 
-  void begin(const json& store) {
-    if (json_) return print_(open(store) + ", \"logs\": [");
-    print_(absl::StrCat("store ", text(store["store"]), ", logs of ", number_of(store["log_size"]),
-                        " bytes\n"));
-    if (store.contains("view_damage")) {
-      print_(absl::StrCat("who owns which log is unknown: ", text(store["view_damage"]), "\n"));
-    }
+  void begin(const std::string& store, std::uint64_t log_size, const std::string& view_damage) {
+    const auto describe = [&](json::Coder to) {
+      to.put("store", store);
+      to.put("log_size", log_size);
+      if (!view_damage.empty()) to.put("view_damage", view_damage);
+    };
+    if (json_) return print_(open(describe) + ", \"logs\": [");
+    print_(absl::StrCat("store ", store, ", logs of ", log_size, " bytes\n"));
+    if (!view_damage.empty()) print_("who owns which log is unknown: " + view_damage + "\n");
   }
-  void begin_log(const json& log) {
+  void begin_log(const LogStart& log) {
     if (!json_) return print_(log_text(log));
-    print_(
-        absl::StrCat(std::exchange(any_log_, true) ? ",\n" : "\n", open(log), ", \"chunks\": ["));
+    print_(absl::StrCat(std::exchange(any_log_, true) ? ",\n" : "\n",
+                        open([&log](json::Coder to) { put_log(to, log); }), ", \"chunks\": ["));
     any_chunk_ = false;
   }
-  void chunk(const json& chunk) {
+  void chunk(const DumpedChunk& chunk) {
     if (!json_) return print_(chunk_text(chunk));
-    print_((std::exchange(any_chunk_, true) ? ",\n  " : "\n  ") + to_line(chunk));
+    print_((std::exchange(any_chunk_, true) ? ",\n  " : "\n  ") + json::encode(chunk));
   }
-  void end_log(const json& end) { print_(json_ ? "], " + to_line(end).substr(1) : end_text(end)); }
+  void end_log(const LogEnd& end) {
+    print_(json_ ? "], " + json::encode(end).substr(1) : end_text(end));
+  }
   void end() {
     if (json_) print_("\n]}\n");
   }
 
  private:
   // Serializes `object` without its closing brace, so that more members can follow.
-  static std::string open(const json& object) {
-    std::string line = to_line(object);
+  static std::string open(json::Visit object) {
+    std::string line = json::write(object);
     line.pop_back();
     return line;
   }
@@ -204,9 +278,9 @@ class LogDump {
         printer_(options_.json, std::move(print)) {}
 
   Task<Result<LogDumpReport>> run() {
-    json store{{"store", options_.store}, {"log_size", superblock_.log_size}};
-    CO_TRY_STATUS(co_await read_view(store));
-    printer_.begin(store);
+    std::string view_damage;
+    CO_TRY_STATUS(co_await read_view(view_damage));
+    printer_.begin(options_.store, superblock_.log_size, view_damage);
     CO_TRY(const std::vector<std::uint32_t> slots, co_await slots_to_print());
     for (const std::uint32_t slot : slots) CO_TRY_STATUS(co_await print_log(slot));
     printer_.end();
@@ -215,7 +289,7 @@ class LogDump {
 
  private:
   // A damaged view does not stop the dump: it is one more reason to look at the logs.
-  Task<Status> read_view(json& store) {
+  Task<Status> read_view(std::string& damage) {
     auto view = co_await disk_.read_register(lock::view_register);
     if (!view && view.error().code != Errc::corrupt) co_return fail(std::move(view).error());
     if (view && view->version == 0) co_return Status{};  // Never mounted.
@@ -223,7 +297,7 @@ class LogDump {
     if (decoded) {
       view_ = *std::move(decoded);
     } else {
-      store["view_damage"] = decoded.error().message();
+      damage = decoded.error().message();
       ++report_.damaged;
     }
     co_return Status{};
@@ -245,16 +319,15 @@ class LogDump {
   }
 
   Task<Status> print_log(std::uint32_t slot) {
-    json log{{"slot", slot}};
-    add_owner(log, slot);
+    LogStart log{slot, view_.has_value(), owner_of(slot)};
     auto state = co_await wal::read_log_header(disk_, slot);
     if (!state) {
       printer_.begin_log(log);
       co_return finish(slot, state.error(), {});
     }
-    log["header"] = header_json(state->header);
-    if (state->other) log["other"] = header_json(*state->other);
-    if (state->other_damaged) log["other_damage"] = state->damage;
+    log.header = state->header;
+    log.other = state->other;
+    if (state->other_damaged) log.other_damage = state->damage;
     printer_.begin_log(log);
 
     seen_ = {};
@@ -269,50 +342,42 @@ class LogDump {
     co_return finish(slot, {}, *contents);
   }
 
-  void add_owner(json& log, std::uint32_t slot) const {
-    if (!view_) return;
-    log["owner"] = nullptr;
-    for (const lock::LeaseRecord& lease : view_->leases) {
-      if (lease.slot != slot) continue;
-      log["owner"] = {{"lease", raw(lease.lease)},
-                      {"label", lease.label},
-                      {"state", lock::state_name(lease.state)}};
-    }
+  std::optional<lock::LeaseRecord> owner_of(std::uint32_t slot) const {
+    if (!view_) return std::nullopt;
+    const auto found = std::ranges::find(view_->leases, slot, &lock::LeaseRecord::slot);
+    return found == view_->leases.end() ? std::nullopt : std::optional(*found);
   }
 
   // How far the current log has been read.
   struct Seen {
     std::uint64_t records = 0, chunks = 0, damaged_records = 0;
-    std::uint64_t position = 0;  // of the chunk
-    json chunk;                  // null before the first
+    std::optional<DumpedChunk> chunk;  // nothing before the first
   };
 
   void take(const wal::LogRecord& record) {
-    if (seen_.chunks == 0 || record.chunk.position != seen_.position) {
+    if (!seen_.chunk || record.chunk.position != seen_.chunk->header.position) {
       print_chunk();
-      seen_.position = record.chunk.position;
       ++seen_.chunks;
-      seen_.chunk = chunk_json(record.chunk);
+      seen_.chunk = DumpedChunk{record.chunk};
     }
     ++seen_.records;
-    json entry{{"number", raw(record.number)}, {"bytes", record.bytes.size()}};
-    json& changes = entry["changes"] = json::array();
+    DumpedRecord entry{raw(record.number), record.bytes.size()};
     const auto decoded = format::decode_record(record.bytes);
     if (!decoded) {
-      entry["damage"] = decoded.error().what;
+      entry.damage = decoded.error().what;
       ++seen_.damaged_records;
     } else {
       for (const format::Change& change : *decoded) {
         if (options_.block && !options_.block->matches(change.block)) continue;
-        changes.push_back(change_json(change, options_.ranges));
+        entry.changes.push_back(dumped(change, options_.ranges));
       }
     }
-    if (!options_.block || !changes.empty()) seen_.chunk["records"].push_back(std::move(entry));
+    if (!options_.block || !entry.changes.empty()) seen_.chunk->records.push_back(std::move(entry));
   }
 
   void print_chunk() {
-    if (seen_.chunk.is_null()) return;
-    if (!options_.block || !seen_.chunk["records"].empty()) printer_.chunk(seen_.chunk);
+    if (!seen_.chunk) return;
+    if (!options_.block || !seen_.chunk->records.empty()) printer_.chunk(*seen_.chunk);
     seen_.chunk = {};
   }
 
@@ -321,22 +386,22 @@ class LogDump {
     if (error && error->code != Errc::corrupt && error->code != Errc::version) {
       return fail(*std::move(error));
     }
-    json end{{"record_count", seen_.records}, {"chunk_count", seen_.chunks}};
+    LogEnd end{seen_.records, seen_.chunks};
     if (!error && seen_.damaged_records > 0) {
       error = Error{Errc::corrupt, absl::StrCat("log of slot ", slot, " (", seen_.damaged_records,
                                                 " records that do not decode)")};
     }
     if (error) {
-      end["ended"] = "damaged";
-      end["damage"] = error->message();
+      end.ended = "damaged";
+      end.damage = error->message();
       ++report_.damaged;
     } else {
       const bool in_use = contents.header.state == format::LogState::in_use;
-      end["position"] = contents.end;
-      end["ended"] = contents.header.generation == 0 ? "never used"
-                     : !in_use                       ? "empty"
-                     : contents.torn                 ? "torn"
-                                                     : "end";
+      end.position = contents.end;
+      end.ended = contents.header.generation == 0 ? "never used"
+                  : !in_use                       ? "empty"
+                  : contents.torn                 ? "torn"
+                                                  : "end";
     }
     report_.logs += error || seen_.records > 0 ? 1 : 0;
     printer_.end_log(end);

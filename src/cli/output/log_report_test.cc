@@ -9,10 +9,13 @@
 #include <nlohmann/json.hpp>
 
 #include "access/runtime.h"
-#include "cli/store.h"
+#include "format/layout.h"
+#include "format/log_chunk.h"
 #include "format/log_record.h"
 #include "fsck/scan/superblocks.h"
+#include "lock/lease.h"
 #include "mount/mount.h"
+#include "store/directory/directory_store.h"
 #include "wal/log.h"
 
 namespace plumeria::cli {
@@ -88,7 +91,7 @@ class LogDumpTest : public testing::Test {
   }
 
   std::string directory;
-  Runtime runtime;
+  access::Runtime runtime;
   std::unique_ptr<stores::DirectoryStore> store;
   format::Superblock superblock;
   LogDumpReport report;

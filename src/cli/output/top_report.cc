@@ -5,16 +5,18 @@
 #include <absl/strings/str_format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <span>
-#include <utility>
-#include <vector>
 
 #include "admin/stats_json.h"
-#include "cli/output/visible.h"
+#include "base/number.h"
+#include "cli/output/status_report.h"
+#include "observe/visible.h"
 
 namespace plumeria::cli {
 namespace {
 
+using observe::visible;
 using stats::ClientView;
 using stats::ClusterView;
 using stats::Summary;
@@ -26,13 +28,6 @@ std::span<const ClientView> clients_summed(const ClusterView& view) {
   if (!view.own_lease) return view.clients;
   const ClientView* own = view.find(*view.own_lease);
   return {own, own == nullptr ? 0u : 1u};
-}
-
-std::string short_bytes(double bytes) {
-  constexpr const char* units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
-  std::size_t unit = 0;
-  for (; bytes >= 1024 && unit + 1 < std::size(units); ++unit) bytes /= 1024;
-  return absl::StrFormat("%.*f %s", unit == 0 ? 0 : 1, bytes, units[unit]);
 }
 
 std::string short_time(Duration duration) {
@@ -195,47 +190,67 @@ Summary summary_for_top(const ClusterView& view) {
   return summary;
 }
 
-nlohmann::json operation_json(double per_second, const stats::Histogram& recent,
-                              const stats::OperationStats& total) {
-  return {{"per_second", per_second},
-          {"mean_ms", codec::encode(recent.mean())},
-          {"median_ms", codec::encode(recent.quantile(0.5))},
-          {"p99_ms", codec::encode(recent.quantile(0.99))},
-          {"total", total.latency.count()},
-          {"errors", total.errors}};
+void put_operation(json::Coder to, double per_second, const stats::Histogram& recent,
+                   const stats::OperationStats& total) {
+  to.put("per_second", per_second);
+  to.put("mean_ms", recent.mean());
+  to.put("median_ms", recent.quantile(0.5));
+  to.put("p99_ms", recent.quantile(0.99));
+  to.put("total", total.latency.count());
+  to.put("errors", total.errors);
 }
 
-nlohmann::json summary_json(const Summary& summary) {
-  nlohmann::json operations = nlohmann::json::object();
-  for (std::size_t i = 0; i < stats::operation_count; ++i) {
-    operations[stats::operation_name(static_cast<stats::Operation>(i))] =
-        operation_json(summary.operations_per_second[i], summary.recent.operations[i].latency,
-                       summary.total.operations[i]);
-  }
-  return {{"all", operation_json(summary.all_per_second, summary.recent.of_all().latency,
-                                 summary.total.of_all())},
-          {"operations", std::move(operations)},
-          {"bytes_read_per_second", summary.bytes_read_per_second},
-          {"bytes_written_per_second", summary.bytes_written_per_second},
-          {"bytes_read", summary.total.bytes_read},
-          {"bytes_written", summary.total.bytes_written},
-          {"waiting_count", summary.waiting_count}};
+void put_sums(json::Coder to, const Summary& summary) {
+  put_operation(to.member("all"), summary.all_per_second, summary.recent.of_all().latency,
+                summary.total.of_all());
+  to.put("bytes_read_per_second", summary.bytes_read_per_second);
+  to.put("bytes_written_per_second", summary.bytes_written_per_second);
+  to.put("bytes_read", summary.total.bytes_read);
+  to.put("bytes_written", summary.total.bytes_written);
+  to.put("waiting_count", summary.waiting_count);
 }
 
-nlohmann::json mount_json(const ClientView& client) {
-  nlohmann::json object = summary_json(stats::summarize({&client, 1}));
-  object.erase("operations");
+void put_mount(json::Coder to, const ClientView& client) {
+  put_sums(to, stats::summarize({&client, 1}));
   if (client.figures) {
-    object.update(codec::encode(client.figures->state));
-    object["pid"] = client.figures->daemon.pid;
-    object["lost_paths"] = client.figures->lost_paths;
-    object["figures_age_ms"] = codec::encode(client.figures_age);
+    to.put(client.figures->state);
+    to.put("pid", client.figures->daemon.pid);
+    to.put("lost_paths", client.figures->lost_paths);
+    to.put("figures_age_ms", client.figures_age);
   }
-  object["lease"] = raw(client.lease);
-  object["label"] = client.label;
-  object["state"] = client.state;
-  object["left_ms"] = codec::encode(client.lease_left);
-  return object;
+  to.put("lease", client.lease);
+  to.put("label", client.label);
+  to.put("state", client.state);
+  to.put("left_ms", client.lease_left);
+}
+
+void put_waiting(json::Coder to, const Summary::Waiting& one) {
+  to.put(one.call);
+  to.put("mount", one.mount);
+}
+
+void put_top(json::Coder to, ClusterView view) {
+  const Summary summary = summary_for_top(view);
+  put_sums(to, summary);
+  for (std::size_t i = 0; i < stats::operation_count; ++i) {
+    const char* const name = stats::operation_name(static_cast<stats::Operation>(i));
+    put_operation(to.member("operations").member(name), summary.operations_per_second[i],
+                  summary.recent.operations[i].latency, summary.total.operations[i]);
+  }
+  to.put("store", view.store);
+  to.put("coordinator", view.coordinator);
+  to.put("epoch", view.epoch);
+  to.put("rebuilding", view.is_rebuilding);
+  to.put("own_lease", view.own_lease);
+  to.put("trouble", view.trouble);
+  to.put("outage", view.outage);
+  to.put("warnings", stats::outage_warnings(view));
+  to.put("replay_error", view.replay_error);
+  to.put("contended", summary.contended);
+  to.put("deaths", view.deaths);
+  to.member("waiting").put_each(summary.waiting, put_waiting);
+  std::erase_if(view.clients, [](const ClientView& client) { return !client.is_mount; });
+  to.member("mounts").put_each(view.clients, put_mount);
 }
 
 }  // namespace
@@ -260,29 +275,8 @@ std::string top_text(const ClusterView& view, std::size_t lines_max) {
   return text;
 }
 
-nlohmann::json top_json(const ClusterView& view) {
-  const Summary summary = summary_for_top(view);
-  nlohmann::json json = summary_json(summary);
-  json["store"] = view.store;
-  json["coordinator"] = view.coordinator;
-  json["epoch"] = view.epoch;
-  json["rebuilding"] = view.is_rebuilding;
-  json["own_lease"] = codec::encode(view.own_lease);
-  json["trouble"] = view.trouble;
-  json["outage"] = codec::encode(view.outage);
-  json["warnings"] = stats::outage_warnings(view);
-  json["replay_error"] = view.replay_error;
-  json["contended"] = codec::encode(summary.contended);
-  json["deaths"] = codec::encode(view.deaths);
-  json["waiting"] = json["mounts"] = nlohmann::json::array();
-  for (const auto& [mount, call] : summary.waiting) {
-    json["waiting"].push_back(codec::encode(call));
-    json["waiting"].back()["mount"] = mount;
-  }
-  for (const ClientView& client : view.clients) {
-    if (client.is_mount) json["mounts"].push_back(mount_json(client));
-  }
-  return json;
+std::string top_json(const ClusterView& view, json::Layout layout) {
+  return json::write([&view](json::Coder to) { put_top(to, view); }, layout);
 }
 
 }  // namespace plumeria::cli

@@ -3,11 +3,10 @@
 // The sums are those of the mount through which the view was fetched, or else of all mounts.
 #pragma once
 
-#include <cstddef>
 #include <limits>
-#include <nlohmann/json.hpp>
 #include <string>
 
+#include "json/json.h"
 #include "stats/cluster_view.h"
 
 namespace plumeria::cli {
@@ -15,6 +14,6 @@ namespace plumeria::cli {
 // If the tables need more than `lines_max` lines, they share them evenly.
 std::string top_text(const stats::ClusterView& view,
                      std::size_t lines_max = std::numeric_limits<std::size_t>::max());
-nlohmann::json top_json(const stats::ClusterView& view);
+std::string top_json(const stats::ClusterView& view, json::Layout layout);
 
 }  // namespace plumeria::cli

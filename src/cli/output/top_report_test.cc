@@ -4,6 +4,11 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "admin/stats_json.h"
+#include "admin/test_figures.h"
+#include "lock/lease.h"
 
 namespace plumeria::cli::top_report_test {
 namespace {
@@ -31,7 +36,7 @@ TEST(TopReportTest, AStoreShowsTheSumsAndAMountItsOwnFigures) {
   EXPECT_THAT(top_text(view), HasSubstr("all mounts: 30 ops/s, 0 B/s read, 6.0 KiB/s written"));
   view.own_lease = lock::LeaseNumber{2};
   EXPECT_THAT(top_text(view), HasSubstr("this mount: 10 ops/s"));
-  EXPECT_EQ(top_json(view)["mounts"].size(), 3u);
+  EXPECT_EQ(nlohmann::json::parse(top_json(view, json::Layout::line))["mounts"].size(), 3u);
 }
 
 TEST(TopReportTest, ManyMountsLeaveRoomForTheOtherTablesAndThoseInTroubleComeFirst) {
@@ -55,6 +60,25 @@ TEST(TopReportTest, NoNameControlsTheTerminal) {
   const std::string text = top_text(view);
   EXPECT_EQ(text.find_first_of("\x1b\x9b"), std::string::npos);
   EXPECT_THAT(text, HasSubstr(R"(/\x1b[2J\x0a\x9b)"));
+}
+
+// A mount with a read-only certificate can send anything as its figures.
+TEST(StatsJsonTest, AnyValueInAnyPlaceOfTheFiguresCanBeShown) {
+  const nlohmann::json flat = nlohmann::json::parse(json::encode(admin::some_figures())).flatten();
+  const nlohmann::json strange =
+      nlohmann::json::parse(R"([null, -1, 1e300, 18446744073709551615, "x:",
+                                                     true, [[]], {"buckets": 1}])");
+  for (const auto& place : flat.items()) {
+    for (const nlohmann::json& value : strange) {
+      nlohmann::json figures = nlohmann::json::parse(json::encode(admin::some_figures()));
+      figures[nlohmann::json::json_pointer(place.key())] = value;
+      stats::ClusterView view;
+      view.clients.push_back(
+          {.label = "node", .figures = json::decode<stats::MountFigures>(figures.dump())});
+      EXPECT_NE(top_text(view).find("node"), std::string::npos) << place.key();
+      EXPECT_EQ(nlohmann::json::parse(top_json(view, json::Layout::line))["mounts"].size(), 1u);
+    }
+  }
 }
 
 }  // namespace

@@ -23,7 +23,7 @@
 #include "serve/server.h"
 #include "store/directory/directory_store.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 namespace {
 
 using net::Channel;
@@ -332,4 +332,4 @@ TEST_F(HostilePeerTest, AnotherUserSpeaksNeitherForAMountNorOfItsLocks) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

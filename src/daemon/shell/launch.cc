@@ -1,53 +1,49 @@
 #include "daemon/shell/launch.h"
 
-#include <cstdlib>
-
-#include "access/identity.h"
 #include "base/log/log.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
+namespace {
 
-static_assert(static_cast<int>(Exit::failed) == EXIT_FAILURE);  // what os::Daemon exits with
-
-void add_launch_options(CLI::App& command, LaunchOptions& options) {
-  CLI::Option* foreground =
-      command.add_flag("-f,--foreground", options.foreground,
-                       "stay in the foreground and print messages to the terminal");
-  command
-      .add_option("--log", options.log,
-                  "file that gets the daemon's messages, or \"syslog\" (not with --foreground); "
-                  "without it plumeria.log in /var/log, or for a user in ~/.local/state")
-      ->excludes(foreground)
-      ->type_name("FILE");
-  command.add_option("--pid-file", options.pid_file, "file that gets the number of the process")
-      ->type_name("FILE");
-  command
-      .add_option("--nice", options.nice,
-                  "priority, -20 (first) to 19; without it -10, or what nice(1) has set")
-      ->check(CLI::Range(-20, 19))
-      ->type_name("N");
+os::DaemonOptions with_name(const LaunchOptions& options, const std::string& name) {
+  os::DaemonOptions named = static_cast<const os::DaemonOptions&>(options);
+  named.name = name;
+  return named;
 }
 
-void add_metrics_option(CLI::App& command, std::string& address) {
-  command
-      .add_option("--metrics", address,
-                  "offer metrics to Prometheus at this address; see plumeria-metrics(7)")
-      ->check(an_http_address())
-      ->type_name("ADDR:PORT");
-}
+}  // namespace
 
-Launch::Launch(LaunchOptions options) : Daemon(options, complain) {
-  const std::string exposed = key_warning();
+Launch::Launch(const LaunchOptions& options, const std::string& name, access::Context& context)
+    : Daemon(with_name(options, name), options.complain), settings_(options) {
+  context.tell = [this](std::string_view text) { still_waits(text); };
+  // The terminal has had this warning already, when the key was loaded.
+  const std::string exposed = context.identity.key_warning();
   if (!exposed.empty() && !options.foreground) log_warning(exposed);
-  const std::string warning = expiry_warning();
+  const std::string warning = context.identity.expiry_warning();
   if (!warning.empty()) still_waits(warning);
 }
 
-Exit Launch::failed(const Error& error) {
-  Daemon::failed(error, static_cast<int>(exit_of(error)));
-  return exit_of(error);
+int Launch::finish(const Status& outcome) {
+  if (outcome) return 0;
+  const int exit_code = settings_.exit_code_of(outcome.error());
+  failed(outcome.error(), exit_code);
+  return exit_code;
 }
 
-void Launch::die(const Error& error) { Daemon::die(error, static_cast<int>(exit_of(error))); }
+void RealProcess::on_stop(std::function<void(int)> handler) {
+  runtime_.on_signal([this, stop = std::move(handler)](int signal) {
+    if (!launch_.take_signal(signal)) return;
+    launch_.end_if_starting(signal);
+    stop(signal);
+  });
+}
 
-}  // namespace plumeria::cli
+Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address) {
+  Result<std::string> listening = transport.listen(address);
+  if (!listening && listening.error().code == Errc::not_permitted) {
+    listening.error().what += " (see --tls and --insecure)";
+  }
+  return listening;
+}
+
+}  // namespace plumeria::daemon

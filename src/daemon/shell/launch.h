@@ -1,26 +1,64 @@
-// A daemon (os/process/daemon.h) with the flags, messages and exit codes of this program.
+// A real process for a daemon, in two steps, because a watchdog has to be forked between them:
+// Launch detaches from the command, and RealProcess starts the executor and the threads.
 #pragma once
 
-#include "base/result.h"
-#include "cli/command.h"
+#include <functional>
+#include <string>
+#include <utility>
+
+#include "access/context.h"
+#include "access/runtime.h"
+#include "daemon/process.h"
+#include "daemon/shell/daemons.h"
+#include "daemon/shell/http/metrics_endpoint.h"
+#include "observe/metrics/daemon_metrics.h"
+#include "os/net/asio_transport.h"
 #include "os/process/daemon.h"
+#include "os/process/this_process.h"
 
-namespace plumeria::cli {
-
-using LaunchOptions = os::DaemonOptions;
-
-// Adds --foreground, --log, --pid-file and --nice.
-void add_launch_options(CLI::App& command, LaunchOptions& options);
-// Adds --metrics, whose value is for MetricsEndpoint::listen().
-void add_metrics_option(CLI::App& command, std::string& address);
+namespace plumeria::daemon {
 
 class Launch final : public os::Daemon {
  public:
-  explicit Launch(LaunchOptions options);
+  // `name` begins each line of the log. From now on `context` tells the log and the waiting command.
+  Launch(const LaunchOptions& options, const std::string& name, access::Context& context);
 
-  // Both report `error` with the exit code that belongs to it; die() also ends the process.
-  Exit failed(const Error& error);
-  [[noreturn]] void die(const Error& error);
+  // Reports the outcome, and returns its exit code.
+  int finish(const Status& outcome);
+  [[noreturn]] void die(const Error& error) { Daemon::die(error, settings_.exit_code_of(error)); }
+  const std::string& metrics_address() const { return settings_.metrics; }
+
+ private:
+  const LaunchOptions settings_;
 };
 
-}  // namespace plumeria::cli
+class RealProcess final : public Process {
+ public:
+  explicit RealProcess(Launch& launch) : launch_(launch) {}
+
+  access::Runtime& runtime() { return runtime_; }
+  // Comes first of all, so that a port in use stops the daemon before it has changed anything.
+  Status listen_for_metrics() { return metrics_.listen(launch_.metrics_address()); }
+  // Calls `handler` for each signal that asks for a stop. Before ready(), that ends the process.
+  void on_stop(std::function<void(int signal)> handler);
+
+  World world() override { return runtime_.world(); }
+  int id() const override { return os::process_id(); }
+  void ready(const std::string& message) override { launch_.ready(message); }
+  void die(const Error& error) override { launch_.die(error); }
+  void begin_again(const Error& error) override { launch_.begin_again(error); }
+  void offer_metrics(std::function<observe::DaemonSample()> sample) override {
+    metrics_.offer(std::move(sample));
+  }
+  void stop_metrics() override { metrics_.stop(); }
+
+ private:
+  Launch& launch_;
+  access::Runtime runtime_;
+  MetricsEndpoint metrics_{runtime_.executor};
+};
+
+// As os::AsioTransport::listen(), with advice if that would let everybody in.
+Result<std::string> listen_for_clients(os::AsioTransport& transport, const std::string& address);
+
+}  // namespace plumeria::daemon

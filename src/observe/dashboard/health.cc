@@ -4,9 +4,10 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
-#include <vector>
 
-namespace plumeria::cli {
+#include "stats/outage.h"
+
+namespace plumeria::observe {
 namespace {
 
 using Level = Health::Level;
@@ -96,4 +97,4 @@ Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& 
   return {Level::ok, absl::StrCat("Healthy: ", counted(mounts, "mount"), ", every lease is live")};
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

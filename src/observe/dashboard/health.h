@@ -8,7 +8,7 @@
 #include "disk/space.h"
 #include "stats/cluster_view.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 struct Health {
   // A warning passes by itself, or leaves time to act. What is critical makes calls fail or hang
@@ -21,4 +21,4 @@ struct Health {
 
 Health assess(const stats::ClusterView& view, const std::optional<disk::Space>& space);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

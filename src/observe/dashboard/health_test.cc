@@ -4,7 +4,7 @@
 
 #include "observe/dashboard/test_views.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 class HealthTest : public testing::Test {
@@ -67,4 +67,4 @@ TEST_F(HealthTest, AFullStoreComesBeforeEveryWarning) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

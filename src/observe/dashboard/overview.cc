@@ -4,16 +4,20 @@
 #include <absl/strings/str_replace.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
+#include <chrono>
 #include <span>
-#include <utility>
 
 #include "base/number.h"
+#include "json/json.h"
+#include "stats/activity.h"
+#include "stats/death.h"
+#include "stats/mount_figures.h"
+#include "stats/outage.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
-using nlohmann::json;
+using json::Coder;
 
 constexpr std::size_t rows_max = 6;  // of the lists that have the worst or the newest entries
 
@@ -22,10 +26,9 @@ double exact_ms(Duration duration) {
 }
 
 // Without a call there is no latency.
-json latency_json(Duration latency) { return latency > 0s ? json(exact_ms(latency)) : json(); }
-
-std::int64_t unix_ms(WallTime time) {
-  return whole_milliseconds(Duration(static_cast<std::int64_t>(time)));
+void put_latencies(Coder to, Duration median, Duration p99) {
+  to.put("median_ms", median > 0s ? std::optional(exact_ms(median)) : std::nullopt);
+  to.put("p99_ms", p99 > 0s ? std::optional(exact_ms(p99)) : std::nullopt);
 }
 
 template <class T>
@@ -39,90 +42,74 @@ const char* level_name(Health::Level level) {
                                            : "critical";
 }
 
-json activity_json(const stats::Summary& summary) {
+void put_activity(Coder to, const stats::Summary& summary) {
   const stats::Histogram latencies = summary.recent.of_all().latency;
-  return {{"operations_per_second", summary.all_per_second},
-          {"read_per_second", summary.bytes_read_per_second},
-          {"written_per_second", summary.bytes_written_per_second},
-          {"median_ms", latency_json(latencies.quantile(0.5))},
-          {"p99_ms", latency_json(latencies.quantile(0.99))},
-          {"waiting", summary.waiting_count}};
+  to.put("operations_per_second", summary.all_per_second);
+  to.put("read_per_second", summary.bytes_read_per_second);
+  to.put("written_per_second", summary.bytes_written_per_second);
+  to.put("waiting", summary.waiting_count);
+  put_latencies(to, latencies.quantile(0.5), latencies.quantile(0.99));
 }
 
-json mount_json(const stats::ClientView& client) {
-  json mount = {{"label", client.label},
-                {"lease", raw(client.lease)},
-                {"state", client.state},
-                {"left_ms", whole_milliseconds(client.lease_left)}};
-  if (!client.figures) return mount;
+void put_mount(Coder to, const stats::ClientView& client) {
+  to.put("label", client.label);
+  to.put("lease", client.lease);
+  to.put("state", client.state);
+  to.put("left_ms", whole_milliseconds(client.lease_left));
+  if (!client.figures) return;
   const stats::MountState& state = client.figures->state;
-  mount["activity"] = activity_json(stats::summarize(std::span(&client, 1)));
-  mount["locks"] = state.locks;
-  mount["cache_used"] = state.cache_used;
-  mount["dirty_data"] = state.dirty_data;
-  mount["lost_paths"] = client.figures->lost_paths;
-  return mount;
+  put_activity(to.member("activity"), stats::summarize(std::span(&client, 1)));
+  to.put("locks", state.locks);
+  to.put("cache_used", state.cache_used);
+  to.put("dirty_data", state.dirty_data);
+  to.put("lost_paths", client.figures->lost_paths);
 }
 
-json mounts_json(const stats::ClusterView& view) {
-  json mounts = json::array();
-  for (const stats::ClientView& client : view.clients) {
-    if (client.is_mount) mounts.push_back(mount_json(client));
-  }
-  return mounts;
+void put_contended(Coder to, const stats::ContendedPath& one) {
+  to.put("path", one.path);
+  to.put("conflicts", one.conflicts);
+  to.put("waited_ms", exact_ms(one.waited));
 }
 
-json contended_json(const stats::Summary& summary) {
-  json paths = json::array();
-  for (const stats::ContendedPath& one : first_rows(summary.contended)) {
-    paths.push_back(
-        {{"path", one.path}, {"conflicts", one.conflicts}, {"waited_ms", exact_ms(one.waited)}});
-  }
-  return paths;
+void put_waiting(Coder to, const stats::Summary::Waiting& one) {
+  to.put("mount", one.mount);
+  to.put("operation", stats::operation_name(one.call.operation));
+  to.put("path", one.call.path);
+  to.put("pid", one.call.process.pid);
+  to.put("command", one.call.process.command);
+  to.put("holder", one.call.holder);
+  to.put("waited_ms", exact_ms(one.call.waited));
 }
 
-json waiting_json(const stats::Summary& summary) {
-  json calls = json::array();
-  for (const stats::Summary::Waiting& one : first_rows(summary.waiting)) {
-    if (one.call.waited < stats::report_interval) break;  // It has probably been answered by now.
-    calls.push_back({{"mount", one.mount},
-                     {"operation", stats::operation_name(one.call.operation)},
-                     {"path", one.call.path},
-                     {"pid", one.call.process.pid},
-                     {"command", one.call.process.command},
-                     {"holder", one.call.holder},
-                     {"waited_ms", exact_ms(one.call.waited)}});
-  }
-  return calls;
+void put_death(Coder to, const stats::Death& death) {
+  to.put("label", death.label);
+  to.put("lease", death.lease);
+  to.put("why", death.why);
+  to.put("ended_at", death.ended_at);
+  to.put("recovered_at", death.recovered_at);
 }
 
-json deaths_json(const std::vector<stats::Death>& all) {
-  json deaths = json::array();
-  for (auto death = all.rbegin(); death != all.rend() && deaths.size() < rows_max; ++death) {
-    if (!death->is_mount) continue;
-    const json recovered = death->recovered_at ? json(unix_ms(*death->recovered_at)) : json();
-    deaths.push_back({{"label", death->label},
-                      {"lease", raw(death->lease)},
-                      {"why", death->why},
-                      {"ended_at", unix_ms(death->ended_at)},
-                      {"recovered_at", recovered}});
-  }
-  return deaths;
+void put_snapshot(Coder to, const disk::Snapshot& one) {
+  to.put("name", one.name);
+  to.put("created_at", one.created);
+  to.put("kept", one.bytes);
 }
 
-json space_json(const disk::Space& space) {
-  return {{"size", space.total},
-          {"available", space.available},
-          {"nearly_full", space.is_nearly_full()}};
-}
-
-json snapshots_json(const std::vector<disk::Snapshot>& all) {
-  json snapshots = json::array();
-  for (auto one = all.rbegin(); one != all.rend(); ++one) {
-    snapshots.push_back(
-        {{"name", one->name}, {"created_at", unix_ms(one->created)}, {"kept", one->bytes}});
-  }
-  return snapshots;
+void put_view(Coder to, stats::ClusterView view) {
+  stats::Summary summary = stats::summarize(view.clients);
+  // A shorter wait has probably ended by now.
+  std::erase_if(summary.waiting,
+                [](const auto& one) { return one.call.waited < stats::report_interval; });
+  const auto is_program = [](const auto& one) { return !one.is_mount; };
+  std::erase_if(view.clients, is_program);
+  std::erase_if(view.deaths, is_program);
+  std::ranges::reverse(view.deaths);
+  to.put("coordinator", view.coordinator);
+  put_activity(to.member("activity"), summary);
+  to.member("mounts").put_each(view.clients, put_mount);
+  to.member("contended").put_each(first_rows(summary.contended), put_contended);
+  to.member("waiting").put_each(first_rows(summary.waiting), put_waiting);
+  to.member("deaths").put_each(first_rows(view.deaths), put_death);
 }
 
 }  // namespace
@@ -182,34 +169,33 @@ Health Overview::health(TimePoint now) const {
 
 std::string Overview::to_json_text(TimePoint now, WallTime wall) const {
   const Health present = health(now);
-  const stats::Summary summary = stats::summarize(view_.clients);
-  json history = json::array();
-  for (const Point& point : history_) {
-    history.push_back({{"at", unix_ms(wall) - whole_milliseconds(now - point.at)},
-                       {"operations_per_second", point.operations_per_second},
-                       {"median_ms", latency_json(point.median)},
-                       {"p99_ms", latency_json(point.p99)}});
-  }
-  const json all = {
-      {"store", store_},
-      {"label", label_},
-      {"coordinator", view_.coordinator},
-      {"now", unix_ms(wall)},
-      {"stale", is_stale(now)},
-      {"health", {{"level", level_name(present.level)}, {"text", present.text}}},
-      {"space", space_ ? space_json(*space_) : json()},
-      {"space_error", space_error_},
-      {"activity", activity_json(summary)},
-      {"history", std::move(history)},
-      {"mounts", mounts_json(view_)},
-      {"contended", contended_json(summary)},
-      {"waiting", waiting_json(summary)},
-      {"deaths", deaths_json(view_.deaths)},
-      {"snapshots", snapshots_ ? snapshots_json(*snapshots_) : json()},
-      {"snapshots_error", snapshots_error_},
+  const auto put_point = [now, wall](Coder to, const Point& point) {
+    to.put("at", whole_milliseconds(Duration(raw(wall))) - whole_milliseconds(now - point.at));
+    to.put("operations_per_second", point.operations_per_second);
+    put_latencies(to, point.median, point.p99);
   };
-  const std::string text = all.dump(-1, ' ', false, json::error_handler_t::replace);
+  const std::string text = json::write([&](Coder to) {
+    put_view(to, view_);
+    to.put("store", store_);
+    to.put("label", label_);
+    to.put("now", wall);
+    to.put("stale", is_stale(now));
+    to.put("space_error", space_error_);
+    to.put("snapshots_error", snapshots_error_);
+    to.member("health").put("level", level_name(present.level));
+    to.member("health").put("text", present.text);
+    to.member("history").put_each(history_, put_point);
+    const Coder space = to.member("space"), snapshots = to.member("snapshots");  // null if unknown
+    if (space_) {
+      space.put("size", space_->total);
+      space.put("available", space_->available);
+      space.put("nearly_full", space_->is_nearly_full());
+    }
+    if (snapshots_) {
+      snapshots.put_each(std::vector(snapshots_->rbegin(), snapshots_->rend()), put_snapshot);
+    }
+  });
   return absl::StrReplaceAll(text, {{"<", "\\u003c"}});  // In JSON it occurs only within strings.
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

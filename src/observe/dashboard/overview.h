@@ -6,10 +6,10 @@
 // answer makes it stale too.
 #pragma once
 
-#include <cstddef>
 #include <deque>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/result.h"
@@ -19,7 +19,7 @@
 #include "observe/dashboard/health.h"
 #include "stats/cluster_view.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class Overview {
  public:
@@ -63,4 +63,4 @@ class Overview {
   std::string space_error_, snapshots_error_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -1,12 +1,13 @@
 #include "observe/dashboard/overview.h"
 
 #include <gmock/gmock.h>
+#include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
 
 #include "observe/dashboard/test_views.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 class OverviewTest : public testing::Test {
@@ -81,4 +82,4 @@ TEST_F(OverviewTest, ANameCannotEndAScriptElementOrSpoilTheEncoding) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -1,9 +1,11 @@
 // Views of a cluster for the unit tests of the dashboard.
 #pragma once
 
+#include "stats/activity.h"
 #include "stats/cluster_view.h"
+#include "stats/mount_figures.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 // Mount "a:/mnt" makes 100 calls a second, of 1 ms each. Mount "b:/mnt" is idle.
 inline stats::ClusterView two_live_mounts() {
@@ -17,4 +19,4 @@ inline stats::ClusterView two_live_mounts() {
   return view;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

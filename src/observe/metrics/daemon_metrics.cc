@@ -2,11 +2,12 @@
 
 #include <algorithm>
 #include <map>
-#include <string_view>
 
+#include "base/number.h"
+#include "clerk/clerk.h"
 #include "observe/metrics/metric_families.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 void add_calls(MetricFamilies& to, const MountSample& mount) {
@@ -199,4 +200,4 @@ std::string to_metrics_text(const DaemonSample& sample) {
   return all.text();
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

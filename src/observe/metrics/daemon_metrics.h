@@ -13,8 +13,9 @@
 #include "serve/server.h"
 #include "stats/activity.h"
 #include "stats/cluster_view.h"
+#include "stats/outage.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 struct MountSample {
   mount::MountStatus status;
@@ -40,4 +41,4 @@ struct DaemonSample {
 // In Prometheus's text format.
 std::string to_metrics_text(const DaemonSample& sample);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

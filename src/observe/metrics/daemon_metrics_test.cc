@@ -1,8 +1,11 @@
 #include "observe/metrics/daemon_metrics.h"
 
 #include <gmock/gmock.h>
+#include <gtest/gtest.h>
 
-namespace plumeria::cli {
+#include "lock/lease.h"
+
+namespace plumeria::observe {
 namespace {
 
 using testing::AllOf;
@@ -80,4 +83,4 @@ TEST(DaemonMetrics, WhatIsNotKnownIsLeftOutAndNotZero) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

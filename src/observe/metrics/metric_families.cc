@@ -4,10 +4,10 @@
 #include <prometheus/text_serializer.h>
 
 #include <algorithm>
+#include <chrono>
 #include <limits>
-#include <utility>
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 using prometheus::MetricType;
@@ -60,4 +60,4 @@ prometheus::ClientMetric& MetricFamilies::add(std::string_view name, const char*
   return sample;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

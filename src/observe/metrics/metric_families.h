@@ -14,7 +14,7 @@
 #include "base/time.h"
 #include "stats/activity.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class MetricFamilies {
  public:
@@ -39,4 +39,4 @@ class MetricFamilies {
   std::vector<prometheus::MetricFamily> families_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -3,14 +3,11 @@
 #include <absl/strings/str_cat.h>
 
 #include <algorithm>
-#include <utility>
 
 #include "base/number.h"
-#include "fuse/connection/thread_state.h"
-#include "fuse/connection/wire.h"
-#include "os/process/this_process.h"
+#include "stats/pending_lock.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 constexpr std::size_t lock_waits_listed = 16, owners_listed = 32, contended_listed = 10,
@@ -21,21 +18,6 @@ constexpr std::size_t listed_path_max = 300;  // bytes
 std::string shortened_path(std::string path) {
   if (path.size() <= listed_path_max) return path;
   return "/..." + path.substr(path.size() - listed_path_max);
-}
-
-stats::Process process_with(std::uint32_t thread, std::uint32_t uid, std::size_t ancestors = 0) {
-  stats::Process process{.pid = thread};
-  if (uid != fuse::unknown_id) process.uid = uid;
-  std::optional<fuse::ProcessState> state = fuse::process_of(thread);
-  if (!state) return process;
-  process.pid = state->pid;
-  process.command = state->command;
-  if (!process.uid) process.uid = state->uid;
-  while (state && state->parent > 1 && process.ancestors.size() < ancestors) {
-    process.ancestors.push_back(state->parent);
-    state = fuse::process_of(state->parent);
-  }
-  return process;
 }
 
 stats::MountState state_in(const mount::MountStatus& status) {
@@ -53,24 +35,24 @@ stats::MountState state_in(const mount::MountStatus& status) {
 
 }  // namespace
 
-MountFiguresSource::MountFiguresSource(const Clock& clock, fuse::Session& session,
+MountFiguresSource::MountFiguresSource(const Clock& clock, CallSource& calls,
                                        const mount::Mount& mount)
     : clock_(clock),
-      session_(session),
+      calls_(calls),
       mount_(mount),
-      daemon_(process_with(static_cast<std::uint32_t>(os::process_id()), os::user_id())),
+      daemon_(calls.daemon_process()),
       label_(mount.status().label),
       older_{clock.now(), {}},
       newer_(older_) {}
 
 void MountFiguresSource::tick() {
-  older_ = std::exchange(newer_, Mark{clock_.now(), session_.meters().calls.activity()});
-  session_.meters().contention.age(newer_.at);
+  older_ = std::exchange(newer_, Mark{clock_.now(), calls_.meters().calls.activity()});
+  calls_.meters().contention.age(newer_.at);
 }
 
 std::string MountFiguresSource::path_of(std::uint64_t inode) const {
   if (inode == raw(fs::root_inode)) return "/";  // A mount of a subdirectory has no name for it.
-  return shortened_path(session_.kernel_cache().path_of(fs::InodeNumber{inode}));
+  return shortened_path(calls_.kernel_cache().path_of(fs::InodeNumber{inode}));
 }
 
 // The lock of inode 0 is no file's (docs/protocol.md, "Alone").
@@ -79,11 +61,11 @@ std::string MountFiguresSource::path_of(lock::LockName name) const {
 }
 
 std::string MountFiguresSource::labelled(const std::string& path) const {
-  return session_.kernel_cache().path_below(label_, path);
+  return calls_.kernel_cache().path_below(label_, path);
 }
 
 stats::MountFigures MountFiguresSource::figures(std::uint64_t of_interest) const {
-  const stats::Meters& meters = session_.meters();
+  const stats::Meters& meters = calls_.meters();
   const mount::MountStatus status = mount_.status();
   stats::MountFigures figures{.daemon = daemon_, .state = state_in(status)};
   figures.total = figures.recent = meters.calls.activity();
@@ -94,7 +76,7 @@ stats::MountFigures MountFiguresSource::figures(std::uint64_t of_interest) const
   figures.contended = meters.contention.worst(contended_listed);
   for (stats::ContendedPath& one : figures.contended) one.path = path_of(one.inode);
   if (const std::optional<stats::Call> use = meters.calls.last_use(of_interest)) {
-    figures.last_use = {of_interest, use->operation, process_with(use->thread, use->uid)};
+    figures.last_use = {of_interest, use->operation, calls_.process_with(use->thread, use->uid, 0)};
   }
   const std::vector<std::string>& lost = status.lost_paths;
   for (std::size_t i = lost.size() - std::min(lost.size(), lost_listed); i < lost.size(); ++i) {
@@ -119,7 +101,7 @@ std::vector<stats::FileLockOwner> MountFiguresSource::file_lock_owners(
     std::uint64_t of_interest) const {
   const TimePoint now = clock_.now();
   std::vector<stats::FileLockOwner> owners;
-  for (const auto& [key, owner] : session_.meters().file_locks.all()) {
+  for (const auto& [key, owner] : calls_.meters().file_locks.all()) {
     const auto& [inode, is_flock, number] = key;
     owners.push_back({inode, is_flock, number, {owner.pid, owner.uid}, now - owner.since});
   }
@@ -128,13 +110,13 @@ std::vector<stats::FileLockOwner> MountFiguresSource::file_lock_owners(
   });
   owners.resize(std::min(owners.size(), owners_listed));
   for (stats::FileLockOwner& one : owners) {
-    one.process = process_with(one.process.pid, *one.process.uid);
+    one.process = calls_.process_with(one.process.pid, *one.process.uid, 0);
   }
   return owners;
 }
 
 std::vector<MountFiguresSource::Pending> MountFiguresSource::pending(Duration at_least) const {
-  std::vector<stats::PendingCall> calls = session_.pending_calls();
+  std::vector<stats::PendingCall> calls = calls_.pending_calls();
   const auto locks = stats::awaited_locks(calls, mount_.pending_locks());
   const TimePoint latest = clock_.now() - at_least;
   std::vector<Pending> found;
@@ -146,13 +128,14 @@ std::vector<MountFiguresSource::Pending> MountFiguresSource::pending(Duration at
 
 stats::WaitingCall MountFiguresSource::describe(const Pending& pending) const {
   const stats::Call& call = pending.call.call;
-  stats::WaitingCall waiting{.operation = call.operation,
-                             .inode = call.inode,
-                             .path = path_of(call.inode),
-                             .process = process_with(call.thread, call.uid, ancestors_listed),
-                             .waited = clock_.now() - call.since,
-                             .lock = pending.lock,
-                             .wants_file_lock = pending.call.wants_file_lock};
+  stats::WaitingCall waiting{
+      .operation = call.operation,
+      .inode = call.inode,
+      .path = path_of(call.inode),
+      .process = calls_.process_with(call.thread, call.uid, ancestors_listed),
+      .waited = clock_.now() - call.since,
+      .lock = pending.lock,
+      .wants_file_lock = pending.call.wants_file_lock};
   if (pending.call.name.empty()) return waiting;
   waiting.inode = pending.call.named_inode;
   // The only lock that a lookup needs besides its directory's is that of what it has found.
@@ -165,4 +148,4 @@ stats::WaitingCall MountFiguresSource::describe(const Pending& pending) const {
   return waiting;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

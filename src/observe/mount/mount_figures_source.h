@@ -1,7 +1,7 @@
 // Makes the figures of one mount from what its kernel layer and its clerk have noted.
 //
-// Ownership  Borrows the clock, the session and the mount.
-// Threads    The executor's. Nothing here waits, but it reads /proc for each process that it lists.
+// Ownership  Borrows the clock, the source of calls and the mount.
+// Threads    The executor's. Nothing here waits.
 #pragma once
 
 #include <cstdint>
@@ -9,12 +9,16 @@
 #include <string>
 #include <vector>
 
+#include "base/time.h"
 #include "base/world.h"
-#include "fuse/session.h"
+#include "lock/name.h"
 #include "mount/mount.h"
+#include "observe/mount/call_source.h"
+#include "stats/activity.h"
 #include "stats/mount_figures.h"
+#include "stats/pending_calls.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class MountFiguresSource {
  public:
@@ -24,7 +28,7 @@ class MountFiguresSource {
     std::optional<lock::LockName> lock;
   };
 
-  MountFiguresSource(const Clock& clock, fuse::Session& session, const mount::Mount& mount);
+  MountFiguresSource(const Clock& clock, CallSource& calls, const mount::Mount& mount);
 
   // To be called once every stats::report_interval. It moves the window of the recent activity.
   void tick();
@@ -50,7 +54,7 @@ class MountFiguresSource {
   std::vector<stats::FileLockOwner> file_lock_owners(std::uint64_t of_interest) const;
 
   const Clock& clock_;
-  fuse::Session& session_;
+  CallSource& calls_;
   const mount::Mount& mount_;
   const stats::Process daemon_;
   const std::string label_;
@@ -60,4 +64,4 @@ class MountFiguresSource {
 // A call or a request for a lock counts as waiting from this age on.
 constexpr Duration waiting_from = 100ms;
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

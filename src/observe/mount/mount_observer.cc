@@ -1,17 +1,13 @@
 #include "observe/mount/mount_observer.h"
 
-#include <absl/strings/str_replace.h>
-
 #include <algorithm>
-#include <utility>
 
-#include "admin/stats_json.h"
-#include "base/coro/async.h"
+#include "clerk/clerk.h"
 #include "lock/messages.h"
 #include "observe/chain_inquiry.h"
 #include "observe/mount/entry_answer.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 namespace {
 
 // A report may be lost, so an idle mount repeats its last one now and then.
@@ -29,37 +25,35 @@ bool has_news(const stats::MountFigures& now, const stats::MountFigures& reporte
 // Only names that are full of control characters make a report too long. What remains after the cut
 // has no text that another machine has chosen.
 Bytes encode_within_limit(stats::MountFigures figures) {
-  std::string text = codec::to_line(codec::encode(figures));
+  std::string text = json::encode(figures);
   if (text.size() > lock::figures_size_max) {
     figures.waiting.resize(std::min<std::size_t>(figures.waiting.size(), 1));
     for (stats::WaitingCall& call : figures.waiting) call.holder.clear();
     figures.lock_waits.clear();
     figures.contended.clear();
     figures.lost_paths.clear();
-    text = codec::to_line(codec::encode(figures));
+    text = json::encode(figures);
   }
   return to_bytes(as_bytes(text));
 }
 
 }  // namespace
 
-MountObserver::MountObserver(Runtime& runtime, fuse::Session& session, MountSource& source)
-    : runtime_(runtime), session_(session), mount_source_(source), lock_service_(runtime, source) {}
+MountObserver::MountObserver(World world, CallSource& calls, access::Link& link)
+    : world_(world), calls_(calls), link_(link), lock_service_(world, link) {}
 
-void MountObserver::start(mount::Mount& mount, AdminServer& admin) {
+void MountObserver::start(mount::Mount& mount, admin::Server& server) {
   mount_ = &mount;
-  source_.emplace(runtime_.executor, session_, mount);
-  outage_watch_.emplace(runtime_.executor, mount, mount_source_, lock_service_);
-  slow_calls_.emplace(runtime_.world(), *source_, [this](lock::LockName name, std::string path) {
+  source_.emplace(world_.clock, calls_, mount);
+  outage_watch_.emplace(world_.clock, mount, link_, lock_service_);
+  slow_calls_.emplace(world_, *source_, [this](lock::LockName name, std::string path) {
     return chain_of(name, std::move(path), /*refresh=*/false);
   });
-  admin.answer_with("cluster", Right::read, [this](nlohmann::json question) {
-    return answer_cluster(std::move(question));
-  });
-  admin.answer_with("chain", Right::read,
-                    [this](nlohmann::json question) { return answer_chain(std::move(question)); });
-  admin.answer_with("entry", Right::read, [this](nlohmann::json question) {
-    return answer_entry(runtime_.world(), *mount_, session_.root(), tasks_, std::move(question));
+  server.answer_later<admin::AskCluster>(
+      [this](const auto& asked) { return answer_cluster(asked); });
+  server.answer_later<admin::AskChain>([this](const auto& asked) { return answer_chain(asked); });
+  server.answer_later<admin::AskEntry>([this](const auto& asked) {
+    return answer_entry(world_, *mount_, calls_.root(), tasks_, asked);
   });
   tick();
 }
@@ -68,12 +62,12 @@ void MountObserver::start(mount::Mount& mount, AdminServer& admin) {
 
 void MountObserver::revoked(lock::LockName name) {
   if (name.lock_class != lock::LockClass::inode || name.number == 0) return;
-  session_.meters().contention.conflict(name.number);
+  calls_.meters().contention.conflict(name.number);
 }
 
 void MountObserver::waited(lock::LockName name, Duration duration) {
   if (name.lock_class != lock::LockClass::inode || name.number == 0) return;
-  session_.meters().contention.waited(name.number, duration);
+  calls_.meters().contention.waited(name.number, duration);
 }
 
 void MountObserver::figures_wanted(std::uint64_t inode) {
@@ -102,18 +96,8 @@ std::optional<stats::Outage> MountObserver::outage() const {
   return outage_watch_ ? outage_watch_->outage() : std::nullopt;
 }
 
-void MountObserver::report_to(nlohmann::json& status) const {
-  const std::optional<stats::Outage> present = outage();
-  if (!present) return;
-  status["outage"] = codec::encode(*present);
-  if (status.value("connection", "").ends_with(", connected")) {
-    status["connection"] = absl::StrReplaceAll(status.value("connection", ""),
-                                               {{", connected", ", stalled by the outage"}});
-  }
-}
-
 void MountObserver::tick() {
-  const TimePoint now = runtime_.executor.now();
+  const TimePoint now = world_.clock.now();
   next_tick_.set(now + stats::report_interval);
   source_->tick();
   outage_watch_->tick();
@@ -128,7 +112,7 @@ void MountObserver::tick() {
 void MountObserver::report(stats::MountFigures figures) {
   mount_->send_figures(encode_within_limit(figures));
   reported_ = std::move(figures);
-  reported_at_ = runtime_.executor.now();
+  reported_at_ = world_.clock.now();
 }
 
 // ---- Questions ----
@@ -148,29 +132,25 @@ stats::ClusterView MountObserver::own_view() const {
   return view;
 }
 
-Task<nlohmann::json> MountObserver::answer_cluster(nlohmann::json question) {
-  if (!lock_service_.is_remote()) co_return codec::encode(own_view());
-  Task<Result<nlohmann::json>> asking = lock_service_.ask("", std::move(question));
-  Result<nlohmann::json> answer = co_await asking;
+Task<Result<stats::ClusterView>> MountObserver::answer_cluster(admin::AskCluster question) {
+  if (!lock_service_.is_remote()) co_return own_view();
+  Result<stats::ClusterView> answer = co_await lock_service_.ask("", question);
   if (answer) {
-    (*answer)["coordinator"] = lock_service_.coordinator();
-    (*answer)["own_lease"] = codec::encode(mount_->status().clerk.join_result.lease);
-    (*answer)["outage"] = codec::encode(outage());
-    co_return std::move(*answer);
+    answer->coordinator = link_.coordinator_address();
+    answer->own_lease = mount_->status().clerk.join_result.lease;
+    answer->outage = outage();
+    co_return answer;
   }
   stats::ClusterView view = own_view();
   view.trouble = answer.error().message();
-  co_return codec::encode(view);
+  co_return view;
 }
 
 Task<stats::WaitChain> MountObserver::chain_of(lock::LockName name, std::string path,
                                                bool refresh) {
   const lock::LeaseNumber own = mount_->status().clerk.join_result.lease;
   if (lock_service_.is_remote()) {
-    const auto ask_server = [this](std::string address, nlohmann::json question) {
-      return lock_service_.ask(std::move(address), std::move(question));
-    };
-    return follow_chain(runtime_.executor, {ask_server, name, std::move(path), own, refresh});
+    return follow_chain(world_.clock, {lock_service_, name, std::move(path), own, refresh});
   }
   lock::Parties parties;
   const lock::Mode held = mount_->may_use(name);
@@ -180,20 +160,16 @@ Task<stats::WaitChain> MountObserver::chain_of(lock::LockName name, std::string 
   return Task<stats::WaitChain>::ready(std::move(chain));
 }
 
-Task<nlohmann::json> MountObserver::answer_chain(nlohmann::json question) {
-  const auto inode = codec::member<std::uint64_t>(question, "inode");
-  const lock::LockName name{lock::LockClass::inode, inode == 0 ? raw(session_.root()) : inode};
-  inode_of_interest_ = name.number;
-  Task<stats::WaitChain> following = chain_of(name, source_->path_of(name), /*refresh=*/true);
-  stats::WaitChain chain = co_await following;
-  chain.outage = outage();
-  nlohmann::json answer = codec::encode(chain);
+Task<admin::AnswerTo<admin::AskChain>> MountObserver::answer_chain(admin::AskChain question) {
+  inode_of_interest_ = question.inode == 0 ? raw(calls_.root()) : question.inode;
+  const lock::LockName name{lock::LockClass::inode, inode_of_interest_};
+  admin::AskChain::Answer answer;
+  answer.chain = co_await chain_of(name, source_->path_of(name), /*refresh=*/true);
+  answer.chain.outage = outage();
   const mount::MountStatus status = mount_->status();
-  const stats::Party own{
-      .lease = status.clerk.join_result.lease, .mount = status.label, .state = "live"};
-  answer["own"] = codec::encode(own);
-  answer["waiting_count"] = source_->pending(waiting_from).size();
+  answer.own = {.lease = status.clerk.join_result.lease, .mount = status.label, .state = "live"};
+  answer.waiting_count = source_->pending(waiting_from).size();
   co_return answer;
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -2,19 +2,15 @@
 
 #include <absl/strings/str_cat.h>
 
-#include "admin/stats_json.h"
+#include "admin/questions.h"
 #include "base/log/log.h"
 
-namespace plumeria::cli {
-
-nlohmann::json question_about_outages() {
-  return {{"ask", "cluster"}, {"leases", codec::encode(std::vector{lock::LeaseNumber::none})}};
-}
+namespace plumeria::observe {
 
 // A renewal is due after a quarter of the lease. A mount refuses a rolled-back store by itself.
 bool OutageWatch::misses_coordinator(const mount::MountStatus& status) const {
   if (!lock_service_.is_remote() || status.rolled_back) return false;
-  return !source_.is_connected() ||
+  return !link_.is_connected() ||
          status.clerk.lease_left < status.clerk.join_result.lease_duration * 2 / 3;
 }
 
@@ -36,10 +32,9 @@ void OutageWatch::tick() {
 }
 
 Task<void> OutageWatch::ask_coordinator() {
-  const std::string address = lock_service_.coordinator();
-  Task<Result<nlohmann::json>> asking = lock_service_.ask(address, question_about_outages());
-  const Result<nlohmann::json> answer = co_await asking;
-  answer_ = answer.map(codec::decode<stats::ClusterView>);
+  const std::string address = link_.coordinator_address();
+  const admin::AskCluster question = admin::AskCluster::without_figures();
+  answer_ = co_await lock_service_.ask(address, question);
   asked_ = address;
   is_asking_ = false;
 }
@@ -48,10 +43,10 @@ std::optional<stats::Outage> OutageWatch::outage() const {
   const mount::MountStatus status = mount_.status();
   if (is_stopped_ || status.rolled_back) return std::nullopt;
   if (lock_service_.is_remote() && !answer_) return std::nullopt;
-  stats::Symptoms seen{.is_on_pool = source_.is_on_pool(),
+  stats::Symptoms seen{.is_on_pool = link_.traits().is_on_pool,
                        .coordinator = asked_,
                        .store_silence = status.store_silence,
-                       .awaited = source_.awaited_daemons()};
+                       .awaited = link_.awaited_daemons()};
   if (misses_coordinator_since_ && misses_coordinator(status)) {
     seen.coordinator_silence = clock_.now() - *misses_coordinator_since_;
   }
@@ -71,4 +66,4 @@ void OutageWatch::log_change() {
   }
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

@@ -5,25 +5,23 @@
 // Threads    The executor's. No call waits.
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
 
-#include "base/coro/task.h"
-#include "base/world.h"
-#include "cli/mount_source.h"
+#include "access/link.h"
+#include "base/time.h"
 #include "mount/mount.h"
 #include "observe/mount/lock_service_client.h"
 #include "stats/cluster_view.h"
 #include "stats/outage.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class OutageWatch {
  public:
-  OutageWatch(const Clock& clock, const mount::Mount& mount, MountSource& source,
+  OutageWatch(const Clock& clock, const mount::Mount& mount, access::Link& link,
               LockServiceClient& lock_service)
-      : clock_(clock), mount_(mount), source_(source), lock_service_(lock_service) {}
+      : clock_(clock), mount_(mount), link_(link), lock_service_(lock_service) {}
 
   // To be called once every stats::report_interval.
   void tick();
@@ -38,7 +36,7 @@ class OutageWatch {
 
   const Clock& clock_;
   const mount::Mount& mount_;
-  MountSource& source_;
+  access::Link& link_;
   LockServiceClient& lock_service_;
   std::optional<TimePoint> misses_coordinator_since_;
   std::optional<Result<stats::ClusterView>> answer_;  // the last one during the present trouble
@@ -49,7 +47,4 @@ class OutageWatch {
   TaskScope tasks_;
 };
 
-// Asks for the coordinator's view without the figures of any mount.
-nlohmann::json question_about_outages();
-
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

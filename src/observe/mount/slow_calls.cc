@@ -2,12 +2,11 @@
 
 #include <absl/strings/str_format.h>
 
-#include <optional>
-#include <utility>
+#include <chrono>
 
 #include "base/log/log.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 SlowCalls::SlowCalls(World world, const MountFiguresSource& source, FindChain find_chain)
     : world_(world), source_(source), find_chain_(std::move(find_chain)) {}
@@ -60,4 +59,4 @@ void SlowCalls::log(const Slow& slow, const std::string& waits_for) {
                               std::chrono::duration<double>(call.waited).count(), waits_for));
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

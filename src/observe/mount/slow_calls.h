@@ -13,11 +13,12 @@
 
 #include "base/coro/alarm.h"
 #include "base/coro/task.h"
-#include "base/world.h"
+#include "lock/name.h"
 #include "observe/mount/mount_figures_source.h"
+#include "stats/mount_figures.h"
 #include "stats/wait_chain.h"
 
-namespace plumeria::cli {
+namespace plumeria::observe {
 
 class SlowCalls {
  public:
@@ -49,4 +50,4 @@ class SlowCalls {
   TaskScope tasks_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::observe

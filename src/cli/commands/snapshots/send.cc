@@ -1,17 +1,10 @@
 // plumeria snapshot send STORE NAME [--since OLDER]
 #include "backup/send.h"
 
-#include <cstdio>
-#include <memory>
-#include <utility>
-
-#include "access/pool/ceph_access.h"
-#include "access/runtime.h"
-#include "access/served/contact.h"
-#include "cli/admin/snapshot_place.h"
-#include "cli/commands/snapshot_backup.h"
+#include "access/open_store.h"
+#include "backup/stream_io.h"
+#include "cli/commands/commands.h"
 #include "cli/output/byte_meter.h"
-#include "cli/store_reader.h"
 #include "os/process/standard_streams.h"
 #include "os/process/this_process.h"
 
@@ -20,7 +13,7 @@ namespace {
 
 struct SendArguments {
   std::string store, name, since;
-  double timeout_seconds = 60;
+  Duration timeout = 60s;
   bool force = false;
 };
 
@@ -37,17 +30,16 @@ class OutputSink final : public backup::ByteSink {
   os::ThreadPool& pool_;
 };
 
-Result<Exit> send_snapshot(const SendArguments& arguments) {
+Result<Exit> send_snapshot(SendArguments& arguments, Invocation& invocation) {
   if (os::is_terminal(stdout)) {
     return fail_because(Errc::invalid,
                         "the stream is not for a terminal; redirect it into a file or a pipe");
   }
   os::enlarge_standard_pipes();
-  TRY(const SnapshotPlace place, find_snapshot_place(arguments.store));
-  Runtime runtime;
-  TRY(const std::unique_ptr<StoreReader> store, make_reader(runtime, place));
-  const Duration timeout = duration_of(arguments.timeout_seconds);
-  TRY_STATUS(runtime.executor.run_until_done(store->open(timeout, tell_terminal)));
+  invocation.context.set_timeout(arguments.timeout);
+  TRY(const auto found, invocation.store(arguments.store, access::Naming::mount));
+  access::Runtime runtime;
+  TRY(const auto store, found->open(runtime, access::Purpose::read_snapshots));
 
   ByteMeter meter(runtime.executor, "sending " + arguments.name);
   backup::SendOptions options{.name = arguments.name, .since = arguments.since};
@@ -59,10 +51,10 @@ Result<Exit> send_snapshot(const SendArguments& arguments) {
     return fail_because(Errc::corrupt, text);
   };
   OutputSink sink(runtime.pool);
-  const Status sent = runtime.executor.run_until_done(
-      backup::send(runtime.world(), store->disk(), sink, std::move(options)));
+  const Status sent =
+      runtime.run(backup::send(runtime.world(), store->disk(), sink, std::move(options)));
   meter.finish();
-  runtime.executor.run_until_done(store->close());
+  (void)runtime.run(store->close(/*has_failed=*/!sent));
   if (sent) return Exit::ok;
   if (doubt.empty()) return fail(sent.error());
   complain(doubt);
@@ -71,44 +63,28 @@ Result<Exit> send_snapshot(const SendArguments& arguments) {
 
 }  // namespace
 
-void add_snapshot_send(CLI::App& group, Exit& exit) {
-  auto arguments = std::make_shared<SendArguments>();
-  CLI::App* command = group.add_subcommand(
-      "send", "Write a snapshot to standard output, as a stream for `snapshot receive`");
-  command->footer(
+void add_snapshot_send(Command parent) {
+  Command command = parent.add(
+      "send", "Write a snapshot to standard output, as a stream for `snapshot receive`",
       "The store may be in use meanwhile. The stream has checksums, and is neither compressed nor\n"
       "encrypted.\n"
       "  plumeria snapshot send /mnt monday | plumeria snapshot receive /srv/copy\n"
-      "  plumeria snapshot send /mnt tuesday --since monday >tuesday.stream\n" +
-      exit_codes());
+      "  plumeria snapshot send /mnt tuesday --since monday >tuesday.stream\n");
+  auto& arguments = command.runs(send_snapshot);
+  add_any_store(command, "STORE", arguments.store);
+  command.argument("NAME", arguments.name, "of the snapshot");
   command
-      ->add_option("STORE", arguments->store,
-                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  command->add_option("NAME", arguments->name, "of the snapshot")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
+      .option("--since", "OLDER", arguments.since,
+              "send only what has changed since this snapshot, which the receiver has")
+      .not_empty();
+  command.flag("--force", arguments.force,
+               "complete the stream even if the snapshot seems to lack data");
   command
-      ->add_option("--since", arguments->since,
-                   "send only what has changed since this snapshot, which the receiver has")
-      ->check(not_empty())
-      ->type_name("OLDER");
-  command->add_flag("--force", arguments->force,
-                    "complete the stream even if the snapshot seems to lack data");
-  command
-      ->add_option("--timeout", arguments->timeout_seconds,
-                   "how long to wait until a server or Ceph can be reached")
-      ->transform(seconds_between(0.1, 86400))
-      ->type_name("DURATION")
-      ->capture_default_str();
-  add_ceph_options(*command);
-  command->callback([arguments, &exit] {
-    const Result<Exit> sent = send_snapshot(*arguments);
-    exit = sent ? *sent : complain(sent.error());
-  });
+      .option("--timeout", "DURATION", arguments.timeout,
+              "how long to wait until a server or Ceph can be reached")
+      .convert(seconds_between(0.1, 86400))
+      .shows_default();
+  add_access_options(command);
 }
 
 }  // namespace plumeria::cli

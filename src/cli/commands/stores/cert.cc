@@ -1,40 +1,24 @@
 // plumeria cert init|issue|list|revoke
 #include <absl/strings/str_cat.h>
+#include <absl/strings/str_format.h>
 
 #include <algorithm>
-#include <cstdio>
-#include <memory>
 
-#include "access/identity.h"
-#include "access/pool/ceph_access.h"
-#include "access/pool/open_pool.h"
-#include "access/pool/pool_trust.h"
+#include "access/certificates.h"
 #include "base/check.h"
-#include "cli/admin/revocation.h"
 #include "cli/command.h"
-#include "cli/output/status_report.h"
-#include "os/file/host_file.h"
+#include "cli/commands/commands.h"
 #include "os/file/host_path.h"
-#include "os/net/certificates.h"
 
 namespace plumeria::cli {
 namespace {
-
-constexpr Duration revoke_timeout = 60s;
 
 struct CertArguments {
   std::string authority, directory, machine, store, certificate;
   std::string rights = role_name(PeerRole::administrator);
   std::vector<std::string> names;
   int days = 0;
-  bool json = false;
 };
-
-Exit finish(const Status& done, const std::string& message) {
-  if (!done) return complain(done.error());
-  std::puts(message.c_str());
-  return Exit::ok;
-}
 
 // The name of "tls/node7.new/" is node7, so that a renewed certificate gets it again.
 std::string machine_name(const CertArguments& arguments) {
@@ -53,203 +37,127 @@ PeerRole role_called(const std::string& name) {
   return *found;
 }
 
-Result<os::Credentials> credentials_for(const CertArguments& arguments) {
-  const std::string machine = machine_name(arguments);
-  const PeerRole role = role_called(arguments.rights);
-  if (!stores::is_rados_url(arguments.authority)) {
-    TRY(const os::Authority authority, os::read_authority(arguments.authority));
-    return os::issue_credentials(authority, machine, arguments.names, arguments.days, role);
-  }
-  TRY(const Target target, resolve(arguments.authority));
-  Runtime runtime;
-  PoolStore store(runtime, target.text, ceph_options().timeout);
-  PoolTrust trust(runtime.world(), store);
-  TRY_STATUS(runtime.executor.run_until_done(store.open_disk()));
-  TRY_STATUS(runtime.executor.run_until_done(trust.load(PeerRole::administrator)));
-  return trust.issue(machine, arguments.names, arguments.days, role);
+Result<Exit> run_cert_init(CertArguments& arguments, Invocation&) {
+  TRY_STATUS(os::make_authority(arguments.authority, arguments.days));
+  return print(absl::StrCat("made ", arguments.authority, "; whoever has ca.key lets people in\n"));
 }
 
-Result<os::CertificateFacts> issue_certificate(const CertArguments& arguments) {
-  TRY(const os::Credentials credentials, credentials_for(arguments));
-  TRY_STATUS(os::write_credentials(credentials, arguments.directory));
-  if (!stores::is_rados_url(arguments.authority)) {
-    const std::string exposed = os::exposed_key_warning(arguments.authority + "/ca.key");
-    if (!exposed.empty()) complain("warning: " + exposed);
-    const Status recorded = os::record_issued(credentials.certificate, arguments.authority);
-    if (!recorded) complain("warning: `cert list` will lack it: " + recorded.error().message());
-  }
-  return os::facts_in(credentials.certificate);
+Result<Exit> run_cert_issue(CertArguments& arguments, Invocation& invocation) {
+  const access::CertificateRequest request{machine_name(arguments), arguments.names, arguments.days,
+                                           role_called(arguments.rights)};
+  TRY(const os::CertificateFacts facts,
+      access::issue_certificate(arguments.authority, request, arguments.directory,
+                                invocation.context));
+  const admin::CertificateReport made = access::report_certificate(facts);
+  const std::string text = absl::StrFormat("made %s for %s: %s, certificate %s\n",
+                                           arguments.directory, made.name, made.rights, made.id);
+  return invocation.show_value(text, made);
 }
 
-Exit run_issue(const CertArguments& arguments) {
-  const Result<os::CertificateFacts> made = issue_certificate(arguments);
-  if (!made) return complain(made.error());
-  if (arguments.json) {
-    std::fputs(to_json_text(report_certificate(*made)).c_str(), stdout);
-  } else {
-    std::printf("made %s for %s: %s, certificate %s\n", arguments.directory.c_str(),
-                made->name.c_str(), role_name(made->role), to_string(made->id).c_str());
+Result<Exit> run_cert_list(CertArguments& arguments, Invocation& invocation) {
+  TRY(const auto all, access::certificates_in(arguments.directory));
+  std::vector<admin::CertificateReport> listed;
+  std::string text;
+  for (const os::CertificateFacts& facts : all) {
+    const admin::CertificateReport& one = listed.emplace_back(access::report_certificate(facts));
+    absl::StrAppendFormat(&text, "%s  %-14s  expires %s  %s\n", one.id, one.rights, one.expires,
+                          one.name);
   }
-  return Exit::ok;
+  return invocation.show_value(text, listed);
 }
 
-Result<std::vector<os::CertificateFacts>> certificates_in(const std::string& directory) {
-  if (os::length_of(directory + "/node.crt")) {
-    TRY(const os::CertificateFacts one, os::read_facts(directory + "/node.crt"));
-    return std::vector<os::CertificateFacts>{one};
+Result<Exit> run_cert_revoke(CertArguments& arguments, Invocation& invocation) {
+  const std::string& whom = arguments.certificate;
+  TRY(const auto store, invocation.store(arguments.store, access::Naming::mount));
+  TRY(const access::Store::Revoked revoked, store->revoke(whom));
+  if (!revoked) {
+    return invocation.show(whom + " is revoked, with the certificates that it has issued\n",
+                           [&](json::Coder to) { to.put("user", whom); });
   }
-  if (os::length_of(directory + "/ca.crt")) return os::read_issued(directory);
-  return fail(Errc::invalid, directory + " is no directory that `cert init` or `cert issue` made");
+  const std::string text = absl::StrFormat("certificate %s is revoked; leases ended: %d\n",
+                                           revoked->certificate, revoked->ended_leases.size());
+  return invocation.show_value(text, *revoked);
 }
 
-Exit run_cert_list(const CertArguments& arguments) {
-  const auto all = certificates_in(arguments.directory);
-  if (!all) return complain(all.error());
-  nlohmann::json listed = nlohmann::json::array();
-  for (const os::CertificateFacts& one : *all) {
-    listed.push_back(report_certificate(one));
-    if (arguments.json) continue;
-    std::printf("%s  %-14s  expires %s  %s\n", to_string(one.id).c_str(), role_name(one.role),
-                listed.back().value("expires", "").c_str(), one.name.c_str());
-  }
-  if (arguments.json) std::fputs(to_json_text(listed).c_str(), stdout);
-  return Exit::ok;
-}
-
-Exit run_revoke(const CertArguments& arguments) {
-  const auto revoked = revoke_at(arguments.store, arguments.certificate, revoke_timeout);
-  if (!revoked) return complain(revoked.error());
-  if (arguments.json) {
-    std::fputs(to_json_text(*revoked).c_str(), stdout);
-  } else if (revoked->contains("user")) {
-    std::printf("%s is revoked, with the certificates that it has issued\n",
-                arguments.certificate.c_str());
-  } else {
-    std::printf("certificate %s is revoked; leases ended: %zu\n",
-                revoked->value("certificate", "").c_str(),
-                revoked->value("ended_leases", nlohmann::json::array()).size());
-  }
-  return Exit::ok;
-}
-
-void add_days(CLI::App& command, int& days, int usually) {
+void add_days(Command command, int& days, int usually) {
   days = usually;
-  command.add_option("--days", days, "how long it is valid")
-      ->check(CLI::Range(1, 36500))
-      ->type_name("N")
-      ->capture_default_str();
+  command.option("--days", "N", days, "how long it is valid").between(1, 36500).shows_default();
 }
 
-void add_cert_init(CLI::App& group, Exit& exit) {
-  auto arguments = std::make_shared<CertArguments>();
-  CLI::App* command = group.add_subcommand("init", "Make an authority");
-  command->footer("  plumeria cert init ca\n" + exit_codes());
-  command->add_option("DIRECTORY", arguments->authority, "the directory to create")
-      ->required()
-      ->type_name("");
-  add_days(*command, arguments->days, 3650);
-  command->callback([arguments, &exit] {
-    exit =
-        finish(os::make_authority(arguments->authority, arguments->days),
-               absl::StrCat("made ", arguments->authority, "; whoever has ca.key lets people in"));
-  });
+void add_cert_init(Command parent) {
+  Command command = parent.add("init", "Make an authority", "  plumeria cert init ca\n");
+  auto& arguments = command.runs(run_cert_init);
+  command.option("DIRECTORY", "", arguments.authority, "the directory to create").required();
+  add_days(command, arguments.days, 3650);
 }
 
-void add_cert_issue(CLI::App& group, Exit& exit) {
-  auto arguments = std::make_shared<CertArguments>();
-  CLI::App* command = group.add_subcommand("issue", "Make the certificate of one machine");
-  command->footer(
+void add_cert_issue(Command parent) {
+  Command command = parent.add(
+      "issue", "Make the certificate of one machine",
       "read-only may mount and read. read-write may also change files and create snapshots.\n"
       "administrator may also delete snapshots, evict, revoke, and be a server.\n"
       "  plumeria cert issue ca disk1.tls disk1 192.0.2.1\n"
-      "  plumeria cert issue ca backup.tls --rights read-only\n" +
-      exit_codes());
+      "  plumeria cert issue ca backup.tls --rights read-only\n");
+  auto& arguments = command.runs(run_cert_issue);
   command
-      ->add_option("AUTHORITY", arguments->authority,
-                   "the directory that init made, or rados://POOL/NAME")
-      ->required()
-      ->type_name("");
-  command->add_option("DIRECTORY", arguments->directory, "the directory to create for that machine")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  command->add_option("NAMES", arguments->names, "host names and addresses that clients use for it")
-      ->type_name("");
+      .option("AUTHORITY", "", arguments.authority,
+              "the directory that init made, or rados://POOL/NAME")
+      .required();
+  command.argument("DIRECTORY", arguments.directory, "the directory to create for that machine");
+  command.option("NAMES", "", arguments.names, "host names and addresses that clients use for it");
   std::vector<std::string> rights;
   for (const PeerRole role : os::certificate_roles) rights.emplace_back(role_name(role));
-  command->add_option("--rights", arguments->rights, "what the machine may do")
-      ->check(CLI::IsMember(rights))
-      ->type_name("")
-      ->capture_default_str();
+  command.option("--rights", "", arguments.rights, "what the machine may do")
+      .one_of(rights)
+      .shows_default();
   command
-      ->add_option("--name", arguments->machine,
-                   "of the machine, for the log; each needs its own (default: the first of NAMES, "
-                   "or DIRECTORY up to its first dot)")
-      ->check(not_empty())
-      ->type_name("NAME");
-  add_days(*command, arguments->days, 825);
-  command->add_flag("--json", arguments->json, "as JSON, for programs");
-  add_ceph_options(*command);
-  command->callback([arguments, &exit] { exit = run_issue(*arguments); });
+      .option("--name", "NAME", arguments.machine,
+              "of the machine, for the log; each needs its own (default: the first of NAMES, "
+              "or DIRECTORY up to its first dot)")
+      .not_empty();
+  add_days(command, arguments.days, 825);
+  add_json_flag(command);
+  add_ceph_options(command);
 }
 
-void add_cert_list(CLI::App& group, Exit& exit) {
-  auto arguments = std::make_shared<CertArguments>();
-  CLI::App* command =
-      group.add_subcommand("list", "Show the certificates that an authority has issued");
-  command->footer("  plumeria cert list ca\n" + exit_codes());
-  command->add_option("DIRECTORY", arguments->directory, "that of an authority, or of one machine")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  command->add_flag("--json", arguments->json, "as JSON, for programs");
-  command->callback([arguments, &exit] { exit = run_cert_list(*arguments); });
+void add_cert_list(Command parent) {
+  Command command = parent.add("list", "Show the certificates that an authority has issued",
+                               "  plumeria cert list ca\n");
+  auto& arguments = command.runs(run_cert_list);
+  command.argument("DIRECTORY", arguments.directory, "that of an authority, or of one machine");
+  add_json_flag(command);
 }
 
-void add_cert_revoke(CLI::App& group, Exit& exit) {
-  auto arguments = std::make_shared<CertArguments>();
-  CLI::App* command =
-      group.add_subcommand("revoke", "Shut one machine out of a store, at once and for good");
-  command->footer(
+void add_cert_revoke(Command parent) {
+  Command command = parent.add(
+      "revoke", "Shut one machine out of a store, at once and for good",
       "Its connections and leases end, and its unsynced changes are lost. This needs an\n"
       "administrator's certificate, or the store's directory on the server's machine.\n"
-      "  plumeria cert revoke /srv/store node7.tls\n" +
-      exit_codes());
-  command
-      ->add_option("STORE", arguments->store,
-                   "a store, the mount point of one, or HOST[:PORT] of `plumeria serve`")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  command
-      ->add_option("CERTIFICATE", arguments->certificate,
+      "  plumeria cert revoke /srv/store node7.tls\n");
+  auto& arguments = command.runs(run_cert_revoke);
+  add_any_store(command, "STORE", arguments.store);
+  command.argument("CERTIFICATE", arguments.certificate,
                    "the machine's directory, its node.crt, or the ID that `cert list` shows; on a "
-                   "pool, a Ceph user such as client.node7")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  command->add_flag("--json", arguments->json, "as JSON, for programs");
-  add_ceph_options(*command);
-  command->callback([arguments, &exit] { exit = run_revoke(*arguments); });
+                   "pool, a Ceph user such as client.node7");
+  add_json_flag(command);
+  add_access_options(command);
 }
 
 }  // namespace
 
-void add_cert(CLI::App& app, Exit& exit) {
-  CLI::App* group = app.add_subcommand("cert", "Make, list and revoke certificates, for --tls");
-  group->require_subcommand(1);
-  group->footer(
+void add_cert(Command parent) {
+  Command group = parent.add_group(
+      "cert", "Make, list and revoke certificates, for --tls",
       "Machines with certificates of one authority may use each other's stores; nobody else may.\n"
       "  plumeria cert init ca                             # once; keep ca/ca.key to yourself\n"
       "  plumeria cert issue ca disk1.tls disk1 192.0.2.1  # for a server, with its addresses\n"
       "  plumeria cert issue ca node7.tls --rights read-write  # for a machine that mounts\n"
       "Copy each directory to its machine, as /etc/plumeria/tls for instance, and name it with "
-      "--tls.\n" +
-      exit_codes());
-  add_cert_init(*group, exit);
-  add_cert_issue(*group, exit);
-  add_cert_list(*group, exit);
-  add_cert_revoke(*group, exit);
+      "--tls.\n");
+  add_cert_init(group);
+  add_cert_issue(group);
+  add_cert_list(group);
+  add_cert_revoke(group);
 }
 
 }  // namespace plumeria::cli

@@ -3,19 +3,13 @@
 
 #include <cstdio>
 #include <cstdlib>
-#include <memory>
 
-#include "access/pool/ceph_access.h"
-#include "access/pool/open_pool.h"
-#include "access/runtime.h"
-#include "access/served/contact.h"
-#include "cli/admin/snapshot_place.h"
+#include "base/number.h"
 #include "cli/command.h"
-#include "cli/store.h"
-#include "cli/store_reader.h"
-#include "disk/restore_mark.h"
+#include "cli/commands/commands.h"
 #include "fsck/repair/repair.h"
 #include "fsck/scan/check.h"
+#include "fsck/scan/observer.h"
 #include "mount/snapshot.h"
 #include "os/process/this_process.h"
 
@@ -73,28 +67,6 @@ std::string summary(const fsck::Report& report) {
                       " logs with records, which change ", report.replayed_blocks, " blocks");
 }
 
-// Checks the disk and prints the findings.
-Result<fsck::Report> check_and_print(Runtime& runtime, const FsckArguments& arguments,
-                                     disk::VirtualDisk& disk, const std::string& half_damaged,
-                                     Progress& progress, disk::SnapshotId snapshot = {}) {
-  fsck::Options options;
-  options.snapshot = snapshot;
-  options.findings_max = arguments.findings_max;
-  options.observer = &progress;
-  auto report = runtime.executor.run_until_done(fsck::run(runtime.world(), disk, options));
-  progress.clear();
-  if (!report) return report;
-  if (!half_damaged.empty()) {
-    std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
-                half_damaged.c_str());
-  }
-  print_findings("damaged", report->problems, report->problem_count);
-  print_findings("doubtful", report->doubts, report->doubt_count);
-  print_findings("unused", report->leaks, report->leak_count);
-  std::printf("%s\n", summary(*report).c_str());
-  return report;
-}
-
 bool is_doubtful(const fsck::Report& report) {
   return report.is_clean() && report.doubt_count > 0 && !report.lacks_exemptions;
 }
@@ -104,204 +76,166 @@ std::string verdict(const fsck::Report& report) {
   return report.is_clean() ? "clean" : absl::StrCat(report.problem_count, " damaged");
 }
 
-// For as long as nothing is changed, the command may end at any point.
-void end_at_signal(Runtime& runtime, Progress& progress) {
-  runtime.on_signal([&progress](int) {
-    progress.clear();
-    std::fflush(stdout);
-    complain("stopped");
-    std::_Exit(static_cast<int>(Exit::failed));
-  });
+Exit print_verdict(const fsck::Report& report, const std::string& what) {
+  print(absl::StrCat(what, ": ", verdict(report), "\n"));
+  if (is_doubtful(report)) return Exit::doubtful;
+  return report.is_clean() ? Exit::ok : Exit::damaged;
 }
 
-Exit print_verdict(const Result<fsck::Report>& report, const std::string& what) {
-  if (!report) return complain(report.error());
-  std::printf("%s: %s\n", what.c_str(), verdict(*report).c_str());
-  if (is_doubtful(*report)) return Exit::doubtful;
-  return report->is_clean() ? Exit::ok : Exit::damaged;
-}
-
-Exit run_check(Runtime& runtime, const FsckArguments& arguments, const Target& target) {
-  Progress progress(runtime.executor);
-  end_at_signal(runtime, progress);
-  const auto reader = read_unused(runtime, target);
-  if (!reader) return complain(reader.error());
-  StoreReader& store = **reader;
-  const auto report =
-      check_and_print(runtime, arguments, store.disk(), store.half_damaged(), progress);
-  const Status unused = runtime.executor.run_until_done(store.check_unused());
-  runtime.executor.run_until_done(store.close());
-  return unused ? print_verdict(report, target.text) : complain(unused.error());
-}
-
-// Checks a snapshot. The store may be in use meanwhile.
-Exit run_check_of_snapshot(const FsckArguments& arguments) {
-  const auto place = find_snapshot_place(arguments.store);
-  if (!place) return complain(place.error());
-  Runtime runtime;
-  Progress progress(runtime.executor);
-  end_at_signal(runtime, progress);
-  const auto reader = make_reader(runtime, *place);
-  if (!reader) return complain(reader.error());
-  StoreReader& store = **reader;
-  const Status opened =
-      runtime.executor.run_until_done(store.open(ceph_options().timeout, tell_terminal));
-  if (!opened) return complain(opened.error());
-  const auto snapshot =
-      runtime.executor.run_until_done(mount::find_snapshot(store.disk(), arguments.snapshot));
-  if (!snapshot) return complain(snapshot.error());
-  const auto report = check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"",
-                                      progress, snapshot->id);
-  runtime.executor.run_until_done(store.close());
-  return print_verdict(report, absl::StrCat("snapshot ", arguments.snapshot, " of ", place->text));
-}
-
-Exit complain_of_repair(const Error& error, const std::string& path) {
-  switch (error.code) {
-    case Errc::interrupted:
-      complain(
-          absl::StrCat("stopped; what was repaired so far is in the store, which can only be "
-                       "mounted safely when this has come to its end: plumeria fsck --repair ",
-                       path));
-      return Exit::failed;
-    case Errc::corrupt:
-      complain(absl::StrCat(path, ": ", error.message(),
-                            ": this cannot be repaired; restore the store from a backup"));
-      return Exit::damaged;
-    default:
-      return complain(error);
+class Fsck {
+ public:
+  Fsck(const FsckArguments& arguments, access::Store& store)
+      : arguments_(arguments), store_(store) {
+    end_at_signal();
   }
-}
 
-// Prints a line of the repair report. A second run would not repeat the line, so it goes to
-// standard error if standard output fails.
-void tell_of_repair(std::string_view line) {
-  std::printf("%.*s\n", static_cast<int>(line.size()), line.data());
-  if (std::ferror(stdout) != 0) complain(std::string(line));
-}
-
-Result<fsck::RepairReport> repair_and_tell(Runtime& runtime, disk::VirtualDisk& disk,
-                                           bool is_shared, Progress& progress) {
-  runtime.on_signal([&runtime, &progress, is_shared](int signal) {
-    progress.end();
-    if (is_shared) runtime.end_soon(signal);  // The pool may never finish the current write.
-  });
-  fsck::RepairOptions options;
-  options.observer = &progress;
-  options.is_shared = is_shared;
-  options.uid = os::user_id();
-  options.gid = os::group_id();
-  options.tell = [&progress](std::string_view line) {
-    progress.clear();
-    tell_of_repair(line);
-  };
-  auto repaired =
-      runtime.executor.run_until_done(fsck::repair(runtime.world(), disk, std::move(options)));
-  progress.clear();
-  std::fflush(stdout);
-  return repaired;
-}
-
-// `after` is the result of the check that follows the repair.
-Exit print_outcome(const fsck::RepairReport& repaired, const fsck::Report& after,
-                   const std::string& name) {
-  const auto number = [](std::uint64_t value) { return static_cast<unsigned long long>(value); };
-  std::printf("%llu repaired, %llu lost, %llu put into lost+found\n%s: %s\n",
-              number(repaired.repairs), number(repaired.losses), number(repaired.found),
-              name.c_str(), verdict(after).c_str());
-  if (!after.is_clean()) return Exit::damaged;
-  if (repaired.has_changed()) return Exit::repaired;
-  return is_doubtful(after) ? Exit::doubtful : Exit::ok;
-}
-
-Exit repair_directory(Runtime& runtime, const FsckArguments& arguments, const std::string& path) {
-  std::uint64_t snapshot_losses = 0, snapshot_repairs = 0;
-  stores::DirectoryStore::Options opening;
-  opening.salvage = [&](std::string_view line) {
-    ++(line.starts_with("lost") ? snapshot_losses : snapshot_repairs);
-    tell_of_repair(line);
-  };
-  auto disk = open_when_free(runtime, path, opening);
-  if (!disk) return complain(disk.error());
-  const Status has_view = runtime.executor.run_until_done(check_view(**disk));
-  if (!has_view) return complain_of_repair(has_view.error(), path);
-  const auto whole = runtime.executor.run_until_done(disk::check_not_half_restored(**disk));
-  if (!whole) return complain(whole.error());
-  Progress progress(runtime.executor);
-  auto repaired = repair_and_tell(runtime, **disk, /*is_shared=*/false, progress);
-  if (!repaired) return complain_of_repair(repaired.error(), path);
-  repaired->losses += snapshot_losses;
-  repaired->repairs += snapshot_repairs;
-
-  const auto report =
-      check_and_print(runtime, arguments, **disk, (*disk)->half_damaged(), progress);
-  if (!report) return complain(report.error());
-  const Status closed = runtime.executor.run_until_done((*disk)->close());
-  if (!closed) return complain(closed.error());
-  return print_outcome(*repaired, *report, path);
-}
-
-// A mount that has waited for a repair may begin at once. What a check finds then means nothing,
-// and the result is Errc::in_use.
-Result<fsck::Report> check_unless_used(Runtime& runtime, const FsckArguments& arguments,
-                                       PoolStore& store, Progress& progress) {
-  TRY(const lock::View before, runtime.executor.run_until_done(store.read_view()));
-  if (before.coordinator.lease != lock::LeaseNumber::none) return fail(Errc::in_use);
-  auto report = check_and_print(runtime, arguments, store.disk(), /*half_damaged=*/"", progress);
-  TRY(const lock::View after, runtime.executor.run_until_done(store.read_view()));
-  if (after.epoch != before.epoch) return fail(Errc::in_use);
-  return report;
-}
-
-Exit repair_pool(Runtime& runtime, const FsckArguments& arguments, const std::string& url) {
-  Progress progress(runtime.executor);
-  end_at_signal(runtime, progress);
-  PoolStore store(runtime, url, ceph_options().timeout);
-  Status opened = runtime.executor.run_until_done(store.open());
-  if (opened) opened = runtime.executor.run_until_done(store.check_may_coordinate());
-  if (opened) opened = runtime.executor.run_until_done(store.check_not_half_restored());
-  if (!opened) return complain(opened.error());
-  const auto repaired = repair_and_tell(runtime, store.disk(), /*is_shared=*/true, progress);
-  if (!repaired) {
-    runtime.executor.run_until_done(store.close());
-    const bool is_in_use = repaired.error().code == Errc::in_use;
-    return is_in_use ? complain(store.named(repaired.error()))
-                     : complain_of_repair(repaired.error(), url);
+  Result<Exit> check() {
+    TRY(open_, store_.open(runtime_, access::Purpose::read));
+    TRY(const fsck::Report report, close_after(check_while_unused()));
+    return print_verdict(report, store_.name());
   }
-  end_at_signal(runtime, progress);
-  const auto report = check_unless_used(runtime, arguments, store, progress);
-  runtime.executor.run_until_done(store.close());
-  if (report) return print_outcome(*repaired, *report, url);
-  if (report.error().code != Errc::in_use) return complain(report.error());
-  complain(url + " is repaired and already in use again, so it was not checked once more");
-  return repaired->has_changed() ? Exit::repaired : Exit::ok;
-}
 
-Exit run_fsck(const FsckArguments& arguments) {
-  if (!arguments.snapshot.empty()) return run_check_of_snapshot(arguments);
-  const auto target = resolve_store(arguments.store);
-  if (!target) return complain(target.error());
-  if (is_mount_for_store(target->text)) {
-    complain(absl::StrCat(target->text, " is a mount, not the directory of a store: name that, ",
-                          "after unmounting, or check it as it is used with --snapshot"));
-    return Exit::usage;
+  // The store may be in use meanwhile.
+  Result<Exit> check_snapshot(const std::string& name) {
+    TRY(open_, store_.open(runtime_, access::Purpose::read_snapshots));
+    TRY(const disk::Snapshot snapshot, runtime_.run(mount::find_snapshot(open_->disk(), name)));
+    TRY(const fsck::Report report, close_after(check_and_print(snapshot.id)));
+    return print_verdict(report, absl::StrCat("snapshot ", name, " of ", store_.name()));
   }
-  Runtime runtime;
-  if (!arguments.repair) return run_check(runtime, arguments, *target);
-  // Line buffering gets each line out before the change that it describes is written, even into a
-  // pipe, and even if the process is killed.
-  std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
-  return target->kind == Target::Kind::pool ? repair_pool(runtime, arguments, target->text)
-                                            : repair_directory(runtime, arguments, target->text);
+
+  Result<Exit> repair() {
+    // Line buffering gets each line out before the change that it describes is written, even into a
+    // pipe, and even if the process is killed.
+    std::setvbuf(stdout, nullptr, _IOLBF, BUFSIZ);
+    TRY(const fsck::RepairReport repaired, open_and_repair());
+    // A mount that has waited for the repair may begin at once. What a check finds then means
+    // nothing.
+    if (open_->is_shared()) end_at_signal();
+    const Status unused = open_->check_unused();
+    const auto after = close_after(unused ? check_while_unused() : fail(unused.error()));
+    if (!after && after.error().code == Errc::in_use) {
+      complain(store_.name() +
+               " is repaired and already in use again, so it was not checked once more");
+      return repaired.has_changed() ? Exit::repaired : Exit::ok;
+    }
+    TRY_STATUS(after);
+    print(absl::StrCat(repaired.repairs, " repaired, ", repaired.losses, " lost, ", repaired.found,
+                       " put into lost+found\n"));
+    const Exit exit = print_verdict(*after, store_.name());
+    return after->is_clean() && repaired.has_changed() ? Exit::repaired : exit;
+  }
+
+ private:
+  // For as long as nothing is changed, the command may end at any point.
+  void end_at_signal() {
+    runtime_.on_signal([this](int) {
+      progress_.clear();
+      std::fflush(stdout);
+      complain("stopped");
+      std::_Exit(raw(Exit::failed));
+    });
+  }
+
+  Result<fsck::Report> check_and_print(disk::SnapshotId snapshot = {}) {
+    fsck::Options options;
+    options.snapshot = snapshot;
+    options.findings_max = arguments_.findings_max;
+    options.observer = &progress_;
+    auto report = runtime_.run(fsck::run(runtime_.world(), open_->disk(), options));
+    progress_.clear();
+    if (!report) return report;
+    const std::string half_damaged = arguments_.snapshot.empty() ? open_->half_damaged() : "";
+    if (!half_damaged.empty()) {
+      std::printf("torn or damaged: %s: one of its two values; the other one serves\n",
+                  half_damaged.c_str());
+    }
+    print_findings("damaged", report->problems, report->problem_count);
+    print_findings("doubtful", report->doubts, report->doubt_count);
+    print_findings("unused", report->leaks, report->leak_count);
+    std::printf("%s\n", summary(*report).c_str());
+    return report;
+  }
+
+  Result<fsck::Report> check_while_unused() {
+    Result<fsck::Report> report = check_and_print();
+    TRY_STATUS(open_->check_unused());
+    return report;
+  }
+
+  Result<fsck::Report> close_after(Result<fsck::Report> report) {
+    TRY_STATUS(runtime_.run(open_->close(/*has_failed=*/!report)));
+    return report;
+  }
+
+  // A second run would not repeat the line, so it goes to standard error if standard output fails.
+  void tell_of_repair(std::string_view line) {
+    progress_.clear();
+    print(std::string(line) + "\n");
+    if (std::ferror(stdout) != 0) complain(line);
+  }
+
+  Result<fsck::RepairReport> open_and_repair() {
+    std::uint64_t losses = 0, repairs = 0;
+    const auto salvage = [&](std::string_view line) {
+      ++(line.starts_with("lost") ? losses : repairs);
+      tell_of_repair(line);
+    };
+    TRY(open_, store_.open(runtime_, access::Purpose::repair, {.salvage = salvage}));
+    runtime_.on_signal([this](int signal) {
+      progress_.end();
+      if (open_->is_shared()) runtime_.end_soon(signal);  // The current write may never finish.
+    });
+    fsck::RepairOptions options;
+    options.observer = &progress_;
+    options.is_shared = open_->is_shared();
+    options.uid = os::user_id();
+    options.gid = os::group_id();
+    options.tell = [this](std::string_view line) { tell_of_repair(line); };
+    auto repaired = runtime_.run(fsck::repair(runtime_.world(), open_->disk(), std::move(options)));
+    progress_.clear();
+    if (!repaired) return give_up(repaired.error());
+    repaired->losses += losses;
+    repaired->repairs += repairs;
+    return repaired;
+  }
+
+  tl::unexpected<Error> give_up(const Error& error) {
+    (void)runtime_.run(open_->close(/*has_failed=*/true));
+    if (error.code == Errc::in_use) return fail(open_->named(error));
+    if (error.code != Errc::interrupted) return fail(access::beyond_repair(error, store_.name()));
+    return fail_because(error.code,
+                        "stopped; what was repaired so far is in the store, which can only be "
+                        "mounted safely when this has come to its end: plumeria fsck --repair " +
+                            store_.name());
+  }
+
+  const FsckArguments& arguments_;
+  access::Store& store_;
+  access::Runtime runtime_;
+  Progress progress_{runtime_.executor};
+  std::unique_ptr<access::OpenStore> open_;
+};
+
+Result<Exit> run_fsck(FsckArguments& arguments, Invocation& invocation) {
+  if (!arguments.snapshot.empty()) {
+    TRY(const auto store, invocation.store(arguments.store, access::Naming::mount));
+    return Fsck(arguments, *store).check_snapshot(arguments.snapshot);
+  }
+  TRY(const auto store, invocation.store(arguments.store, access::Naming::store));
+  if (access::is_mount_for_store(store->name())) {
+    return fail(Errc::invalid, store->name() +
+                                   " is a mount, not the directory of a store: name that, after "
+                                   "unmounting, or check it as it is used with --snapshot");
+  }
+  Fsck command(arguments, *store);
+  return arguments.repair ? command.repair() : command.check();
 }
 
 }  // namespace
 
-void add_fsck(CLI::App& app, Exit& exit) {
-  auto arguments = std::make_shared<FsckArguments>();
-  CLI::App* command = app.add_subcommand(
-      "fsck", "Check a store that nobody uses, exit code 4 if it is damaged; or repair it");
-  command->footer(
+void add_fsck(Command parent) {
+  Command command = parent.add(
+      "fsck", "Check a store that nobody uses, exit code 4 if it is damaged; or repair it",
       "Every finding is one line: \"damaged: …\" names the block or inode; \"unused: …\" is space\n"
       "that belongs to nobody, which a crash may leave and which does no harm; \"torn or damaged: "
       "…\"\n"
@@ -313,28 +247,23 @@ void add_fsck(CLI::App& app, Exit& exit) {
       "was changed and the store is whole again. Copy the store first: what is lost is gone.\n"
       "  plumeria fsck /srv/store\n"
       "  cp -a --sparse=always /srv/store /srv/store.before\n"
-      "  plumeria fsck --repair /srv/store\n" +
-      exit_codes());
+      "  plumeria fsck --repair /srv/store\n");
+  auto& arguments = command.runs(run_fsck);
+  command.argument("STORE", arguments.store, "the directory that mkfs made, or rados://POOL/NAME");
+  const Option repair =
+      command.flag("--repair", arguments.repair,
+                   "make it a store that can be mounted, without what cannot be read");
   command
-      ->add_option("STORE", arguments->store, "the directory that mkfs made, or rados://POOL/NAME")
-      ->required()
-      ->check(not_empty())
-      ->type_name("");
-  CLI::Option* repair =
-      command->add_flag("--repair", arguments->repair,
-                        "make it a store that can be mounted, without what cannot be read");
+      .option("--snapshot", "NAME", arguments.snapshot,
+              "check this snapshot instead, while the store may be in use: STORE can be its "
+              "mount point or HOST[:PORT] as well")
+      .excludes(repair)
+      .not_empty();
   command
-      ->add_option("--snapshot", arguments->snapshot,
-                   "check this snapshot instead, while the store may be in use: STORE can be its "
-                   "mount point or HOST[:PORT] as well")
-      ->excludes(repair)
-      ->check(not_empty())
-      ->type_name("NAME");
-  command->add_option("--findings", arguments->findings_max, "how many lines of each kind to print")
-      ->type_name("NUMBER")
-      ->capture_default_str();
-  add_ceph_options(*command);
-  command->callback([arguments, &exit] { exit = run_fsck(*arguments); });
+      .option("--findings", "NUMBER", arguments.findings_max,
+              "how many lines of each kind to print")
+      .shows_default();
+  add_access_options(command);
 }
 
 }  // namespace plumeria::cli

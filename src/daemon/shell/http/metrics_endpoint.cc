@@ -2,11 +2,9 @@
 
 #include <absl/strings/str_cat.h>
 
-#include <utility>
-
 #include "base/log/log.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 namespace {
 
 constexpr Duration sample_timeout = 2s;  // Prometheus waits for 10 s by default.
@@ -43,8 +41,8 @@ os::HttpResponse MetricsEndpoint::respond(std::string_view path) {
     return {os::HttpResponse::unavailable, "The daemon does not answer.\n"};
   }
   if (!taken_) return {os::HttpResponse::unavailable, "The daemon is starting.\n"};
-  return {os::HttpResponse::ok, to_metrics_text(*taken_),
+  return {os::HttpResponse::ok, observe::to_metrics_text(*taken_),
           "text/plain; version=0.0.4; charset=utf-8"};
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

@@ -21,18 +21,17 @@
 #include "os/http/http_server.h"
 #include "os/loop/real_world.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 
 class MetricsEndpoint {
  public:
   explicit MetricsEndpoint(os::RealExecutor& executor);
   ~MetricsEndpoint();
 
-  // Does nothing if `address` is empty. A daemon calls it first of all, so that a port in use stops
-  // it before it has changed anything.
+  // Does nothing if `address` is empty.
   Status listen(const std::string& address);
   // `sample` must not wait. It is called for each scrape until stop().
-  void offer(std::function<DaemonSample()> sample) { sample_ = std::move(sample); }
+  void offer(std::function<observe::DaemonSample()> sample) { sample_ = std::move(sample); }
   // Closes the port, so that a successor can take it.
   void stop();
 
@@ -41,10 +40,10 @@ class MetricsEndpoint {
   os::HttpResponse respond(std::string_view path);  // on the server's thread
 
   os::RealExecutor& executor_;
-  std::function<DaemonSample()> sample_;
-  std::optional<DaemonSample> taken_;  // from take_sample() to respond()
+  std::function<observe::DaemonSample()> sample_;
+  std::optional<observe::DaemonSample> taken_;  // from take_sample() to respond()
   os::ExecutorCall sampling_;
   std::unique_ptr<os::HttpServer> server_;
 };
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

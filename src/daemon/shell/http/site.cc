@@ -2,11 +2,9 @@
 
 #include <absl/strings/str_replace.h>
 
-#include <utility>
-
 #include "observe/dashboard/page_files.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 namespace {
 
 using os::HttpResponse;
@@ -29,15 +27,15 @@ os::HttpOptions dashboard_http_options(std::string address) {
 HttpResponse dashboard_response(std::string_view path,
                                 const std::function<std::optional<std::string>()>& state) {
   constexpr unsigned ok = HttpResponse::ok;
-  if (path == "/page.css") return {ok, page::page_css, "text/css; charset=utf-8"};
-  if (path == "/page.js") return {ok, page::page_js, "text/javascript; charset=utf-8"};
-  if (path == "/icon.svg") return {ok, page::icon_svg, "image/svg+xml"};
+  if (path == "/page.css") return {ok, observe::page::page_css, "text/css; charset=utf-8"};
+  if (path == "/page.js") return {ok, observe::page::page_js, "text/javascript; charset=utf-8"};
+  if (path == "/icon.svg") return {ok, observe::page::icon_svg, "image/svg+xml"};
   if (path != "/" && path != "/state.json") return {HttpResponse::not_found, "The page is at /.\n"};
   std::optional<std::string> text = state();
   if (!text) return {HttpResponse::unavailable, "The dashboard does not answer.\n"};
   if (path == "/state.json") return {ok, *std::move(text), "application/json"};
-  return {ok, absl::StrReplaceAll(page::index_html, {{"{{state}}", *text}}),
+  return {ok, absl::StrReplaceAll(observe::page::index_html, {{"{{state}}", *text}}),
           "text/html; charset=utf-8"};
 }
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

@@ -14,7 +14,7 @@
 
 #include "os/http/http_server.h"
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 
 os::HttpOptions dashboard_http_options(std::string address);
 
@@ -22,4 +22,4 @@ os::HttpOptions dashboard_http_options(std::string address);
 os::HttpResponse dashboard_response(std::string_view path,
                                     const std::function<std::optional<std::string>()>& state);
 
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

@@ -1,8 +1,9 @@
 #include "daemon/shell/http/site.h"
 
 #include <gmock/gmock.h>
+#include <gtest/gtest.h>
 
-namespace plumeria::cli {
+namespace plumeria::daemon {
 namespace {
 
 os::HttpResponse response_for(std::string_view path) {
@@ -21,4 +22,4 @@ TEST(DashboardSite, NoOtherPathIsServed) {
 }
 
 }  // namespace
-}  // namespace plumeria::cli
+}  // namespace plumeria::daemon

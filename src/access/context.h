@@ -1,0 +1,23 @@
+// With what a process reaches stores: its identities, its timeouts, and the user whom it tells that
+// it waits. A plain value, which the command line fills in. Its paths are absolute, because a
+// daemon works in /.
+#pragma once
+
+#include <string_view>
+
+#include "access/identity.h"
+#include "base/time.h"
+#include "store/rados/rados_store.h"
+
+namespace plumeria::access {
+
+struct Context {
+  void set_timeout(Duration timeout) { server_timeout = ceph.timeout = timeout; }
+
+  MachineIdentity identity;
+  Duration server_timeout = 30s;
+  stores::CephOptions ceph;
+  Tell tell = [](std::string_view) {};
+};
+
+}  // namespace plumeria::access

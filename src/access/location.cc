@@ -1,0 +1,131 @@
+#include "access/location.h"
+
+#include <absl/strings/match.h>
+#include <absl/strings/str_cat.h>
+
+#include <cstdlib>
+
+#include "access/asker.h"
+#include "access/local/mounts.h"
+#include "access/local/sockets.h"
+#include "access/pool/ceph_access.h"
+#include "format/superblock.h"
+#include "os/file/host_file.h"
+#include "os/file/host_path.h"
+#include "os/net/address.h"
+
+namespace plumeria::access {
+namespace {
+
+using Kind = Location::Kind;
+
+constexpr Duration holder_answer_timeout = 5s;
+
+Result<Location> parse(const std::string& text, Naming naming) {
+  if (stores::is_rados_url(text)) {
+    TRY(const stores::RadosUrl url, stores::parse_rados_url(text));
+    return Location{Kind::pool, url.text()};
+  }
+  if (naming == Naming::unchecked) return Location{Kind::directory, text};
+  const Result<std::string> path = directory_path(text);
+  if (path) return Location{Kind::directory, *path};
+  if (naming == Naming::store) return fail(path.error());
+  const bool is_file = path.error().code != Errc::no_entry;
+  const bool is_path = absl::StrContains(text, "/") && !is_socket_address(text);
+  if (is_file || is_path) {
+    return fail(path.error().code,
+                absl::StrCat(text, " (neither a store nor HOST:PORT; mkfs makes a store)"));
+  }
+  TRY_STATUS(os::check_address(text));
+  // A name without a port may be a misspelt directory, so do not wait for an unknown host.
+  if (!absl::StrContains(text, ":") && !os::knows_host(text)) {
+    return fail(Errc::unavailable, absl::StrCat("cannot find host ", text,
+                                                ", and there is no directory of this name"));
+  }
+  return Location{Kind::served, text, text};
+}
+
+Result<Location> store_of_mount(const fuse::MountEntry& mount, Context& context) {
+  const std::string daemon = admin_address(mount.connection);
+  const auto status = ask_daemon(daemon, admin::AskStatus(), holder_answer_timeout);
+  if (!status) {
+    const bool is_silent = status.error().code == Errc::unavailable;
+    return fail(is_silent ? no_answer_of_mount(mount.directory) : status.error());
+  }
+  // The source comes from the mount table, because JSON cannot carry a path that is not UTF-8.
+  const std::string& source = mount.source;
+  if (status->snapshot) return fail(Errc::invalid, mount.directory + " is a snapshot itself");
+  if (stores::is_rados_url(source)) {
+    // Ceph's options can name files to write and code to load, so no stranger's are taken.
+    if (os::is_socket_directory_trusted()) {
+      TRY(const auto ceph, ask_daemon(daemon, admin::AskCeph(), holder_answer_timeout));
+      adopt_ceph_access(ceph, context.ceph);
+    }
+    return parse(source, Naming::store);
+  }
+  if (status->is_unchangeable) return Location{Kind::directory, source};
+  if (status->store) return Location{Kind::mounted, source, admin_address(source)};
+  TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
+  return Location{Kind::served, source, source};
+}
+
+Result<Location> follow_directory(const std::string& path, Context& context) {
+  if (const auto mount = fuse::find_mount(path)) return store_of_mount(*mount, context);
+  const std::string holder = admin_address(path);
+  const auto status = ask_daemon(holder, admin::AskStatus(), holder_answer_timeout);
+  if (status) return Location{status->mount ? Kind::mounted : Kind::served, path, holder};
+  if (status.error().code != Errc::unavailable) return fail(status.error());
+  const std::string above = fuse::mount_point_above(path);
+  if (above.empty()) return Location{Kind::directory, path};
+  return fail(Errc::invalid, absl::StrCat(path, " is a part of what is mounted at ", above));
+}
+
+}  // namespace
+
+Result<Location> locate(const std::string& text, Naming naming, Context& context) {
+  if (text.empty() && naming == Naming::lock_service) {
+    const char* const variable = std::getenv("PLUMERIA_STORE");
+    if (variable != nullptr && *variable != '\0') return locate(variable, naming, context);
+    return fail(Errc::invalid,
+                "no store: give its HOST:PORT or rados://POOL/NAME with --store, or set "
+                "PLUMERIA_STORE to it");
+  }
+  TRY(const Location named, parse(text, naming));
+  if (named.kind != Kind::directory || naming < Naming::mount) return named;
+  TRY(const Location found, follow_directory(named.name, context));
+  if (naming == Naming::mount || found.kind == Kind::pool) return found;
+  if (found.kind == Kind::served) return Location{Kind::served, found.address, found.address};
+  return fail(Errc::invalid, named.name +
+                                 " is not served, and has no lock service without `plumeria serve` "
+                                 "(if another user serves it, give its HOST:PORT)");
+}
+
+bool may_be_path(const std::string& text) { return !stores::is_rados_url(text); }
+
+bool may_be_label(const std::string& text) {
+  return may_be_path(text) && text.size() <= format::label_max && !absl::StrContains(text, "/");
+}
+
+bool looks_like_address(const std::string& text) {
+  return is_socket_address(text) || (absl::StrContains(text, ":") && !absl::StrContains(text, "/"));
+}
+
+Result<std::string> directory_path(const std::string& path) {
+  const std::string named = os::normal_path(path);
+  if (fuse::is_mounted(named)) return named;
+  return os::real_directory(path);
+}
+
+Error with_hint(Error error, const Location& location) {
+  if (location.kind == Kind::served && error.code == Errc::unavailable &&
+      !absl::StrContains(location.address, ":")) {
+    absl::StrAppend(&error.what, ", and there is no directory of this name");
+  }
+  return error;
+}
+
+bool is_mount_for_store(const std::string& path) {
+  return fuse::find_mount(path) && !os::length_of(path + "/store");
+}
+
+}  // namespace plumeria::access

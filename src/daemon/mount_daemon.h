@@ -1,0 +1,102 @@
+// `plumeria mount`: starts a mount::Mount under a kernel, answers questions about it, and writes
+// everything back when it is unmounted. See daemon/process.h for ownership and threads.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "access/link.h"
+#include "admin/message.h"
+#include "admin/questions.h"
+#include "admin/server.h"
+#include "admin/status.h"
+#include "base/coro/async.h"
+#include "daemon/process.h"
+#include "fs/operations.h"
+#include "mount/mount.h"
+#include "net/transport.h"
+#include "observe/metrics/daemon_metrics.h"
+#include "observe/mount/call_source.h"
+#include "observe/mount/mount_observer.h"
+#include "observe/space_watch.h"
+
+namespace plumeria::daemon {
+
+// The kernel and the rest of the machine around a mount.
+class MountHost : public observe::CallSource {
+ public:
+  // These are as in fuse::Session.
+  virtual Task<Status> show_only(fs::Operations& operations, std::string path) = 0;
+  virtual void start(fs::Operations& operations, Duration lease_margin, Callback ended) = 0;
+  virtual Task<Status> sync(bool is_for_root) = 0;
+  virtual Task<Status> unmount(bool lazily) = 0;
+  virtual Task<void> flush_mappings() = 0;
+  virtual Status abort() = 0;
+  virtual bool is_connected() = 0;
+  virtual std::size_t running() const = 0;
+
+  // If the daemon dies, a watchdog tries for so long to end its lease. Zero: it does not.
+  virtual void arm_watchdog(Duration timeout) = 0;
+  // Questions arrive on the transport once listen() has been called.
+  virtual net::Transport& admin_transport() = 0;
+  virtual void listen() = 0;
+  virtual void report_to(admin::StatusReport& report) = 0;
+};
+
+struct MountDaemonOptions {
+  std::string store, directory;  // for messages
+  std::string snapshot;          // its name; empty: the store itself
+  std::string subdirectory;      // empty: the whole tree
+  mount::MountOptions mount;
+  admin::AskCeph::Answer ceph;
+};
+
+class MountDaemon {
+ public:
+  MountDaemon(Process& process, MountHost& host, access::Link& link, MountDaemonOptions options);
+
+  // Returns after the unmount. Fails unless everything is written.
+  Task<Status> run();
+  // Unmounts: at once if nothing is open, else after a grace period. Requires: it is ready.
+  void stop();
+  // Like stop(), but a repetition ends the grace period, and two more abandon the write-back.
+  void insist_on_stop();
+
+  admin::StatusReport status();
+
+ private:
+  Task<Status> start();
+  Task<Status> enter_subdirectory();
+  void answer_questions();
+  Task<admin::AnswerTo<admin::AskSync>> answer_sync();
+  Task<Result<admin::NewSnapshot>> create_snapshot(std::string name);
+  observe::DaemonSample metrics_sample() const;
+  std::string what() const;
+
+  void begins_to_end();
+  Task<void> unmount_when_asked();
+  Task<Status> write_back();
+  Task<void> exit_if_server_is_away();
+  void give_up(const Error& error);
+
+  Process& process_;
+  const World world_ = process_.world();
+  MountHost& host_;
+  access::Link& link_;
+  const MountDaemonOptions options_;
+  std::optional<mount::Mount> mount_;
+  std::optional<observe::SpaceWatch> space_watch_;
+  observe::MountObserver observer_{world_, host_, link_};
+  admin::Server admin_{world_, host_.admin_transport()};
+
+  enum class Phase { mounted, flushing_mappings, unmounted, left };
+  Phase phase_ = Phase::mounted;
+  bool is_stop_asked_ = false, is_grace_over_ = false;
+  int demands_ = 0, demands_in_write_back_ = 0;     // calls of insist_on_stop()
+  std::optional<std::uint64_t> losses_before_end_;  // MountStatus::losses_of_changes
+  Event changed_{world_.executor};
+  TaskScope tasks_;
+};
+
+}  // namespace plumeria::daemon

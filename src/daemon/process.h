@@ -1,0 +1,35 @@
+// The process that a daemon runs in: a real one (daemon/shell/launch.h), or a simulated one.
+//
+// Each daemon of this directory has a run(), which starts it, serves until it is stopped, and shuts
+// it down. It borrows its constructor's arguments, and is destroyed when the executor runs no more.
+//
+// Threads  The executor's.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "base/result.h"
+#include "base/world.h"
+#include "observe/metrics/daemon_metrics.h"
+
+namespace plumeria::daemon {
+
+class Process {
+ public:
+  virtual ~Process() = default;
+
+  virtual World world() = 0;
+  virtual int id() const = 0;
+  // Lets the command that has started the daemon return, and print `message` unless that is empty.
+  virtual void ready(const std::string& message) = 0;
+  // Both end the process as a crash would. The second starts it anew.
+  virtual void die(const Error& error) = 0;
+  virtual void begin_again(const Error& error) = 0;
+
+  // `sample` must not wait. It is called for each scrape, until stop_metrics() frees the port.
+  virtual void offer_metrics(std::function<observe::DaemonSample()> sample) = 0;
+  virtual void stop_metrics() = 0;
+};
+
+}  // namespace plumeria::daemon

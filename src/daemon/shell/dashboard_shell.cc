@@ -1,0 +1,82 @@
+// An observe::Poller behind a real HTTP server.
+#include <absl/strings/str_cat.h>
+
+#include <cstdlib>
+#include <functional>
+
+#include "base/log/log.h"
+#include "daemon/shell/http/site.h"
+#include "daemon/shell/launch.h"
+#include "observe/cluster_watcher.h"
+#include "observe/dashboard/poller.h"
+#include "os/http/executor_call.h"
+
+namespace plumeria::daemon {
+namespace {
+
+constexpr Duration dashboard_state_timeout = 2s;
+
+class DashboardShell {
+ public:
+  DashboardShell(access::Runtime& runtime, access::Store& store)
+      : runtime_(runtime), store_(store) {}
+
+  Status start(const std::string& address) {
+    TRY(reader_, store_.open(runtime_, access::Purpose::read_snapshots));
+    poller_.emplace(runtime_.world(), reader_->disk(),
+                    [this] { return runtime_.pool.run([this] { return watcher_.fetch(); }); });
+    TRY_STATUS(runtime_.run(poller_->start(store_.traits().elects_coordinator)));
+    const auto respond = [this](std::string_view path) {
+      return dashboard_response(path, [this]() -> std::optional<std::string> {
+        if (!writing_state_.run(dashboard_state_timeout)) return std::nullopt;
+        return state_;
+      });
+    };
+    TRY(server_, os::HttpServer::start(dashboard_http_options(address), respond));
+    return {};
+  }
+
+  const os::HttpServer& server() const { return *server_; }
+
+ private:
+  access::Runtime& runtime_;
+  access::Store& store_;
+  const std::unique_ptr<admin::Inquiry> inquiry_ = store_.ask(PeerRole::read_only);
+  observe::ClusterWatcher watcher_{*inquiry_};  // used on a thread of the pool
+  std::unique_ptr<access::OpenStore> reader_;
+  std::optional<observe::Poller> poller_;
+  std::string state_;  // from the executor to the server's thread
+  os::ExecutorCall writing_state_{runtime_.executor, [this] { state_ = poller_->state(); }};
+  std::unique_ptr<os::HttpServer> server_;
+};
+
+}  // namespace
+
+Result<int> become_dashboard(access::Store& store, const std::string& listen,
+                             const std::function<std::string(const std::string&)>& announce,
+                             const LaunchOptions& options) {
+  if (store.location().kind == access::Location::Kind::directory) {
+    return fail(Errc::unavailable,
+                store.name() + " is no store that is served or mounted on this machine");
+  }
+  std::optional<Launch> launch(std::in_place, options, "dashboard " + store.name(),
+                               store.context());
+  store.context().tell = log_warning;
+  RealProcess process(*launch);
+  // There is nothing to finish, and the pool's thread may be waiting for a store that is away.
+  process.on_stop([&launch](int) {
+    launch.reset();  // removes the pid file
+    std::_Exit(EXIT_SUCCESS);
+  });
+  DashboardShell dashboard(process.runtime(), store);
+  if (const Status started = dashboard.start(listen); !started) launch->die(started.error());
+  const std::string address = dashboard.server().address();
+  if (!dashboard.server().is_on_loopback()) {
+    launch->still_waits(absl::StrCat("warning: everybody who reaches ", address,
+                                     " can read the page, which has names of files"));
+  }
+  launch->ready(announce(absl::StrCat("http://", address, "/")));
+  for (;;) process.runtime().executor.run();
+}
+
+}  // namespace plumeria::daemon

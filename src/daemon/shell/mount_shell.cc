@@ -1,0 +1,247 @@
+// A MountDaemon under the real kernel.
+#include <absl/strings/numbers.h>
+#include <absl/strings/str_cat.h>
+
+#include <algorithm>
+#include <chrono>
+#include <csignal>
+#include <cstdlib>
+
+#include "access/local/mounts.h"
+#include "access/local/sockets.h"
+#include "access/pool/ceph_access.h"
+#include "base/checksum.h"
+#include "base/log/log.h"
+#include "daemon/dead_daemon.h"
+#include "daemon/mount_daemon.h"
+#include "daemon/shell/launch.h"
+#include "fuse/connection/mount_flags.h"
+#include "fuse/connection/thread_state.h"
+#include "fuse/connection/watchdog.h"
+#include "fuse/connection/wire.h"
+#include "fuse/session.h"
+#include "mount/kernel_cache.h"
+#include "os/net/transfer_meter.h"
+#include "os/process/life_note.h"
+#include "snapdir/in_process_snapshots.h"
+#include "stats/meters.h"
+#include "stats/mount_figures.h"
+#include "stats/pending_calls.h"
+
+namespace plumeria::daemon {
+namespace {
+
+using As = access::JoinOptions::As;
+
+// For the watchdog of a daemon that has ended, which also bounds the time.
+[[noreturn]] void abandon_leases_and_exit(access::Store& store, const DaemonName& dead) {
+  set_log_sink([](Severity, std::string_view) {});
+  store.context().tell = [](std::string_view) {};
+  store.context().set_timeout(abandon_timeout);
+  access::Runtime runtime;
+  const TimePoint dead_since = runtime.executor.now();
+  const auto link = store.join(runtime, {.as = As::watchdog});
+  if (link) runtime.run(abandon_leases(runtime.world(), **link, dead, dead_since));
+  std::_Exit(EXIT_SUCCESS);
+}
+
+class MountShell final : public MountHost {
+ public:
+  MountShell(Launch& launch, fuse::Watchdog& watchdog, access::Store& store,
+             const MountSettings& settings)
+      : launch_(launch), watchdog_(watchdog), store_(store), settings_(settings) {}
+
+  Status run() {
+    TRY_STATUS(process_.listen_for_metrics());
+    // logind sends SIGHUP along with SIGTERM, and they arrive in either order: that is one request.
+    process_.on_stop(
+        [this](int signal) { signal == SIGHUP ? daemon_->stop() : daemon_->insist_on_stop(); });
+    TRY(link_, join());
+    if (link_->traits().is_shared) succeed_dead_daemon();
+    TRY(session_, fuse::Session::open(runtime_.executor, session_options()));
+    watchdog_.watch(session_->connection());
+    MountDaemonOptions options{.store = store_.name(),
+                               .directory = settings_.point.directory,
+                               .snapshot = settings_.snapshot,
+                               .subdirectory = settings_.subdirectory,
+                               .mount = settings_.mount,
+                               .ceph = access::describe_ceph_access(store_.context().ceph)};
+    options.mount.is_transferring = [meter = os::TransferMeter()](TimePoint now) mutable {
+      return meter.is_transferring(now);
+    };
+    return runtime_.run(daemon_.emplace(process_, *this, *link_, std::move(options)).run());
+  }
+
+ private:
+  Result<std::unique_ptr<access::Link>> join() {
+    if (!settings_.snapshot.empty()) return store_.join_snapshot(runtime_, settings_.snapshot);
+    const As as = fuse::is_read_only(settings_.point.flags) ? As::read_only_mount : As::mount;
+    return store_.join(runtime_, {as, settings_.mount.label, settings_.coordinator_listen,
+                                  launch_.log_for_another()});
+  }
+
+  // Ends the lease of the former daemon of this store and directory, whose watchdog may have died
+  // with it, as in a container. The note tells the next daemon of this one's death. Its name lacks
+  // that of the host, which may change with the container.
+  void succeed_dead_daemon() {
+    os::make_socket_directory();
+    if (!os::is_socket_directory_trusted()) return;
+    const std::string place = store_.name() + ":" + settings_.point.directory;
+    life_note_.emplace(
+        absl::StrCat(os::socket_directory(), "/", absl::Hex(checksum(as_bytes(place))), ".life"),
+        absl::StrCat(settings_.mount.daemon_id, " ", settings_.mount.label));
+    const std::string& left = life_note_->of_predecessor();
+    const std::size_t space = left.find(' ');
+    DaemonName dead;
+    if (space == std::string::npos || !absl::SimpleAtoi(left.substr(0, space), &dead.id)) return;
+    dead.label = left.substr(space + 1);
+    tasks_.spawn(abandon_leases(runtime_.world(), *link_, dead, runtime_.executor.now()));
+  }
+
+  fuse::SessionOptions session_options() {
+    const access::Link::Traits traits = link_->traits();
+    fuse::SessionOptions options{.mount_point = settings_.point,
+                                 .is_alone = !traits.is_shared,
+                                 .poll_before_sleeping = true,
+                                 .reads_far_ahead = link_->disk().traits().is_write_through};
+    // A store that is only mounted read-only can be remounted, so it still needs syncfs.
+    options.mount_point.wants_syncfs &=
+        !settings_.mount.is_read_only && (traits.holds_store || traits.is_shared);
+    options.status = [this] {
+      admin::StatusReport status = daemon_->status();
+      status.hides_lost_paths = true;
+      return json::encode(status, json::Layout::indented);
+    };
+    disk::VirtualDisk* const disk = link_->disk_with_snapshots();
+    if (disk == nullptr || !settings_.has_snapshot_directory) return options;
+    const snapdir::InProcessSnapshots::Options each{
+        .label = settings_.mount.label,
+        .cache_size = std::max(settings_.mount.cache_size / 8, cache_size_min)};
+    options.snapshots = &snapshots_.emplace(runtime_.world(), *disk, each);
+    return options;
+  }
+
+  // ---- observe::CallSource ----
+
+  stats::Meters& meters() override { return session_->meters(); }
+  std::vector<stats::PendingCall> pending_calls() override { return session_->pending_calls(); }
+  mount::KernelCache& kernel_cache() override { return session_->kernel_cache(); }
+  fs::InodeNumber root() const override { return session_->root(); }
+  stats::Process daemon_process() const override {
+    return process_with(static_cast<std::uint32_t>(os::process_id()), os::user_id(), 0);
+  }
+  stats::Process process_with(std::uint32_t thread, std::uint32_t uid,
+                              std::size_t ancestors) const override {
+    stats::Process process{.pid = thread};
+    if (uid != fuse::unknown_id) process.uid = uid;
+    std::optional<fuse::ProcessState> state = fuse::process_of(thread);
+    if (!state) return process;
+    process.pid = state->pid;
+    process.command = state->command;
+    if (!process.uid) process.uid = state->uid;
+    while (state && state->parent > 1 && process.ancestors.size() < ancestors) {
+      process.ancestors.push_back(state->parent);
+      state = fuse::process_of(state->parent);
+    }
+    return process;
+  }
+
+  // ---- MountHost ----
+
+  Task<Status> show_only(fs::Operations& operations, std::string path) override {
+    return session_->show_only(operations, std::move(path));
+  }
+  void start(fs::Operations& operations, Duration lease_margin, Callback ended) override {
+    session_->start(operations, lease_margin, std::move(ended));
+    const std::string warning = fuse::request_timeout_warning();
+    if (!warning.empty()) launch_.still_waits(warning);
+    if (settings_.point.wants_idmap && !session_->allows_idmap()) {
+      launch_.still_waits("warning: -o idmap has no effect, because it needs Linux 6.12");
+    }
+  }
+  Task<Status> sync(bool is_for_root) override {
+    return session_->sync(is_for_root ? 0 : os::user_id());
+  }
+  Task<Status> unmount(bool lazily) override { return session_->unmount(lazily); }
+  Task<void> flush_mappings() override { return session_->flush_mappings(); }
+  Status abort() override { return session_->abort(); }
+  bool is_connected() override { return session_->is_connected(); }
+  std::size_t running() const override { return session_->running(); }
+  void arm_watchdog(Duration timeout) override {
+    watchdog_.arm(std::chrono::ceil<std::chrono::seconds>(timeout));
+  }
+  net::Transport& admin_transport() override { return transport_; }
+  void listen() override {
+    const std::string address = access::admin_address(session_->connection());
+    access::listen_for(transport_, settings_.point.directory, address);
+    certificate_note_ = store_.context().identity.publish(address);
+    id_note_ = access::publish_daemon_id(address, settings_.mount.daemon_id);
+    if (!link_->traits().holds_store) return;
+    access::listen_for(transport_, store_.name(), access::admin_address(store_.name()));
+  }
+  void report_to(admin::StatusReport& report) override {
+    const fuse::SessionStatistics all = session_->statistics();
+    report.receives_syncfs = session_->receives_syncfs();
+    report.open_snapshots = all.open_snapshots;
+    report.kernel =
+        admin::StatusReport::Kernel{all.cache.failed_invalidations, all.cache.expired_waits};
+  }
+
+  Launch& launch_;
+  fuse::Watchdog& watchdog_;
+  access::Store& store_;
+  const MountSettings& settings_;
+  RealProcess process_{launch_};
+  access::Runtime& runtime_ = process_.runtime();
+  os::AsioTransport transport_{runtime_.executor, runtime_.random, {}};
+  std::unique_ptr<os::SocketNote> certificate_note_, id_note_;
+  std::optional<os::LifeNote> life_note_;
+  std::unique_ptr<access::Link> link_;
+  std::optional<snapdir::InProcessSnapshots> snapshots_;
+  std::unique_ptr<fuse::Session> session_;
+  std::optional<MountDaemon> daemon_;
+  TaskScope tasks_;
+};
+
+// Also completes the mount point.
+Status check_place(const std::string& target, access::Store& store, MountSettings& settings) {
+  fuse::MountPoint& point = settings.point;
+  TRY_STATUS(fuse::check_proc());
+  TRY(const access::Location named,
+      access::locate(target, access::Naming::server, store.context()));
+  TRY_STATUS(access::check_coordinator_address(settings.coordinator_listen));
+  TRY(point.directory, access::directory_path(point.directory));
+  const std::string one = point.directory + "/", other = named.name + "/";
+  if (one.starts_with(other) || other.starts_with(one)) {
+    return fail(Errc::invalid, "store and mount point are inside one another");
+  }
+  point.source = store.name() + (settings.snapshot.empty() ? "" : "@" + settings.snapshot);
+  return access::check_mount_point(point.directory, settings.over_files);
+}
+
+}  // namespace
+
+Result<int> become_mount(const std::string& target, access::Context context, MountSettings settings,
+                         const LaunchOptions& options) {
+  const auto naming = settings.snapshot.empty() ? access::Naming::server : access::Naming::mount;
+  TRY(const auto store, access::find_store(target, naming, std::move(context)));
+  TRY_STATUS(check_place(target, *store, settings));
+  mount::MountOptions& mount = settings.mount;
+  mount.label = absl::StrCat(os::host_name(), ":", settings.point.directory);
+  mount.daemon_id = static_cast<std::uint32_t>(os::RealRandom().next() | 1);
+  mount.is_read_only = settings.snapshot.empty() && store->traits().is_read_only;
+  if (mount.is_read_only && !fuse::is_read_only(settings.point.flags)) {
+    options.complain("warning: the certificate is read-only, so the store is mounted read-only");
+    fuse::apply_flag("ro", settings.point.flags);
+  }
+  Launch launch(options, "mount " + settings.point.directory, store->context());
+  auto watchdog = fuse::Watchdog::start([&] {
+    abandon_leases_and_exit(*store, {mount.label, mount.daemon_id});
+  });
+  if (!watchdog) return launch.finish(fail(watchdog.error()));
+  MountShell shell(launch, *watchdog, *store, settings);
+  const Status ended = shell.run();
+  return launch.finish(ended ? ended : fail(access::with_hint(ended.error(), store->location())));
+}
+
+}  // namespace plumeria::daemon
