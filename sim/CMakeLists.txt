@@ -54,6 +54,8 @@ add_unit_tests(snapdir
     world/tell_run.cc
   LINKS sim_cluster)
 
+add_subdirectory(daemons)
+
 # The workload in which features meet.
 add_layer(sim_mixed
   SOURCES mixed/backups.cc mixed/clients.cc mixed/conditions.cc mixed/ledger.cc mixed/mixed_run.cc

@@ -20,7 +20,8 @@ namespace plumeria::daemon {
 
 class Launch final : public os::Daemon {
  public:
-  // `name` begins each line of the log. From now on `context` tells the log and the waiting command.
+  // `name` begins each line of the log. From now on `context` tells the log and the waiting
+  // command.
   Launch(const LaunchOptions& options, const std::string& name, access::Context& context);
 
   // Reports the outcome, and returns its exit code.
