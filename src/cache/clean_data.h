@@ -1,5 +1,5 @@
 // File data of which the disk has the same bytes: disjoint extents of all files, in the order of
-// their last use. It does no I/O, and fs/data/data_cache.h decides what is kept.
+// their last use. It does no I/O, and fs/data/file/data_cache.h decides what is kept.
 //
 // An extent shares the buffer that a write or a read of the disk has left, so keeping data costs no
 // copy. Data that are still on their way from the disk are announced as a *fill*.

@@ -31,7 +31,7 @@
 #include "format/layout.h"
 #include "format/log_record.h"
 #include "format/superblock.h"
-#include "fs/data/unflushed_overwrites.h"
+#include "fs/data/blocks/unflushed_overwrites.h"
 #include "fs/operations.h"
 #include "lock/lease_clock.h"
 #include "lock/name.h"
@@ -50,7 +50,7 @@ using lock::LockName;
 using lock::Mode;
 
 inline LockName inode_lock(InodeNumber n) { return {LockClass::inode, raw(n)}; }
-// Guards the inode's block while mounts hold byte ranges of its lock (fs/data/ranged_file.h).
+// Guards the inode's block while mounts hold byte ranges of its lock (fs/data/ranges/ranged_file.h).
 inline LockName attribute_lock(InodeNumber n) { return {LockClass::attributes, raw(n)}; }
 inline LockName open_lock(InodeNumber n) { return {LockClass::open, raw(n)}; }
 // Held shared by a mount that is to be told when the directory is renamed (docs/protocol.md,
@@ -100,7 +100,7 @@ struct ReadersPin {
   Event answered;
 };
 
-// What is known of changes that the disk has refused (fs/data/refusals.h).
+// What is known of changes that the disk has refused (fs/data/blocks/refusals.h).
 struct Refusal {
   Error why;                     // of the last attempt
   TimePoint since;               // the first attempt
@@ -130,7 +130,7 @@ struct FileState {
   bool was_read = false;                       // since the last fdatasync
   std::optional<std::uint64_t> promised_size;  // see FileSystem::promise_size()
 
-  // For dirty transfer (fs/data/deltas.h).
+  // For dirty transfer (fs/data/file/deltas.h).
   bool has_delta = false;        // the changes include those of a delta, which is still valid
   bool is_written_here = false;  // some of them were made on this mount
   bool has_unflushed = false;    // the disk has got changes of the file that no flush may cover

@@ -43,37 +43,37 @@
 
 #include "fs/alloc/allocator.h"
 #include "fs/alloc/discarder.h"
-#include "fs/alloc/free_space.h"
 #include "fs/alloc/inode_count.h"
-#include "fs/alloc/space_search.h"
-#include "fs/attributes.h"
-#include "fs/change_gate.h"
+#include "fs/calls/attributes.h"
+#include "fs/calls/file_io.h"
+#include "fs/calls/file_locks.h"
+#include "fs/calls/open_files.h"
+#include "fs/calls/xattrs.h"
 #include "fs/core.h"
-#include "fs/data/data_cache.h"
-#include "fs/data/data_holds.h"
-#include "fs/data/file_io.h"
-#include "fs/data/flusher.h"
-#include "fs/data/logged_data.h"
-#include "fs/data/lost_data.h"
-#include "fs/data/new_blocks.h"
-#include "fs/data/open_files.h"
-#include "fs/data/ranged_files.h"
-#include "fs/data/transfers.h"
-#include "fs/data/write_back.h"
-#include "fs/file_locks.h"
+#include "fs/data/blocks/new_blocks.h"
+#include "fs/data/commit/change_gate.h"
+#include "fs/data/commit/flusher.h"
+#include "fs/data/commit/write_back.h"
+#include "fs/data/file/data_cache.h"
+#include "fs/data/file/data_holds.h"
+#include "fs/data/file/logged_data.h"
+#include "fs/data/file/lost_data.h"
+#include "fs/data/ranges/ranged_files.h"
+#include "fs/data/sharing/hand_over.h"
+#include "fs/data/sharing/transfers.h"
+#include "fs/directory/inode_loader.h"
+#include "fs/directory/look_ahead.h"
 #include "fs/namespace/creation.h"
 #include "fs/namespace/directory_renames.h"
-#include "fs/namespace/held_inodes.h"
-#include "fs/namespace/inode_loader.h"
 #include "fs/namespace/links.h"
-#include "fs/namespace/look_ahead.h"
 #include "fs/namespace/lookup.h"
-#include "fs/namespace/orphans.h"
 #include "fs/namespace/rename.h"
 #include "fs/operations.h"
-#include "fs/revokes.h"
+#include "fs/orphans/held_inodes.h"
+#include "fs/orphans/orphans.h"
+#include "fs/space/free_space.h"
+#include "fs/space/space_search.h"
 #include "fs/upcalls.h"
-#include "fs/xattr/xattrs.h"
 
 namespace plumeria::fs {
 
@@ -210,7 +210,7 @@ class FileSystem : public Operations {
     if (unsynced && !unsynced_loss()) lost_data_.count_loss(*unsynced);
     held_.protect_all();
   }
-  // Records that changes of this file were lost. fs/data/lost_data.h says which calls then fail.
+  // Records that changes of this file were lost. fs/data/file/lost_data.h says which calls then fail.
   void note_lost(InodeNumber inode) { lost_data_.note_lost(inode); }
   // To be called when the lease is lost. Ends every wait inside this file system.
   void lose();

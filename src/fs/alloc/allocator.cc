@@ -12,7 +12,7 @@
 #include "disk/discard_and_flush.h"
 #include "format/directory.h"
 #include "format/layout.h"
-#include "fs/data/logged_data.h"
+#include "fs/data/file/logged_data.h"
 
 namespace plumeria::fs {
 namespace {

@@ -8,7 +8,7 @@
 #include <cstring>
 
 #include "base/log/log.h"
-#include "fs/namespace/directory.h"
+#include "fs/directory/directory.h"
 #include "fs/namespace/names.h"
 #include "fs/xattr/permissions.h"
 #include "fs/xattr/xattr_blocks.h"

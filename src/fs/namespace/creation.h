@@ -9,15 +9,15 @@
 #include <string>
 
 #include "fs/alloc/allocator.h"
-#include "fs/alloc/free_space.h"
-#include "fs/attributes.h"
-#include "fs/change_gate.h"
+#include "fs/calls/attributes.h"
+#include "fs/calls/open_files.h"
 #include "fs/core.h"
-#include "fs/data/lost_data.h"
-#include "fs/data/open_files.h"
-#include "fs/namespace/inode_loader.h"
+#include "fs/data/commit/change_gate.h"
+#include "fs/data/file/lost_data.h"
+#include "fs/directory/inode_loader.h"
 #include "fs/namespace/lookup.h"
-#include "fs/namespace/orphans.h"
+#include "fs/orphans/orphans.h"
+#include "fs/space/free_space.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "fs/core.h"
-#include "fs/namespace/held_inodes.h"
+#include "fs/orphans/held_inodes.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {

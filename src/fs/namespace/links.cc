@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <vector>
 
-#include "fs/data/data.h"
-#include "fs/namespace/directory.h"
+#include "fs/data/blocks/data_writer.h"
+#include "fs/directory/directory.h"
 #include "fs/namespace/names.h"
 
 namespace plumeria::fs {

@@ -9,14 +9,14 @@
 #include <string>
 
 #include "fs/alloc/allocator.h"
-#include "fs/alloc/free_space.h"
-#include "fs/change_gate.h"
 #include "fs/core.h"
-#include "fs/data/lost_data.h"
-#include "fs/namespace/inode_loader.h"
-#include "fs/namespace/look_ahead.h"
+#include "fs/data/commit/change_gate.h"
+#include "fs/data/file/lost_data.h"
+#include "fs/directory/inode_loader.h"
+#include "fs/directory/look_ahead.h"
 #include "fs/namespace/lookup.h"
-#include "fs/namespace/orphans.h"
+#include "fs/orphans/orphans.h"
+#include "fs/space/free_space.h"
 #include "fs/upcalls.h"
 
 namespace plumeria::fs {

@@ -8,8 +8,8 @@
 
 #include "base/testing/fault.h"
 #include "base/testing/rare.h"
+#include "fs/directory/offsets.h"
 #include "fs/namespace/names.h"
-#include "fs/namespace/offsets.h"
 
 namespace plumeria::fs {
 namespace {

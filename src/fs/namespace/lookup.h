@@ -9,12 +9,12 @@
 #include <string>
 #include <vector>
 
-#include "fs/attributes.h"
+#include "fs/calls/attributes.h"
 #include "fs/core.h"
-#include "fs/data/lost_data.h"
-#include "fs/namespace/directory.h"
-#include "fs/namespace/inode_loader.h"
-#include "fs/namespace/look_ahead.h"
+#include "fs/data/file/lost_data.h"
+#include "fs/directory/directory.h"
+#include "fs/directory/inode_loader.h"
+#include "fs/directory/look_ahead.h"
 
 namespace plumeria::fs {
 

@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "base/testing/rare.h"
-#include "fs/data/data.h"
-#include "fs/namespace/directory.h"
+#include "fs/data/blocks/data_writer.h"
+#include "fs/directory/directory.h"
 
 namespace plumeria::fs {
 namespace {

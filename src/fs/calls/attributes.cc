@@ -1,0 +1,283 @@
+#include "fs/calls/attributes.h"
+
+#include <absl/strings/str_cat.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "fs/data/blocks/data_writer.h"
+#include "fs/data/blocks/extents.h"
+#include "fs/xattr/permissions.h"
+#include "fs/xattr/xattr_blocks.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeEditor;
+using format::InodeView;
+
+class UnprivilegedCaller final : public Unprivileged {
+ public:
+  explicit UnprivilegedCaller(const Caller& caller) : caller_(caller) {}
+  bool is_in_group(std::uint32_t gid) const override {
+    return caller_.uid == 0 || caller_.gid == gid || std::ranges::count(caller_.groups, gid) > 0;
+  }
+
+ private:
+  const Caller& caller_;
+};
+
+// What a write, a truncation or a change of owner leaves of the mode: no suid, and no sgid where it
+// means "run as the group".
+std::uint32_t without_suid(std::uint32_t mode) {
+  if (S_ISDIR(mode)) return mode;
+  mode &= ~std::uint32_t{S_ISUID};
+  if ((mode & S_IXGRP) != 0) mode &= ~std::uint32_t{S_ISGID};
+  return mode;
+}
+
+// Whether the sgid bit that without_suid() leaves must be cleared too, because the caller is not in
+// the file's group.
+bool has_foreign_sgid(const InodeView& view, const Caller& caller) {
+  if (view.is_directory() || (without_suid(view.mode()) & S_ISGID) == 0) return false;
+  return !UnprivilegedCaller(caller).is_in_group(view.gid());
+}
+
+// As setattr_prepare() in Linux's fs/attr.c, by the owner and the group that the file has now.
+Status check_mode_and_owner(const Upcalls& upcalls, const InodeView& view, const Caller& caller,
+                            Changes& changes) {
+  const bool is_for_owner = changes.mode || changes.uid || changes.gid;
+  if (is_for_owner && !upcalls.acts_as_owner(caller, view.uid())) return fail(Errc::not_permitted);
+  const std::uint32_t gid = changes.gid.value_or(view.gid());
+  if (gid != view.gid() && !upcalls.acts_in_group(caller, gid)) {
+    return fail(Errc::not_permitted);
+  }
+  const bool sets_sgid = (changes.mode.value_or(0) & S_ISGID) != 0;
+  if (sets_sgid && !upcalls.acts_in_group(caller, gid)) {
+    *changes.mode &= ~std::uint32_t{S_ISGID};
+  }
+  return {};
+}
+
+}  // namespace
+
+// This fails too for a file that has lost data: a size without those data would make a read(2) end
+// early instead of failing.
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr(InodeNumber inode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  co_await make_sure_of_space(inode);
+  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
+  if (!pin) co_return fail(std::move(pin).error());
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  auto reply = co_await attributes(inode);
+  if (reply) reply->pins.push_back(std::move(*pin));
+  co_return reply;
+}
+
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr_under_revoke(InodeNumber inode) {
+  CO_TRY_STATUS(co_await core_.clerk.wait_until_lease_lasts());
+  // The revoke may be over by the time this runs. Another may begin, and wait for this.
+  if (core_.clerk.held(inode_lock(inode)) == Mode::none) {
+    CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+    CO_TRY(DataHolds::Hold hold,
+           co_await holds_.hold_data(inode, Mode::shared, Access::under_revoke));
+    auto reply = co_await attributes(inode);
+    if (reply && hold.pin) reply->pins.push_back(std::move(hold.pin));
+    co_return reply;
+  }
+  const DataHolds::UnderRevoke under_revoke(holds_, inode, Mode::shared);
+  co_return co_await attributes(inode);
+}
+
+Task<Result<Covered<Attributes>>> InodeAttributes::getattr_unless_revoked(InodeNumber inode,
+                                                                          Mode mode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  co_await make_sure_of_space(inode);
+  auto hold = co_await holds_.hold_data(inode, mode, Access::normal);
+  if (!hold) co_return fail(std::move(hold).error());
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  auto reply = co_await attributes(inode);
+  if (reply) reply->pins.push_back(std::move(hold->pin));
+  co_return reply;
+}
+
+// Makes st_blocks exact, because the kernel caches it until the next change. After an error it
+// remains a guess.
+Task<void> InodeAttributes::make_sure_of_space(InodeNumber inode) {
+  const auto is_guessed = [this, inode] {
+    const FileState* file = core_.find_file(inode);
+    if (file == nullptr || !file->is_dirty()) return false;
+    const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
+    return block && is_space_guessed(InodeView(block.bytes()), *file);
+  };
+  if (!is_guessed()) co_return;
+  const auto pin = co_await core_.clerk.acquire_unless_revoked(inode_lock(inode), Mode::exclusive);
+  if (pin && is_guessed()) co_await measure_space(core_, inode);
+}
+
+Task<Result<Covered<Attributes>>> InodeAttributes::attributes(InodeNumber inode) {
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  Covered<Attributes> reply;
+  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
+  co_return reply;
+}
+
+Task<Result<Covered<Attributes>>> InodeAttributes::setattr(InodeNumber inode, Changes changes,
+                                                           Caller caller, Access access) {
+  CO_TRY_STATUS(changes.size ? lost_data_.check_lost(inode)
+                             : lost_data_.check_lost_if_same_file(inode));
+  if (changes.size && *changes.size > file_size_max) co_return fail(Errc::file_too_big);
+  Covered<Attributes> reply;
+  ChangeGate::Change change;
+  DataHolds::Hold hold;
+  if (changes.size) {
+    if (access == Access::normal) co_await write_back_.wait_for_cache();
+    CO_TRY(change.freeze_pin, co_await change_gate_.hold_freeze_lock(inode, access));
+    auto held = co_await holds_.hold_data(inode, Mode::exclusive, access);
+    if (!held) co_return fail(std::move(held).error());
+    CO_TRY_STATUS(lost_data_.check_lost(inode));
+    hold.pin = std::move(held->pin);
+    if (held->under_revoke) hold.under_revoke.emplace(*std::move(held->under_revoke));
+  } else {
+    CO_TRY(change, co_await change_gate_.begin_change());
+    CO_TRY(hold.pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+    CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  }
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  const InodeView view(block->bytes());
+  CO_TRY_STATUS(check_mode_and_owner(upcalls_, view, caller, changes));
+  if (view.is_directory()) changes.kill_suid = false;  // As chown_common() in Linux's fs/open.c.
+  // A bare kill_suid comes either ahead of a write(2), which clears the bits itself, or from a
+  // chown(2) that changes nothing. Only the owner may clear them that way.
+  const bool only_kills = changes.kill_suid && !changes.size && !changes.uid && !changes.gid;
+  const bool kills_sgid = changes.kill_suid && !changes.mode && has_foreign_sgid(view, caller);
+  if (only_kills && caller.uid != 0 && caller.uid != view.uid()) {
+    changes.kill_suid = false;
+  } else if (kills_sgid) {
+    changes.mode = view.mode() & 07777 & ~std::uint32_t{S_ISGID};
+  }
+  if (!upcalls_.may_take_effect(caller.request)) co_return fail(Errc::interrupted);
+  if (changes.size) {
+    CO_TRY_STATUS(core_.check_handles(*block));
+    if (view.is_directory()) co_return fail(Errc::is_directory);
+    if (!view.is_regular()) co_return fail(Errc::invalid);
+    const std::uint64_t before = size_of(block->bytes(), core_.find_file(inode));
+    const Caller* unprivileged = changes.kill_suid ? &caller : nullptr;
+    CO_TRY_STATUS(co_await truncate(inode, *block, *changes.size, unprivileged));
+    if (*changes.size == before && !changes.mtime && !changes.mtime_now) changes.mtime_now = true;
+    write_back_.wake_flusher();
+    wal::Reservation& reservation = change;
+    CO_TRY(reservation, co_await core_.log.reserve(operation_log_bytes, /*for_revoke=*/true));
+  }
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, change));
+  reply.value = attributes_of(block->bytes(), core_.find_file(inode));
+  if (hold.pin) reply.pins.push_back(std::move(hold.pin));
+  co_return reply;
+}
+
+std::optional<Attributes> InodeAttributes::promise_size(InodeNumber inode, std::uint64_t size,
+                                                        std::uint64_t request) {
+  if (!core_.clerk.lasts() || core_.clerk.held(inode_lock(inode)) != Mode::exclusive) return {};
+  const BlockRef block = core_.cache.find(format::inode_block(raw(inode)));
+  if (!block || !open_files_.has_writer(inode) || !core_.check_handles(block)) return {};
+  if (!upcalls_.may_take_effect(request)) return {};
+  FileState& file = core_.file(inode);
+  file.promised_size = size;
+  return attributes_of(block.bytes(), &file);
+}
+
+void InodeAttributes::end_promise(InodeNumber inode) {
+  if (FileState* file = core_.find_file(inode)) file->promised_size.reset();
+}
+
+Task<Status> InodeAttributes::truncate(InodeNumber inode, BlockRef block, std::uint64_t size,
+                                       const Caller* unprivileged) {
+  std::optional<UnprivilegedCaller> by;
+  if (unprivileged != nullptr) by.emplace(*unprivileged);
+  CO_TRY_STATUS(co_await kill_privileges(inode, std::move(block), by ? &*by : nullptr));
+  CO_TRY_STATUS(co_await truncate_data(core_, inode, size));
+  if (size == 0) lost_data_.forget(inode);  // The lost data would be gone now anyway.
+  co_return Status();
+}
+
+// Requires: the inode is held exclusively.
+Task<Status> InodeAttributes::set_attributes(InodeNumber inode, const Changes& changes_by_reference,
+                                             wal::Reservation& reservation) {
+  const Changes changes = changes_by_reference;
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  CO_TRY_STATUS(co_await commit_delta(core_, inode));
+  std::optional<XattrBlocks> xattrs;
+  if (InodeView(block->bytes()).xattr_block() != 0 &&
+      (changes.mode || changes.kill_suid || changes.kill_capabilities)) {
+    CO_TRY(xattrs, co_await follow_attributes(core_, *block, changes));
+    CO_TRY_STATUS(co_await reserve_log_to_save(core_, &*xattrs, &reservation));
+  }
+  const std::int64_t now = core_.now();
+  Transaction transaction(core_.cache);
+  if (xattrs) CO_TRY_STATUS(save_xattrs(core_, transaction, *block, *xattrs, nullptr));
+  MutableByteView bytes = transaction.edit(*block);
+  const InodeView view(bytes);
+  InodeEditor editor(bytes);
+  std::uint32_t mode = view.mode();
+  if (changes.mode) mode = (mode & S_IFMT) | (*changes.mode & 07777);
+  if (changes.kill_suid) mode = without_suid(mode);
+  editor.mode(mode);
+  if (changes.uid) editor.uid(*changes.uid);
+  if (changes.gid) editor.gid(*changes.gid);
+  FileState* file = core_.find_file(inode);
+  if (changes.atime_now) editor.atime(now);
+  if (changes.atime) editor.atime(raw(*changes.atime));
+  if (changes.mtime || changes.mtime_now) {
+    editor.mtime(changes.mtime ? raw(*changes.mtime) : core_.next_mtime(view, now));
+    if (file != nullptr)
+      file->mtime.reset();  // what was written before is older than what was asked for
+  }
+  core_.touch_inode(bytes, now);
+  auto position = transaction.commit(reservation);
+  if (!position) co_return fail(std::move(position).error());
+  if (file != nullptr) file->last = *position;
+  co_return Status();
+}
+
+Task<Result<std::string>> InodeAttributes::readlink(InodeNumber inode) {
+  auto pin = co_await core_.clerk.acquire(inode_lock(inode), Mode::shared);
+  if (!pin) co_return fail(std::move(pin).error());
+  auto block = co_await inodes_.load_named(inode);
+  if (!block) co_return fail(std::move(block).error());
+  const InodeView view(block->bytes());
+  if (!view.is_symlink()) co_return fail(Errc::invalid);
+  std::string target(as_text(view.inline_data()));
+  if (target.size() == view.size()) co_return target;
+  CO_TRY(const auto end, co_await load_xattr(core_, *block, format::target_end_name));
+  if (end) target += as_text(*end);
+  if (target.size() != view.size()) {
+    co_return fail(Errc::corrupt, absl::StrCat("inode ", raw(inode), " (the end of a symlink)"));
+  }
+  co_return target;
+}
+
+// This happens before the data change, and durably: neither an error nor a crash may leave a
+// changed program with its privileges.
+Task<Status> InodeAttributes::kill_privileges(InodeNumber inode, BlockRef block,
+                                              const Unprivileged* by) {
+  const InodeView view(block.bytes());
+  std::uint32_t mode = by != nullptr ? without_suid(view.mode()) : view.mode();
+  if (by != nullptr && (mode & S_ISGID) != 0 && !by->is_in_group(view.gid())) {
+    mode &= ~std::uint32_t{S_ISGID};
+  }
+  const bool kills_ids = mode != view.mode();
+  if (!kills_ids && view.xattr_block() == 0) co_return Status();
+  CO_TRY(const auto capabilities, co_await load_xattr(core_, block, capability_name));
+  if (!kills_ids && !capabilities) co_return Status();
+  Changes changes;
+  if (kills_ids) changes.mode = mode & 07777;
+  changes.kill_capabilities = true;
+  CO_TRY(wal::Reservation reservation, co_await core_.log.reserve(operation_log_bytes, true));
+  CO_TRY_STATUS(co_await set_attributes(inode, changes, reservation));
+  co_return co_await core_.log.sync_all();
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,188 @@
+#include "fs/calls/xattrs.h"
+
+#include <sys/stat.h>
+#include <sys/xattr.h>
+
+#include "fs/data/blocks/data_writer.h"
+#include "fs/xattr/acl.h"
+
+namespace plumeria::fs {
+namespace {
+
+using format::InodeEditor;
+using format::InodeView;
+using format::Xattrs;
+
+// What FUSE can fetch of an access control list, a page: fuse_get_acl() in fs/fuse/acl.c of Linux.
+constexpr std::size_t acl_bytes_max = 4096;
+
+bool is_acl_name(const std::string& name) {
+  return name == access_acl_name || name == default_acl_name;
+}
+
+// As Linux's own file systems: namespaces that they do not know are not supported.
+Status check_xattr_name(const std::string& name) {
+  if (name.size() > name_max) return fail(Errc::range);
+  if (is_acl_name(name)) return {};
+  for (const std::string_view space : {"user.", "trusted.", "security."}) {
+    if (!name.starts_with(space)) continue;
+    if (name.size() == space.size() || name.find('\0') != std::string::npos) {
+      return fail(Errc::invalid);
+    }
+    return {};
+  }
+  return fail(Errc::not_supported);
+}
+
+// An access list, split into its permission bits and the value to store. There is no value if the
+// bits say it all.
+struct AccessList {
+  std::uint32_t permissions = 0;
+  std::optional<Bytes> value;
+};
+Result<AccessList> as_access_list(ByteView value) {
+  TRY(const Acl acl, decode_acl(value));
+  AccessList list;
+  list.permissions = mode_of(acl);
+  if (!is_minimal(acl)) list.value = to_bytes(value);
+  return list;
+}
+
+}  // namespace
+
+Task<Result<Covered<std::optional<Bytes>>>> ExtendedAttributes::getxattr(InodeNumber inode,
+                                                                         std::string name) {
+  CO_TRY_STATUS(check_xattr_name(name));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  CO_TRY(Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  Covered<std::optional<Bytes>> reply;
+  CO_TRY(reply.value, co_await find_xattr(inode, std::move(name)));
+  reply.pins.push_back(std::move(pin));
+  co_return reply;
+}
+
+Task<Result<std::optional<Bytes>>> ExtendedAttributes::getxattr_unless_revoked(InodeNumber inode,
+                                                                               std::string name,
+                                                                               Access access) {
+  CO_TRY_STATUS(check_xattr_name(name));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  auto hold = co_await holds_.hold_data(inode, Mode::shared, access);
+  if (!hold) co_return fail(std::move(hold).error());
+  co_return co_await find_xattr(inode, std::move(name));
+}
+
+// Requires: the inode's lock is held.
+Task<Result<std::optional<Bytes>>> ExtendedAttributes::find_xattr(InodeNumber inode,
+                                                                  std::string name) {
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  if (InodeView(block.bytes()).xattr_block() == 0) co_return std::nullopt;
+  co_return co_await load_xattr(core_, block, std::move(name));
+}
+
+Task<Result<std::vector<std::string>>> ExtendedAttributes::listxattr(InodeNumber inode) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::shared));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY(const XattrBlocks all, co_await load_xattrs(core_, block));
+  std::vector<std::string> names;
+  for (const auto& [name, value] : all.xattrs) {
+    if (name != format::target_end_name) names.push_back(name);
+  }
+  co_return names;
+}
+
+// Space must be waited for without a lock, but how much is needed is known only under the lock.
+// Hence the retry.
+Task<Status> ExtendedAttributes::change_xattrs(InodeNumber inode, XattrEdit edit,
+                                               std::uint64_t request) {
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  for (std::uint32_t blocks = 0;;) {
+    CO_TRY(blocks, co_await try_change_xattrs(inode, &edit, blocks, request));
+    if (blocks == 0) co_return Status();
+    CO_TRY_STATUS(co_await free_space_.wait_for_space(blocks * format::block_size));
+  }
+}
+
+Task<Result<std::uint32_t>> ExtendedAttributes::try_change_xattrs(InodeNumber inode,
+                                                                  const XattrEdit* edit,
+                                                                  std::uint32_t blocks_promised,
+                                                                  std::uint64_t request) {
+  CO_TRY(ChangeGate::Change reservation, co_await change_gate_.begin_change());
+  CO_TRY(const Pin pin, co_await core_.clerk.acquire(inode_lock(inode), Mode::exclusive));
+  CO_TRY_STATUS(lost_data_.check_lost_if_same_file(inode));
+  CO_TRY(const BlockRef block, co_await inodes_.load_named(inode));
+  CO_TRY(XattrBlocks all, co_await load_xattrs(core_, block));
+  std::uint32_t mode = InodeView(block.bytes()).mode();
+  CO_TRY_STATUS((*edit)(all.xattrs, mode, InodeView(block.bytes()).uid()));
+  if (!may_have(core_, all.xattrs)) co_return fail(Errc::no_space);
+  const Needs needs{.directory_blocks = all.blocks_missing()};
+  if (needs.directory_blocks > blocks_promised) co_return needs.directory_blocks;
+  CO_TRY_STATUS(co_await commit_delta(core_, inode));
+  CO_TRY_STATUS(co_await reserve_log_to_save(core_, &all, &reservation));
+  std::optional<PinnedAllocGroup> alloc_group;
+  if (needs.directory_blocks > 0) {
+    CO_TRY(alloc_group, co_await allocator_.pin(needs));
+  }
+  if (!upcalls_.may_take_effect(request)) co_return fail(Errc::interrupted);
+  Transaction transaction(core_.cache);
+  CO_TRY_STATUS(save_xattrs(core_, transaction, block, all, alloc_group ? &*alloc_group : nullptr));
+  MutableByteView bytes = transaction.edit(block);
+  InodeEditor editor(bytes);
+  editor.mode(mode);
+  core_.touch_inode(bytes, core_.now());
+  CO_TRY(const LogPosition position, transaction.commit(reservation));
+  if (FileState* file = core_.find_file(inode)) file->last = position;
+  static_cast<wal::Reservation&>(reservation) = {};
+  // The change is made. Spare blocks that remain do no harm, and the next change frees them.
+  (void)co_await free_spare_xattr_blocks(core_, block, &all);
+  co_return 0;
+}
+
+Task<Status> ExtendedAttributes::setxattr(InodeNumber inode, std::string name, Bytes value,
+                                          std::uint32_t flags, bool kill_sgid, Caller caller) {
+  CO_TRY_STATUS(check_xattr_name(name));
+  if ((flags & ~std::uint32_t{XATTR_CREATE | XATTR_REPLACE}) != 0) co_return fail(Errc::invalid);
+  const std::size_t longest = is_acl_name(name) ? acl_bytes_max : format::xattr_value_max;
+  if (value.size() > longest) co_return fail(Errc::no_space);
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t& mode, std::uint32_t owner) -> Status {
+    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
+      return fail(Errc::not_permitted);
+    }
+    const bool exists = xattrs.contains(name);
+    if ((flags & XATTR_CREATE) != 0 && exists) return fail(Errc::exist);
+    if ((flags & XATTR_REPLACE) != 0 && !exists) return fail(Errc::no_data);
+    if (name == default_acl_name) {
+      if (!S_ISDIR(mode)) return fail(Errc::access);
+      TRY(const Acl acl, decode_acl(value));
+    } else if (name == access_acl_name) {
+      if (S_ISLNK(mode)) return fail(Errc::not_supported);
+      TRY(AccessList list, as_access_list(value));
+      mode = (mode & ~std::uint32_t{0777}) | list.permissions;
+      if (kill_sgid) mode &= ~std::uint32_t{S_ISGID};
+      if (!list.value) {
+        xattrs.erase(name);
+        return {};
+      }
+    }
+    xattrs[name] = value;
+    return {};
+  };
+  co_return co_await change_xattrs(inode, std::move(edit), caller.request);
+}
+
+Task<Status> ExtendedAttributes::removexattr(InodeNumber inode, std::string name, Caller caller) {
+  CO_TRY_STATUS(check_xattr_name(name));
+  XattrEdit edit = [=, this](Xattrs& xattrs, std::uint32_t&, std::uint32_t owner) -> Status {
+    if (is_acl_name(name) && !upcalls_.acts_as_owner(caller, owner)) {
+      return fail(Errc::not_permitted);
+    }
+    if (xattrs.erase(name) == 0) return fail(Errc::no_data);
+    return {};
+  };
+  Status removed = co_await change_xattrs(inode, std::move(edit), caller.request);
+  // Removing an access control list that does not exist succeeds. The bits of the mode stay.
+  if (!removed && removed.error().code == Errc::no_data && is_acl_name(name)) co_return Status();
+  co_return removed;
+}
+
+}  // namespace plumeria::fs

@@ -1,0 +1,46 @@
+// What a call does before it fails with ENOSPC: it has all mounts free the files that were removed,
+// and discard their free blocks (docs/protocol.md, "The search for space").
+//
+// Locks      A search runs in the background, and callers wait for it only for a limited time. It
+//            may thus need a lock whose revoke waits for such a caller.
+// Threads    The executor's.
+// Errors     A step that fails is skipped, and the caller then finds less space.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+
+#include "fs/alloc/discarder.h"
+#include "fs/broadcast.h"
+#include "fs/core.h"
+#include "fs/orphans/orphans.h"
+
+namespace plumeria::fs {
+
+class SpaceSearch {
+ public:
+  SpaceSearch(Core& core, TaskScope& tasks, Orphans& orphans, Discarder& discarder);
+
+  // Repeats `attempt` while it fails with Errc::no_space, until a search that began after this call
+  // has ended. Returns the last result. Requires: no lock is pinned.
+  using Attempt = std::function<Task<Status>()>;
+  Task<Status> retry(Attempt attempt);
+
+  Broadcast& broadcast() { return reclaim_; }
+
+ private:
+  Task<void> search();
+  Task<Status> answer();
+  Task<void> answer_in_background(Promise<bool> answered);
+  Task<Status> give_back(Discarder::Reach reach);
+
+  Core& core_;
+  TaskScope& tasks_;
+  Orphans& orphans_;
+  Discarder& discarder_;
+  Broadcast reclaim_;
+  std::uint64_t searches_begun_ = 0, searches_ended_ = 0;  // One runs at a time.
+  std::size_t callers_ = 0;                                // of retry()
+};
+
+}  // namespace plumeria::fs
